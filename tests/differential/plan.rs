@@ -28,13 +28,13 @@ pub(crate) struct Plan {
     /// differences and error codes, must be seen then.
     #[arg(long, conflicts_with_all = ["seed", "seeds", "requests"])]
     pub(crate) all: bool,
-    /// The epilogue alone: requests over which Kafka stumbles, or after which both clusters part.
+    /// The epilogue alone: requests on which Kafka fails, or after which the clusters diverge.
     #[arg(long, conflicts_with = "all")]
     pub(crate) epilogue: bool,
     /// Most requests come from users who may do some things and not others.
     #[arg(long, conflicts_with_all = ["all", "epilogue"])]
     pub(crate) rights: bool,
-    /// Asks nobody: writes what is listed into the tables of docs/differential.md.
+    /// Sends no requests: writes what is listed into the tables of docs/differential.md.
     #[arg(long)]
     write: bool,
     /// YAKt alone: shows what it answers, compares nothing, needs neither Java nor jars.

@@ -300,7 +300,7 @@ impl<'a> Arena<'a> {
         };
         let mut brokers = self.kafka.as_ref()?.image.brokers();
         if OF_A_BROKER.contains(&api) && is_unknown_server_error(answer) {
-            Some("a stumble over a broker")
+            Some("a failed change of a broker")
         } else if OF_NEW_PARTITIONS.contains(&api)
             && brokers.any(|it| it.in_controlled_shutdown && !it.fenced)
             && answer.to_string().contains(NONE_ACTIVE)
