@@ -1,4 +1,4 @@
-# What the alerts say of clusters that are well, and of those that are not: promtool test rules packaging/alerts.test.yml
+# Tests of the alerts with healthy and unhealthy clusters: promtool test rules packaging/alerts.test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 
@@ -31,7 +31,7 @@ tests:
           - exp_labels: { severity: warning, job: a, instance: "2" }
             exp_annotations: { summary: Controller 2 does not answer Prometheus }
 
-  - name: two clusters that are well, told apart by their job
+  - name: two healthy clusters with different jobs
     interval: 1m
     input_series:
       - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="a", instance="1"}', values: "1x80" }

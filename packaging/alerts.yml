@@ -1,7 +1,7 @@
 # Rules for Prometheus over YAKt's /metrics; docs/monitor.md has an action for each. Every controller reports the same
 # cluster: hence max, not sum.
-# Clusters are told apart by the labels job, cluster and namespace, as far as your targets have them: give the controllers
-# of each cluster another value in one of the three.
+# The rules distinguish clusters by the labels job, cluster and namespace, if the targets have them. Give the controllers
+# of each cluster a different value in one of the three.
 groups:
   - name: yakt
     rules:

@@ -54,7 +54,7 @@ def build(rusts_name):
 
 
 def is_static(program):
-    """Whether it is for every Linux: no interpreter stands in its program headers."""
+    """Whether the binary is static: its program headers name no interpreter."""
     return "INTERP" not in printed("readelf", "--program-headers", "--wide", program)
 
 

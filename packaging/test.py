@@ -36,7 +36,7 @@ BEFORE = "0.0.1-1"
 
 
 def of_before(package, folder):
-    """The package of an older version: another number, and another text in a file that nobody has edited. To pack the
+    """The package of an older version: another number, and another text in a file that was not edited. To pack the
     same program twice as it is packed for people takes long."""
     tree = folder / "before"
     must("dpkg-deb", "--raw-extract", package, tree)
@@ -96,7 +96,7 @@ def the_package(folder, system, first, second):
     assert status == 0, said
     holds("an upgrade while it runs", said, "still runs the program from before; restart it")
     holds("an edited file", (system.root / configuration[1:]).read_text(), "num.partitions=7")
-    assert "As it was" not in (system.root / "etc/default/yakt").read_text(), "what nobody edited is as it is now"
+    assert "As it was" not in (system.root / "etc/default/yakt").read_text(), "an unedited file is replaced by the new version"
     assert system.must("dpkg-query", "--show", "--showformat=${Version}", "yakt").startswith(make.version())
     stop(node)
     node = run_it("second")
@@ -144,7 +144,7 @@ def what_prometheus_says(folder, program):
     names = set(re.findall("^([a-z_]+)", page, re.MULTILINE))
     rules = (HERE / "alerts.yml").read_text()
     asked = set(re.findall("(?:kafka|yakt)_[a-z_]+", rules)) - {"yakt_certificate_end_seconds"}
-    assert asked <= names, f"rules over what nobody tells: {asked - names}"
+    assert asked <= names, f"rules use metrics that are not exported: {asked - names}"
     node.terminate()
     assert node.wait(PATIENCE_S) == 0
 
@@ -279,7 +279,7 @@ def the_image(folder, image):
 
 
 def names_that_come_late(folder, program):
-    """Three controllers as pods: their names lead nowhere at first, and later elsewhere. Nobody lends a hand."""
+    """Three controllers as pods: their names do not resolve at first, and later change. No operator acts."""
     hosts = folder / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
     mount("--bind", hosts, "/etc/hosts")
@@ -385,7 +385,7 @@ def main():
         (DEBIAN / "made").touch()
     # There is no network later on.
     binary = asked.binary or make.build(os.uname().machine)[0]
-    # Whatever it starts and mounts ends with it, and reaches nobody. Only then is the folder removed.
+    # Its processes and mounts are isolated, and end with it. Only then is the folder removed.
     alone = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
     with tempfile.TemporaryDirectory() as folder:
         variables = os.environ | {INSIDE: folder}

@@ -15,7 +15,7 @@ const API_KEY_MAX: usize = 127;
 
 /// Most brokers whose refused registrations are remembered.
 const REFUSED_MAX: usize = 1_000;
-/// A broker that is refused for at least this long will not get in by itself. One that restarts is refused until its old
+/// A broker that is refused for at least this long will not register without an operator's action. One that restarts is refused until its old
 /// session ends.
 const REFUSED_MS_MIN: i64 = 15_000;
 /// A broker that has not tried to register for longer than this has given up.

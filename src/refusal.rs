@@ -140,7 +140,7 @@ pub fn broker_has_diverged(diverged_broker: &DivergedBroker) -> Refusal {
          {end_offset}, epoch {last_epoch}, and diverges at {parting}. Registration is blocked, \
          because it would delete topics that are missing here. Are the controllers' real disks \
          mounted, or is this an old copy? Restore the newest disks; or stop broker {broker} and \
-         run `yakt let-go -c server.properties` on its machine, which lists what it would lose."
+         run `yakt let-go -c server.properties` on its host, which lists what it would lose."
     ))
 }
 

@@ -1,4 +1,4 @@
-# As much as somebody may set, for check.py.
+# Many values that differ from the defaults, for check.py.
 clusterId: 4L6g3nShT-eMCtK--X86sw
 replicas: 5
 imagePullSecrets: [{ name: registry }]

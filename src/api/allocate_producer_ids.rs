@@ -45,7 +45,7 @@ pub(crate) fn next_block(
 ) -> Result<ProducerIdsRecord, Refusal> {
     let first = view.image.next_producer_id().unwrap_or(0);
     let end = first.checked_add(PRODUCER_BLOCK_SIZE).ok_or_else(|| {
-        Refusal::new(ResponseError::UnknownServerError, "All producer ids have been given out.")
+        Refusal::new(ResponseError::UnknownServerError, "All producer ids have been allocated.")
     })?;
     Ok(ProducerIdsRecord { broker_id: node, broker_epoch: epoch, next_producer_id: end })
 }

@@ -79,8 +79,8 @@ impl MatchingAcls {
         if self.looked_at > LOOKED_AT_MAX {
             return Err(Refusal::new(
                 ResponseError::PolicyViolation,
-                "The filters have too many ACLs to look at; name type and name of their resources, or \
-                 send fewer at once.",
+                "The filters would examine too many ACLs. Specify the resource type and name, or \
+                 send fewer filters at once.",
             ));
         }
         let mut matching = Vec::new();

@@ -1,5 +1,5 @@
 //! UnregisterController (94), from Kafka 4.4 on: removes the registration of a controller that was shut down
-//! for good, so that UpdateFeatures no longer checks its supported features
+//! permanently, so that UpdateFeatures no longer checks its supported features
 //! (`ClusterControlManager.unregisterController`, 4.4.0).
 //!
 //! A running controller notices and registers again. So an operator first removes the voter, then stops the

@@ -52,7 +52,7 @@ pub struct Backup {
     pub taken: Millis,
     /// The epoch of the controllers at that time.
     pub epoch: Epoch,
-    /// Whether the backup before this one has objects that are missing here; `None` if nobody compared them.
+    /// Whether the backup before this one has objects that are missing here; `None` if they were not compared.
     pub lacks_deleted: Option<bool>,
     /// Size and checksum of the snapshot.
     sum: FileChecksum,

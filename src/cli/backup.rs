@@ -63,7 +63,7 @@ fn newest(directory: &Path) -> anyhow::Result<Option<ClusterState>> {
     let backup = if directory.exists() { Backup::find(directory)? } else { None };
     match backup.map(|backup| backup.state()).transpose() {
         Ok(state) => Ok(state),
-        Err(error) => print_line(&format!("Mind: {error:#}.")).map(|()| None),
+        Err(error) => print_line(&format!("Warning: {error:#}.")).map(|()| None),
     }
 }
 
@@ -76,7 +76,7 @@ async fn take(
     let state = read.context("cannot read the cluster metadata")?;
     let mut shelf = BackupDirectory::open(&args.output)?;
     for note in &shelf.notes {
-        print_line(&format!("Mind: {note}."))?;
+        print_line(&format!("Warning: {note}."))?;
     }
     let now = SystemClock::new().now();
     let backup = shelf.add(&state, known.as_ref(), now)?;

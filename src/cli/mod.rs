@@ -127,7 +127,7 @@ enum Command {
     /// List the replicas a diverged broker would lose, and allow it to register.
     ///
     /// For a broker whose registration is blocked because its metadata log is ahead of the controllers: they lost
-    /// their disks, or were restored from a copy. Stop the broker, and run this on its machine. If it would lose
+    /// their disks, or were restored from a copy. Stop the broker, and run this on its host. If it would lose
     /// nothing, it may register at once.
     LetGo(admit_diverged_broker::LetGoArgs),
     /// List stray replicas of a stopped broker, and restore them.

@@ -61,7 +61,7 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let controllers = args.whom.bootstrap_controllers()?;
     let (backups, unusable) = Backup::find_all(&args.from)?;
     for note in unusable {
-        print_line(&format!("Mind: {note}."))?;
+        print_line(&format!("Warning: {note}."))?;
     }
     let newest = backups.first();
     let newest = newest.with_context(|| format!("{} holds no backup", args.from.display()))?;
@@ -184,7 +184,7 @@ fn older_objects<'a>(
         let then = match backup.state() {
             Ok(state) => state.image,
             Err(error) => {
-                print_line(&format!("Mind: skipped a backup: {error:#}."))?;
+                print_line(&format!("Warning: skipped a backup: {error:#}."))?;
                 continue;
             }
         };
@@ -216,7 +216,7 @@ fn holders(plan: &RestorePlan) -> Vec<String> {
     let line = |(broker, holder): (&BrokerId, &RecordHolder)| {
         let topics: Vec<_> = holder.topics.iter().take(SHOWN_MAX).map(String::as_str).collect();
         let before = match holder.has_strays {
-            true => " Before you start it, run `yakt strays` on its machine.",
+            true => " Before you start it, run `yakt strays` on its host.",
             false => "",
         };
         let copy = match holder.is_far_behind {

@@ -55,7 +55,7 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
         data => {
             let warning = data.map(|(directory, meta)| {
                 format!(
-                    "\n{} holds data of cluster {}. YAKt creates a new cluster, whose brokers delete unknown partitions: \
+                    "\n{} holds data of cluster {}. YAKt creates a new cluster, whose brokers drop unknown partitions: \
                      give the broker other log.dirs.",
                     directory.display(),
                     meta.cluster_id,

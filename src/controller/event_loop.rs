@@ -38,7 +38,7 @@ pub struct ControllerLoop {
     disconnects: mpsc::Receiver<DisconnectedBroker>,
     mutations: Arc<Mutex<QuotaBuckets>>,
     observers: Arc<Observers>,
-    /// Whether `QuorumController` was told of diverged brokers.
+    /// Whether `QuorumController` was notified of diverged brokers.
     is_warned: bool,
     meter: ControllerMetrics,
     operator_log: OperatorLog,

@@ -78,7 +78,7 @@ pub(super) fn brokers(records: &[Record], source: ChangeSource) {
     }
 }
 
-/// Why the controller fences a broker by itself, as the end of a log line.
+/// Why the controller fences a broker without a request, as the end of a log line.
 fn fence_reason(source: ChangeSource) -> &'static str {
     match source {
         ChangeSource::BackgroundTask(BackgroundTask::SilentBroker) => " (session timeout)",
@@ -93,8 +93,8 @@ fn fence_reason(source: ChangeSource) -> &'static str {
 pub(super) fn own_passwords(records: &[Record], settings: &Settings) {
     for key in records.iter().filter_map(|record| outdated_login(record, settings)) {
         tracing::warn!(
-            "the committed password of the user in {key} changes. With the one in that key controllers still log in to each other, \
-             and nobody else does. Change it on each controller, with the old one as secondary_password until all have the new one"
+            "the committed password of the user in {key} changes. Controllers still log in to each other with the one in that key, \
+             but other clients cannot. Change it on each controller, with the old one as secondary_password until all have the new one"
         );
     }
 }

@@ -59,7 +59,7 @@ pub enum BackgroundTask {
 }
 
 impl RecordOrigin {
-    /// The origin of records that the controller writes by itself.
+    /// The origin of records that the controller writes without a request.
     pub fn background_task(task: BackgroundTask) -> Self {
         let nobody = Arc::<str>::default;
         Self {

@@ -148,7 +148,8 @@ pub fn read(path: &Path) -> anyhow::Result<SnapshotReader> {
 /// [`read()`].
 pub fn load(path: &Path, id: SnapshotId, side: Option<Bytes>) -> anyhow::Result<Image> {
     let contents = read(path)?;
-    let mut loader = SnapshotLoader::new(id.end_offset, id.epoch, side).context("the side room")?;
+    let mut loader =
+        SnapshotLoader::new(id.end_offset, id.epoch, side).context("the extra state")?;
     for record in contents.head.records() {
         loader.control(&record);
     }

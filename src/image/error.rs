@@ -79,7 +79,7 @@ pub enum ApplyError {
     #[error("{0} does not fit the metadata transaction's state")]
     TransactionOrder(&'static str),
     /// The record changes existing state; snapshots contain only complete objects.
-    #[error("{0} cannot stand in a snapshot")]
+    #[error("{0} is not allowed in a snapshot")]
     NotInSnapshots(&'static str),
 }
 

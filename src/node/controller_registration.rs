@@ -47,7 +47,7 @@ async fn keep_registered<F: Future<Output = Result<()>>>(
     tell: impl Fn() -> F,
 ) {
     // Any registration under this id counts. Otherwise two nodes with the same id would replace each other's
-    // registration for ever.
+    // registration permanently.
     let is_registered = |now: &Arc<PublishedState>| now.image.controller(id).is_some();
     let mut pause = PAUSE_FIRST;
     // A registration that exists at the start is that of the previous process.

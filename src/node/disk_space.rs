@@ -22,7 +22,7 @@ pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
     if let Some(DiskSpace { free, .. }) = DiskSpace::of(directory) {
         ensure!(
             free >= FULL_BYTES,
-            "the disk of {} is full: {} KiB are left. Make room on it, and start again",
+            "the disk of {} is full: {} KiB are left. Free space on it, and start the node again",
             directory.display(),
             free >> 10
         );

@@ -33,9 +33,9 @@ const CLOCK: &str = "clock";
 const ROUND_TRIPS_MIN: u64 = 10;
 /// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
 const PASSING: [(u64, &str); 3] = [
-    (0x0102_1994, "memory (tmpfs), and gone with the next start of the machine"),
-    (0x8584_58f6, "memory (ramfs), and gone with the next start of the machine"),
-    (0x794c_7630, "a container's own layer, and gone with the container: mount a volume"),
+    (0x0102_1994, "memory (tmpfs), and is lost when the host restarts"),
+    (0x8584_58f6, "memory (ramfs), and is lost when the host restarts"),
+    (0x794c_7630, "a container's own layer, and is lost with the container: mount a volume"),
 ];
 
 /// How bad something is.
@@ -43,7 +43,7 @@ const PASSING: [(u64, &str); 3] = [
 pub enum Severity {
     /// It is as it should be.
     Passed,
-    /// It works, or will; somebody should look.
+    /// The node can start, but an operator should check this.
     Warning,
     /// It will not work.
     Error,
@@ -105,7 +105,10 @@ fn configuration(found: &mut Findings, settings: &Settings, is_formatted: bool) 
     for doubt in &settings.formation_errors {
         match is_formatted {
             true => found.add_warning(ABOUT, doubt),
-            false => found.add_error(ABOUT, format!("{doubt}; no cluster is formed so")),
+            false => found.add_error(
+                ABOUT,
+                format!("{doubt}; a new cluster cannot be created with this configuration"),
+            ),
         }
     }
     let refuses_all_brokers = settings.refuses_all_brokers();
@@ -138,10 +141,14 @@ fn examine_directory(found: &mut Findings, settings: &Settings, directory: &Path
     owners(found, directory, &there);
     match MetaProperties::read(directory) {
         Err(error) => return found.add_error(ABOUT, format!("{error:#}")),
-        Ok(None) => found.add_passed(ABOUT, format!("{shown} is not formatted yet, and can be")),
+        Ok(None) => {
+            found.add_passed(ABOUT, format!("{shown} is not formatted yet, and is writable"))
+        }
         Ok(Some(meta)) => match check_owner(directory, &meta, None, settings.node_id) {
             Err(error) => return found.add_error(ABOUT, error.to_string()),
-            Ok(()) => found.add_passed(ABOUT, format!("{shown} is of cluster {}", meta.cluster_id)),
+            Ok(()) => {
+                found.add_passed(ABOUT, format!("{shown} belongs to cluster {}", meta.cluster_id))
+            }
         },
     }
     if let Ok(disk) = statvfs(&there) {
@@ -150,7 +157,7 @@ fn examine_directory(found: &mut Findings, settings: &Settings, directory: &Path
             let free = free >> 20;
             found.add_warning(
                 ABOUT,
-                format!("{shown} has {free} MiB left; a full disk ends the node"),
+                format!("{shown} has {free} MiB left; the node stops when the disk is full"),
             );
         }
     }
@@ -196,7 +203,7 @@ fn user_name(id: u32) -> String {
     found.map_or_else(|| id.to_string(), |user| user[0].to_owned())
 }
 
-/// Whether the listeners can have their ports. They are given back at once, before anybody can connect.
+/// Whether the listeners can have their ports. They are released at once, before a client can connect.
 async fn ports(found: &mut Findings, settings: &Settings, worker: Option<u32>) {
     const ABOUT: &str = "port";
     if let Some(worker) = worker {
@@ -236,7 +243,7 @@ async fn names(found: &mut Findings, settings: &Settings) {
             Err(_) => {
                 found.add_warning(
                     ABOUT,
-                    format!("{host} has no address yet; it is looked for again and again"),
+                    format!("{host} does not resolve yet; the node keeps retrying"),
                 );
                 continue;
             }
@@ -246,8 +253,8 @@ async fn names(found: &mut Findings, settings: &Settings) {
             true => found.add_warning(
                 ABOUT,
                 format!(
-                    "{host} is {} on this machine, where the others cannot reach it: give listeners no host, and \
-                     look at /etc/hosts",
+                    "{host} is {} on this host, where other hosts cannot reach it: remove the host from listeners, and \
+                     check /etc/hosts",
                     addresses[0].ip()
                 ),
             ),
@@ -321,7 +328,7 @@ async fn peers(
             Err(error) if error.chain().any(|it| it.is::<std::io::Error>()) => {
                 found.add_warning(
                     ABOUT,
-                    format!("{error:#}: is it started, and does no firewall stand between?"),
+                    format!("{error:#}. Check that it runs, and that no firewall blocks the port"),
                 );
                 continue;
             }
@@ -353,7 +360,7 @@ async fn peers(
         match own.filter(|own| own.cluster_id != cluster) {
             Some(own) => found.add_error(
                 ABOUT,
-                format!("{address} is of cluster {cluster}, and this node of {}", own.cluster_id),
+                format!("{address} belongs to cluster {cluster}, and this node to {}", own.cluster_id),
             ),
             None if trip * ROUND_TRIPS_MIN > settings.raft_election_max_ms => found.add_warning(
                 ABOUT,
@@ -380,7 +387,7 @@ fn clocks(found: &mut Findings, address: &str, ahead: Millis) {
     found.add_warning(
         CLOCK,
         format!(
-            "it is {by} ms {which} the leader's, as {address} tells it: run a time service on both"
+            "it is {by} ms {which} the leader's, as reported by {address}: synchronize both with NTP"
         ),
     );
 }

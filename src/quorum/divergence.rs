@@ -1,7 +1,7 @@
 //! Tells whether another controller's metadata log and this one's are the same log.
 //!
 //! Raft treats entries with the same term and index as the same entry, and assumes that every voter has a part of one log.
-//! If a majority lost its directories and the cluster was begun anew, two logs exist under one cluster id. Mixing them would
+//! If a majority lost its directories and the cluster was created again, two logs exist under one cluster id. Mixing them would
 //! destroy acknowledged metadata. No epoch occurs in two logs (`membership/skip_used_terms.rs`), so a log is recognized by
 //! the epoch of a record or an entry at its position. All releases keep the start of every epoch, also in snapshots.
 //! So nothing new has to be stored, and a log stays recognizable when it is upgraded, rolled back, recovered or migrated.
@@ -298,7 +298,7 @@ impl Divergence {
         (!others.is_empty()).then(|| {
             format!(
                 "Controller {}{} and {} have different metadata logs of the same cluster. They do not replicate to each \
-                 other or vote for each other. Keep the data directories of all. To choose the log to go on with, stop the \
+                 other or vote for each other. Keep the data directories of all. To choose the log to continue with, stop the \
                  controllers and compare their directories with yakt recover, which changes nothing until it is confirmed",
                 own.node,
                 ends(&self.own_log().position),

@@ -148,7 +148,7 @@ const KINDS: &[ProblemKind] = {
             Critical,
             "controller",
             "This node cannot reach the leader",
-            "Other nodes may do. Check the network between this node and the leader, and the leader's log.",
+            "Other nodes may still reach it. Check the network between this node and the leader, and the leader's log.",
         ),
         kind(
             "diverged_controllers",
@@ -171,7 +171,7 @@ const KINDS: &[ProblemKind] = {
             "broker",
             "{n} ahead of the controllers, and gets no metadata",
             "Are the controllers' real disks mounted? Restore the newest ones; or stop the broker and run \
-             `yakt let-go` on its machine, which lists what it would lose.",
+             `yakt let-go` on its host, which lists what it would lose.",
         ),
         kind(
             "refused_brokers",
@@ -185,7 +185,7 @@ const KINDS: &[ProblemKind] = {
             Critical,
             "broker",
             "{n} alive, but does not read the metadata log",
-            "It serves outdated metadata, and hears of no new topics. See its log.",
+            "It serves outdated metadata, and does not know new topics. See its log.",
         ),
         kind(
             "offline_partitions",
@@ -213,7 +213,7 @@ const KINDS: &[ProblemKind] = {
             Warning,
             "broker",
             "{n} down (fenced)",
-            "Start the broker. If it is gone for good, reassign its replicas and unregister it.",
+            "Start the broker. If it is lost permanently, reassign its replicas and unregister it.",
         ),
         kind(
             "offline_controllers",
@@ -234,14 +234,14 @@ const KINDS: &[ProblemKind] = {
             Warning,
             "controller",
             "{n} short of disk space",
-            "A controller stops when the disk of its metadata log is full. Make room on it.",
+            "A controller stops when the disk of its metadata log is full. Free space on it.",
         ),
         kind(
             "expiring_certificates",
             Warning,
             "controller",
             "{n} about to lose a certificate, which expires within 14 days",
-            "Replace the certificate. A running controller loads the new file by itself.",
+            "Replace the certificate. A running controller loads the new file automatically.",
         ),
         kind(
             "migrated_to_kafka",

@@ -222,7 +222,7 @@ impl SaslClient {
                 ));
             }
             return Err(format!(
-                "it refuses the login as {:?} by {}: the user or its password is another there ({})",
+                "it refuses the login as {:?} by {}: it does not have this user, or has another password ({})",
                 self.login,
                 self.mechanism.name(),
                 bounded(&text)

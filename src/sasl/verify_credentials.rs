@@ -74,7 +74,7 @@ enum MechanismState {
     Again,
     /// SCRAM's proof follows.
     Proof(Box<ScramChallenge>),
-    /// The client was told that its token is invalid, and must acknowledge that.
+    /// The server has replied that its token is invalid, and must acknowledge that.
     Excuse(LoginRejection),
 }
 

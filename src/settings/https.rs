@@ -32,8 +32,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<TlsKeys>, String> {
     }
     if keys.key_store.is_none() {
         return Err(format!(
-            "yakt.http.listeners={listener}: {} must be set, since nobody can connect by TLS to a node without a \
-             certificate",
+            "yakt.http.listeners={listener}: {} must be set, since TLS needs a certificate",
             scoped.name("ssl.keystore.location")
         ));
     }

@@ -30,7 +30,7 @@ pub(super) struct TrustStore {
     members: Vec<CertificateDer<'static>>,
     /// The same certificates as possible issuers.
     signers: Vec<Signer>,
-    /// The authorities that clients are told to choose a certificate by.
+    /// The authorities that the server names, so that clients can choose a certificate.
     hints: Vec<DistinguishedName>,
 }
 

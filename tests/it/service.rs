@@ -42,7 +42,7 @@ fn a_node_is_looked_at_with_a_login_or_without() {
     let here = directory.path();
     secured(here);
     let doctor = printed(run(here, &["doctor", "-c", "node.properties"]));
-    assert!(doctor.contains("data is not formatted yet, and can be"), "{doctor}");
+    assert!(doctor.contains("data is not formatted yet, and is writable"), "{doctor}");
     assert!(!here.join("data").exists(), "it only looks");
 
     let node = Node::start(here, &["run", "node.properties"]);

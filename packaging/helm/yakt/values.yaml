@@ -1,7 +1,7 @@
-# The same for ever: what `yakt random-uuid` or `kafka-storage.sh random-uuid` prints.
+# The output of `yakt random-uuid` or `kafka-storage.sh random-uuid`. Do not change it after installation.
 clusterId: ""
 
-# 1, 3 or 5. It stays what it was when the cluster began.
+# 1, 3 or 5. Do not change it after installation.
 replicas: 3
 
 image:
@@ -17,14 +17,14 @@ nodeIdPrefix: "300"
 # Keys of controller.properties beyond those that this chart sets: TLS, logins, default.replication.factor, ...
 config: {}
 
-# Where certificates and passwords are mounted: each a volume and its mounts, as a pod has them.
+# Volumes, mounts and variables for certificates and passwords, in the syntax of a pod.
 extraVolumes: []
 extraVolumeMounts: []
 extraEnv: []
 
 storage:
   size: 8Gi
-  # The cluster's default by default.
+  # Empty: the default storage class.
   className: ""
 
 resources:
@@ -34,7 +34,7 @@ resources:
   limits:
     memory: 1Gi
 
-# Pods for which nothing else is left may share a zone or a machine: DoNotSchedule lets them wait instead.
+# With ScheduleAnyway, pods share a zone or a node if no other is available. With DoNotSchedule they wait.
 spread:
   zones: ScheduleAnyway
   machines: ScheduleAnyway

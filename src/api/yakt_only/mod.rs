@@ -248,7 +248,7 @@ impl YaktResponse {
 
 impl AnyResponse for YaktResponse {
     fn append_to(&self, _out: &mut BytesMut, _version: i16) -> anyhow::Result<()> {
-        anyhow::bail!("the HTTP door's answers are not Kafka messages")
+        anyhow::bail!("responses to YAKt's own requests are not Kafka messages")
     }
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self

@@ -120,7 +120,7 @@ pub struct ElectionCounts {
     pub eligible: u64,
 }
 
-/// Brokers that the controller fenced by itself.
+/// Brokers that the controller fenced without a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FenceCounts {
     /// Their sessions expired.

@@ -21,7 +21,7 @@ pub(crate) struct EntryJson {
     pub(crate) time: i64,
     /// Epoch of the leader that wrote it.
     epoch: i32,
-    /// Who asked for it; null: the controller did it by itself.
+    /// The principal of the request; null for a change by the controller itself.
     pub(crate) principal: Option<String>,
     /// The client id of the request.
     pub(crate) client_id: Option<String>,
@@ -29,7 +29,7 @@ pub(crate) struct EntryJson {
     pub(crate) host: Option<String>,
     /// Kafka's name of the API, HTTP, or yakt for a command like `yakt restore`.
     pub(crate) api: Option<String>,
-    /// Why the controller did it by itself.
+    /// The reason for a change by the controller itself.
     pub(crate) because: Option<&'static str>,
     /// The event in one line, if it changed many partitions.
     #[schema(required = true)]

@@ -44,7 +44,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "before",
-        about: "true: add the values that stood there before changes of configurations and quotas.",
+        about: "true: add the previous values of changed configurations and quotas.",
         kind: "boolean",
     },
     Parameter {

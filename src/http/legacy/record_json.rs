@@ -114,7 +114,7 @@ struct PartitionFields {
     removing_replicas: Vec<i32>,
     /// Broker ids that it adds.
     adding_replicas: Vec<i32>,
-    /// Broker id; null: nobody.
+    /// Broker id; null: no leader.
     leader: Option<i32>,
     /// Grows with each change.
     partition_epoch: i32,

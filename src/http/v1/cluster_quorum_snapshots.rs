@@ -45,9 +45,9 @@ pub(crate) struct QuorumJson {
     high_watermark: i64,
     /// Whether the positions are those that the leader knows. Other nodes know only few.
     is_complete: bool,
-    /// Those who vote.
+    /// The voters.
     voters: Vec<ReplicaJson>,
-    /// Those who only follow: brokers and nodes that joined.
+    /// The observers: brokers, and controllers that do not vote.
     observers: Vec<ReplicaJson>,
 }
 
@@ -120,7 +120,7 @@ pub(crate) async fn quorum(
     JsonReply::at_end(&now.image, answer)
 }
 
-/// How far a replica is. Times are `None` where nobody knows them.
+/// The log position of a replica. Unknown times are `None`.
 #[derive(Clone, Copy)]
 struct ReplicaPosition {
     end_offset: Offset,
@@ -172,7 +172,7 @@ fn replica(
 pub(crate) struct ClusterJson {
     /// Its id.
     cluster_id: String,
-    /// What people call it: `yakt.cluster.name` of the node that answers.
+    /// Its display name: `yakt.cluster.name` of the node that answers.
     #[schema(required = true)]
     name: Option<String>,
     /// The metadata.version, like 4.3-IV0; null before the first.
@@ -190,7 +190,7 @@ pub(crate) struct ClusterJson {
     topics: usize,
     /// Partitions.
     partitions: usize,
-    /// Partitions that nobody leads.
+    /// Partitions without a leader.
     leaderless_partitions: usize,
     /// Partitions with replicas that are not in sync; what a reassignment adds does not count.
     under_replicated_partitions: usize,

@@ -118,7 +118,7 @@ pub(crate) struct AclEntryJson {
     id: String,
     /// The same in words.
     text: String,
-    /// Whom it is about.
+    /// The principal that it applies to.
     principal: String,
     /// From where; `*`: anywhere.
     host: String,
@@ -160,7 +160,7 @@ pub(crate) struct AclsJson {
     next: Option<usize>,
     /// Principals to which no entry applies, because they may do everything: `super.users` of this controller.
     super_users: Vec<String>,
-    /// Whether everybody may use what no entry is about: `allow.everyone.if.no.acl.found` of this controller.
+    /// Whether all users may access a resource without ACLs: `allow.everyone.if.no.acl.found` of this controller.
     everyone_if_no_acl: bool,
     /// Whether this controller has an authorizer. Without one it applies no entry.
     authorizer: bool,

@@ -54,7 +54,7 @@ impl DryRun {
     }
 }
 
-/// What would come of a request. Ids and places of new things are drawn anew each time.
+/// The result of a dry run. Topic ids and replica placement differ on each call.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct PlanJson {
     /// Kafka's name of the API.

@@ -64,7 +64,7 @@ pub(crate) struct SupportedJson {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub(crate) enum StatusJson {
-    /// Registered by frame, and no heartbeat has unfenced it yet.
+    /// Registered over the Kafka protocol, and no heartbeat has unfenced it yet.
     Init,
     /// Fenced.
     Fenced,
@@ -98,7 +98,7 @@ pub(crate) struct BrokerJson {
     status: StatusJson,
     /// It may neither lead nor be in sync.
     fenced: bool,
-    /// It wants to stop.
+    /// It is in a controlled shutdown.
     in_controlled_shutdown: bool,
     /// Registered over HTTP: it has no session and changes only over HTTP.
     sessionless: bool,
@@ -197,7 +197,7 @@ pub(crate) struct TopicDetailsJson {
     name: String,
     /// Its id.
     id: String,
-    /// What was configured for it; sensitive values are null. Nothing for whoever may not describe configurations.
+    /// What was configured for it; sensitive values are null. Empty for a caller that may not describe configurations.
     config: BTreeMap<String, Option<String>>,
     /// Its partitions by index.
     pub(crate) partitions: Vec<PartitionJson>,
@@ -238,7 +238,7 @@ pub(crate) struct PartitionJson {
     topic_id: String,
     /// Its index.
     partition: i32,
-    /// The broker that leads it; null: nobody.
+    /// The broker that leads it; null: no leader.
     leader: Option<i32>,
     /// Grows with each change of the leader.
     leader_epoch: i32,
@@ -250,7 +250,7 @@ pub(crate) struct PartitionJson {
     isr: Vec<i32>,
     /// Those that may be elected though not in sync.
     elr: Vec<i32>,
-    /// Those that were so last.
+    /// The last known eligible leader replicas.
     last_known_elr: Vec<i32>,
     /// Replicas that a reassignment adds.
     adding: Vec<i32>,
@@ -344,7 +344,7 @@ impl QuotaJson {
 /// A block of producer ids.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ProducerIdsJson {
-    /// Who got it.
+    /// The broker that it was allocated to.
     broker_id: i32,
     /// The epoch it asked with.
     broker_epoch: i64,
@@ -376,7 +376,7 @@ pub(crate) struct AclJson {
     resource_name: String,
     /// 3: literal, 4: prefixed.
     pattern_type: i8,
-    /// Whom it is about.
+    /// The principal that it applies to.
     principal: String,
     /// From where; `*`: anywhere.
     host: String,
@@ -401,7 +401,7 @@ impl From<&AccessControlEntryRecord> for AclJson {
     }
 }
 
-/// A user's SCRAM credential, without what proves it.
+/// A user's SCRAM credential, without its salt and keys.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CredentialJson {
     /// The user.
@@ -427,11 +427,11 @@ impl From<&UserScramCredentialRecord> for CredentialJson {
 pub(crate) struct TokenJson {
     /// Its id.
     token_id: String,
-    /// Whose it is.
+    /// Its owner.
     owner: String,
-    /// Who asked for it.
+    /// The principal that requested it.
     requester: String,
-    /// Who may renew it.
+    /// The principals that may renew it.
     renewers: Vec<String>,
     /// When it was issued, milliseconds since 1970.
     issue_timestamp: i64,

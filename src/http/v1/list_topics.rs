@@ -62,7 +62,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "skip",
-        about: "Leave out so many of the first topics.",
+        about: "Number of topics to skip.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
     },
     Parameter {

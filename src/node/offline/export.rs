@@ -99,7 +99,7 @@ pub(crate) fn write_snapshot(
     output: &Path,
 ) -> Result<PathBuf> {
     let image = &published.image;
-    let metadata_version = image.features().metadata_version().context("the log is empty yet")?;
+    let metadata_version = image.features().metadata_version().context("the log is still empty")?;
     let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
     let path = output.join(id.file_name());
     snapshot_file::write(&path, id, &head, metadata_version, image.records())?;

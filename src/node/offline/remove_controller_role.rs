@@ -54,7 +54,7 @@ impl RoleRemovalPlan {
     pub async fn plan(file: &Path) -> Result<Self> {
         let (server, folder) = stopped_server(file)?;
         let (id, shown) = (server.owner.node_id, folder.display());
-        ensure!(!folder.join(OLD).exists(), "{shown} is a broker's already");
+        ensure!(!folder.join(OLD).exists(), "{shown} already belongs to a broker");
         let copy = KafkaMetadataDir::read(&server.metadata_dir)?;
         let image = copy.image()?;
         ensure!(
@@ -74,7 +74,7 @@ impl RoleRemovalPlan {
         let cluster_id = leader.cluster_id().await?;
         ensure!(
             cluster_id == server.owner.cluster_id,
-            "the controllers have cluster {cluster_id}, and {shown} is of cluster {}",
+            "the controllers have cluster {cluster_id}, and {shown} belongs to cluster {}",
             server.owner.cluster_id
         );
         let next = fetch(&mut leader.connection, leader.epoch, copy.end).await?.next;

@@ -2,7 +2,7 @@
 //!
 //! Directories of earlier releases lack the guard that prevents this (`format/kafka_start_guard.rs`). Such a log is
 //! moved away only if two things hold. It does not continue this cluster: it begins at offset 0, with a batch that is
-//! younger than the last one of YAKt's log, whose times never decrease. And nobody needs it: it has no topics.
+//! younger than the last one of YAKt's log, whose times never decrease. It is not needed: it has no topics.
 //! Otherwise the start is refused, because brokers may hold data of the cluster that the log describes.
 
 use std::fs::{self, File};

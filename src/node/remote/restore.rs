@@ -156,7 +156,7 @@ impl RestorePlan {
                 RemainingRecords::Running(BrokerId(id)) => {
                     self.obstacles.push(format!(
                         "broker {id} still has records of {name}, in directories that end in -stray: stop it, restore \
-                         {name}, run `yakt strays` on its machine, and start it (or add --empty to go without them)"
+                         {name}, run `yakt strays` on its host, and start it (or add --empty to go without them)"
                     ));
                     return;
                 }

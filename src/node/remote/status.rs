@@ -266,7 +266,7 @@ async fn partitions(client: &mut KafkaClient, status: &mut ClusterStatus) -> Res
             .with_partition_index(next.partition_index);
         cursor = Some(next);
     }
-    Err(anyhow!("there are more partitions than can be looked at"))
+    Err(anyhow!("the cluster has more partitions than this command can examine"))
 }
 
 fn refused(code: i16) -> Result<()> {

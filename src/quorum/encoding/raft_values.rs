@@ -176,7 +176,7 @@ pub(crate) fn encode_log_id(id: Option<&LogId>) -> Vec<u8> {
 /// Appends a string of at most 65,535 bytes.
 pub(crate) fn put_string(out: &mut impl BufMut, text: &str) {
     let len = u16::try_from(text.len());
-    out.put_u16(len.expect("settings, format and the Kafka door take only shorter texts"));
+    out.put_u16(len.expect("settings, format and the Kafka listener accept only shorter texts"));
     out.put_slice(text.as_bytes());
 }
 

@@ -1,5 +1,5 @@
 //! Ends the node if one of fjall's threads dies. These threads move data from the journal into tables. If one
-//! of them dies, the thread that writes the log may wait for it for ever.
+//! of them dies, the thread that writes the log may wait for it indefinitely.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;

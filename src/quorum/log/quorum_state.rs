@@ -166,7 +166,7 @@ impl QuorumState {
 
 /// The remedy for a node whose store lost data; it ends every such message. The other nodes may lack the data
 /// as well, so the directory must be kept.
-pub(crate) const REJOIN: &str = "Keep this directory, for it may hold the newest copy of the \
+pub(crate) const REJOIN: &str = "Keep this directory, because it may hold the newest copy of the \
  metadata log. To let this node rejoin while a majority of the others has a leader (yakt \
  status): stop it, rename its metadata directory, format a new one with the same cluster id and \
  --no-initial-controllers, and start it; the leader adds it as a learner and makes it a voter \

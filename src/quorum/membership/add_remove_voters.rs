@@ -2,7 +2,7 @@
 //! directory.
 //!
 //! All these changes except removals end in `MembershipChanges::make_voter`. There are three ways to it: a node that asks
-//! by itself (`join.rs`), an operator's request, and a node that answers the leader under a new directory id, which may
+//! automatically (`join.rs`), an operator's request, and a node that answers the leader under a new directory id, which may
 //! know no server that it could ask.
 //!
 //! Adding a voter again after it lost its directory needs a majority of the others. So this is impossible for one voter

@@ -44,7 +44,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.
 const MISSED_TOLD: u32 = 3;
 
-/// Nodes that start at the same time answer within this time. A node that is gone for good delays this node's
+/// Nodes that start at the same time answer within this time. A node that is lost permanently delays this node's
 /// first vote by it.
 const HEARD_WITHIN: Duration = Duration::from_secs(2);
 /// The interval between two requests to a node that does not answer yet.

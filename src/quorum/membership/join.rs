@@ -3,7 +3,7 @@
 //!
 //! | the node is | it sends | to |
 //! |---|---|---|
-//! | no member, but may join by itself or is expected | Kafka's AddRaftVoter | any configured server, which forwards it |
+//! | no member, but may join automatically or is expected | Kafka's AddRaftVoter | any configured server, which forwards it |
 //! | a member that no leader calls, or that has moved | Moved | the leader, or all members if it knows none |
 //! | no member, and waits until an operator adds it | nothing; it logs what it waits for | |
 //!

@@ -112,7 +112,7 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
     Ok(format!(
         "Node {node} continues with its log, which ends at entry {end}. Start the node. Brokers \
          with later records cannot register, and keep their data: stop each and run `yakt \
-         let-go` on its machine."
+         let-go` on its host."
     ))
 }
 

@@ -140,7 +140,7 @@ fn a_client_says_what_has_to_change() {
         (
             Mechanism::Plain,
             ("listener.name.c.plain.sasl.jaas.config", entry.as_str()),
-            "the user or its password is another there",
+            "it does not have this user, or has another password",
         ),
         (
             Mechanism::ScramSha256,

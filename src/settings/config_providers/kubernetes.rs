@@ -49,7 +49,7 @@ impl fmt::Display for ObjectReference {
 /// One of the two providers.
 pub(super) struct KubernetesProvider {
     kind: ObjectKind,
-    /// Stands between the values if several entries match.
+    /// Separates the values if several entries match.
     separator: String,
 }
 

@@ -38,7 +38,7 @@ enum ValueJson {
     Broker(BrokerJson),
     /// A controller.
     Controller(ControllerJson),
-    /// A topic. How many partitions it has is told by their own changes alone.
+    /// A topic. Its partitions are reported as separate changes.
     Topic {
         /// Its name.
         name: String,

@@ -1,4 +1,4 @@
-//! The bytes of every message between peers, which are these for ever.
+//! The bytes of every message between peers, which must never change.
 
 use super::*;
 use crate::quorum::encoding::log_format_version;
@@ -8,7 +8,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The bytes are these for ever, they are read back as what they were, and no shorter run of
+/// The bytes never change, they are read back as what they were, and no shorter run of
 /// them is.
 #[track_caller]
 fn check<T: std::fmt::Debug>(
