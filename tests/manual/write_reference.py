@@ -208,6 +208,20 @@ class Node:
         self.process.wait(30)
 
 
+# Metrics that the node of this script lacks, because it has neither an authorizer nor a certificate.
+CONDITIONAL_METRICS = [
+    "| `yakt_acls` | gauge |  | Number of ACLs; only with an authorizer |",
+    "| `yakt_authorizations_total` | counter | answer | Authorization decisions of this node, by result; only with an authorizer |",
+    "| `yakt_certificate_end_seconds` | gauge |  | Earliest expiry of this node's certificates, in seconds since 1970; only with TLS |",
+]
+
+
+def missing_metrics(text: str) -> list[str]:
+    """YAKt's own metrics that the source exports and the page lacks."""
+    code = (REPOSITORY / "src" / "http" / "metrics_page.rs").read_text().split("#[cfg(test)]\nmod tests {")[0]
+    return sorted({it for it in re.findall(r'"(yakt_\w+)"', code) if f"| `{it}` |" not in text})
+
+
 def metrics(node: Node) -> str:
     lines = node.ask("GET", "/metrics")[1].splitlines()
     about = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# HELP"))
@@ -229,7 +243,7 @@ def metrics(node: Node) -> str:
     for name in names:
         kind = kinds[name]
         if name == names[len(own)]:
-            text += ["## YAKt", "\n".join(rows), "## Kafka's controller"]
+            text += ["## YAKt", "\n".join(rows + CONDITIONAL_METRICS), "## Kafka's controller"]
             text.append(
                 "Dashboards for Kafka look for some of these names with `_value` at the end, and for quantiles like `_99thpercentile`. They are there, too."
             )
@@ -389,6 +403,7 @@ def main() -> None:
         }
     finally:
         node.stop()
+    failures += [f"CONDITIONAL_METRICS: {it} is missing" for it in missing_metrics(pages["metrics"])]
     for name, text in pages.items():
         file = REFERENCE / f"{name}.md"
         old = file.read_text() if file.exists() else ""
