@@ -144,18 +144,18 @@ enum Command {
         /// The node's properties file, if it has one.
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
-        /// The same.
+        /// The node's properties file, instead of the argument FILE.
         #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
         config: Option<PathBuf>,
     },
     /// Print the script that completes this command line in a shell.
     Completions {
-        /// Which shell.
+        /// The shell.
         shell: clap_complete::Shell,
     },
     /// Write the manual pages into a folder.
     Manual {
-        /// Which folder.
+        /// The output folder.
         folder: PathBuf,
     },
     /// Print the licences of YAKt and of the libraries linked into it.
@@ -169,7 +169,7 @@ struct NodeFile {
     /// The node's properties file.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The same.
+    /// The node's properties file, instead of the argument FILE.
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 }

@@ -38,7 +38,7 @@ pub(super) struct RunArgs {
     /// The node's properties file; the embedded defaults without one.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The same, as yakt format has it.
+    /// The node's properties file, instead of the argument FILE.
     #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
     config: Option<PathBuf>,
     /// For container images: a folder whose server.properties or controller.properties is used, if present.
