@@ -23,6 +23,7 @@ use crate::image::{Partition, TopicView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::moves::other_tools::MoveConflicts;
 use crate::rules::{
     Decision, DecisionContext, RECORDS_PER_DECISION_MAX, new_partitions, reassignment,
 };
@@ -39,12 +40,14 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             may_change_size: self.allow_replication_factor_change,
             records: Vec::new(),
             changed: BTreeMap::new(),
+            conflicts: MoveConflicts::new(ctx.view.image),
         };
         let results = self.topics.iter().map(|topic| work.topic(topic)).collect();
         let response = AlterPartitionReassignmentsResponse::default()
             .with_allow_replication_factor_change(self.allow_replication_factor_change)
             .with_error_message(None)
             .with_responses(results);
+        work.records.extend(work.conflicts.records());
         Ok(Decision::write(work.records, response))
     }
 
@@ -95,9 +98,10 @@ struct Reassignments<'a> {
     /// The partitions after the changes of this request. If a partition is listed again, this state is used.
     /// Kafka uses the state before the request, and then writes contradictory records.
     changed: BTreeMap<(TopicId, PartitionIndex), Partition>,
+    conflicts: MoveConflicts<'a>,
 }
 
-impl Reassignments<'_> {
+impl<'a> Reassignments<'a> {
     fn topic(&mut self, asked: &ReassignableTopic) -> ReassignableTopicResponse {
         let name = asked.name.as_str();
         let Some(topic) = self.ctx.view.image.topic_by_name(name) else {
@@ -110,7 +114,7 @@ impl Reassignments<'_> {
 
     fn alter(
         &mut self,
-        topic: TopicView<'_>,
+        topic: TopicView<'a>,
         asked: &ReassignablePartition,
     ) -> Result<(), Refusal> {
         let index = asked.partition_index;
@@ -130,6 +134,7 @@ impl Reassignments<'_> {
         }
         let changed = partition.merge(&record).map_err(|_| refusal::internal())?;
         self.changed.insert(id, changed);
+        self.conflicts.note(view, asked.replicas.as_deref());
         self.records.push(record.into());
         Ok(())
     }

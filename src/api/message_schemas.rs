@@ -14,6 +14,7 @@
 
 mod field_constructors;
 mod response_bodies;
+mod log_dirs_response;
 mod request_bodies;
 #[cfg(test)]
 mod schema_test;
@@ -22,6 +23,7 @@ pub(super) mod tests;
 
 use request_bodies::SHAPES;
 
+pub use log_dirs_response::LOG_DIRS_RESPONSE;
 pub use response_bodies::ANSWERS;
 
 use crate::ids::varint::{self, VarintError};
@@ -153,7 +155,19 @@ pub fn check_body(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, Malfo
 /// The same, with the size of all fields in bytes.
 fn walk_to_end(key: ApiKey, version: i16, body: &[u8]) -> Result<(usize, usize), MalformedBody> {
     let nowhere = MalformedBody { field: "request", offset: 0, what: SchemaViolation::UnknownApi };
-    let shape = find(key).ok_or(nowhere)?;
+    walk(find(key).ok_or(nowhere)?, version, body)
+}
+
+/// Checks the body of a broker's response in the same way.
+pub fn check_response(
+    shape: &MessageSchema,
+    version: i16,
+    body: &[u8],
+) -> Result<usize, MalformedBody> {
+    walk(shape, version, body).map(|(decoded, _)| decoded)
+}
+
+fn walk(shape: &MessageSchema, version: i16, body: &[u8]) -> Result<(usize, usize), MalformedBody> {
     let flexible = version >= shape.flexible_since;
     let mut walker =
         Walker { rest: body, field: "request", version, flexible, decoded: STRUCT_BYTES };

@@ -30,6 +30,12 @@ pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
         let answer = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
         print_line(&format_controllers(&answer.successors))?;
         ensure!(answer.obstacles.is_empty(), "{}", answer.obstacles.join("; "));
+        if answer.ends_moves {
+            print_line(
+                "The migration ends the decommission or rebalance: running moves continue without a throttle, \
+                 and no others start.",
+            )?;
+        }
         if !answer.is_done {
             return print_line(
                 "No obstacles found. With --yes, these controllers become the quorum, and YAKt's never lead again.",

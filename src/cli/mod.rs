@@ -12,6 +12,7 @@ mod dump;
 mod export;
 mod grafana;
 mod hand_back;
+mod moves;
 mod admit_diverged_broker;
 mod nonblocking_stderr;
 mod stdout_lines;
@@ -70,6 +71,17 @@ enum Command {
         #[command(flatten)]
         node: NodeFile,
     },
+    /// Move all replicas off brokers, so that they can be removed.
+    ///
+    /// Shows what would move, how long it takes and what prevents it. With --yes, the active controller carries it
+    /// out, places no new partitions on these brokers, and unregisters each when it is empty and has stopped.
+    Decommission(moves::DecommissionArgs),
+    /// Spread replicas, bytes and leaders evenly over brokers and racks, for example after a broker was added.
+    ///
+    /// Shows what would move and how long it takes. With --yes, the active controller carries it out.
+    Rebalance(moves::RebalanceArgs),
+    /// Show the progress of a decommission or a rebalance; pause it, resume it, or change its throttle.
+    Moves(moves::MovesArgs),
     /// Print metadata changes as they happen, with the user who made them.
     Tail(tail::TailArgs),
     /// Print the metadata state or log as JSON, one record per line, without secrets.
@@ -254,6 +266,9 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Run(args)) => run::run(&args, log)?,
         Some(Command::Status(args)) => return status::status(&args),
         Some(Command::Doctor { node }) => return doctor::doctor(&node),
+        Some(Command::Decommission(args)) => moves::decommission(&args)?,
+        Some(Command::Rebalance(args)) => moves::rebalance(&args)?,
+        Some(Command::Moves(args)) => moves::moves(&args)?,
         Some(Command::Tail(args)) => tail::tail(&args, log)?,
         Some(Command::Dump(args)) => dump::dump(&args)?,
         Some(Command::Diff(args)) => return diff::diff(&args, log),

@@ -136,12 +136,23 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<R::Response> {
+        let mut body = self.send_for_body(version, request).await?;
+        R::Response::decode(&mut body, version)
+            .with_context(|| format!("{} does not answer", self.address))
+    }
+
+    /// The same, with the body of the response as it was encoded.
+    pub(crate) async fn send_for_body<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> Result<Bytes> {
         let answered = timeout(ANSWER_WITHIN, self.exchange(version, request)).await;
         let answered = answered.context("no answer came in time").and_then(|answer| answer);
         answered.with_context(|| format!("{} does not answer", self.address))
     }
 
-    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {
+    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes> {
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
@@ -170,7 +181,7 @@ impl KafkaClient {
         ensure!(answer.len() == length, "it closed the connection");
         let mut answer = Bytes::from(answer);
         ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
-        R::Response::decode(&mut answer, version)
+        Ok(answer)
     }
 
     /// The shortest of several round trips, because the machine may be busy.

@@ -17,6 +17,7 @@ use futures::FutureExt;
 use tokio::sync::{oneshot, watch};
 
 use super::mailbox::Mailbox;
+use super::move_service::MoveService;
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::{BoxedFuture, ChangeSource, forwarded_request_codec};
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
@@ -77,6 +78,8 @@ pub struct LeaderRouter {
     pub quorum: Arc<dyn AsyncApiHandler>,
     /// The connection to the leader if it is another node.
     pub remote_leader: Arc<dyn RemoteLeader>,
+    /// Plans decommissions and rebalances on this node.
+    pub moves: Arc<MoveService>,
     /// This node's configuration.
     pub settings: Arc<Settings>,
 }
@@ -85,7 +88,7 @@ pub struct LeaderRouter {
 pub enum WriteReply {
     /// This node decides.
     Local(oneshot::Receiver<RequestResult>),
-    /// The request was forwarded.
+    /// The request was forwarded, or is planned before it is decided.
     Remote(BoxedFuture<RequestResult>),
 }
 
@@ -149,7 +152,14 @@ impl LeaderRouter {
         });
         match body {
             Ok(body) => {
-                let answer = self.remote_leader.send(forwarded_request_codec::CHANGE_KEY, body);
+                let key = forwarded_request_codec::CHANGE_KEY;
+                let answer = match &change {
+                    // A plan can take seconds.
+                    YaktRequest::Moves(it) if !it.is_read() => {
+                        self.remote_leader.send_unordered(key, body)
+                    }
+                    _ => self.remote_leader.send(key, body),
+                };
                 self.await_leader(Box::new(change), answer, forwarded_request_codec::take_done)
             }
             Err(refusal) => WriteReply::Remote(Box::pin(ready(refuse(&change, refusal)))),
@@ -158,6 +168,11 @@ impl LeaderRouter {
 
     fn change_here(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let source = if change.is_command() { ChangeSource::Command } else { ChangeSource::Http };
+        if let YaktRequest::Moves(request) = change {
+            let router = self.clone();
+            let answer = async move { router.moves.answer(&router, request, caller, source).await };
+            return WriteReply::Remote(Box::pin(answer));
+        }
         WriteReply::Local(self.mailbox.submit(Box::new(change), caller.into(), source, 0))
     }
 

@@ -9,6 +9,7 @@
 //! | [`mailbox`] | the queues of requests |
 //! | [`leader_router`] [`forwarded_request_codec`] | routes writes to the leader; their encoding |
 //! | [`cluster_health_monitor`] | the problems of the cluster, exchanged between the nodes |
+//! | [`move_service`] | the task of decommissions and rebalances |
 //! | [`event_loop`] | waits for events, runs steps, carries out their effects |
 //! | [`batch_accumulator`] | the record batch of a step |
 //! | [`task_schedule`] | when periodic tasks are due |
@@ -22,6 +23,7 @@ pub mod quorum_controller;
 pub mod mailbox;
 pub mod leader_router;
 pub mod cluster_health_monitor;
+pub mod move_service;
 pub mod forwarded_request_codec;
 mod batch_accumulator;
 mod event_loop_metrics;

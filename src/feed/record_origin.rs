@@ -54,6 +54,8 @@ pub enum BackgroundTask {
     ExpiredTokens,
     /// Replicas that internal topics could not have when they were created.
     InternalTopics,
+    /// Moves of a decommission or a rebalance, and their throttles.
+    PartitionMoves,
     /// A NoOp record, after nothing was written for some time.
     Idle,
 }

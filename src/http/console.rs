@@ -44,6 +44,7 @@ const ASSETS: &[Asset] = assets! {
     "format.js" SCRIPT,
     "live.js" SCRIPT,
     "main.js" SCRIPT,
+    "moves.js" SCRIPT,
     "observable.js" SCRIPT,
     "overview.js" SCRIPT,
     "partitions.js" SCRIPT,

@@ -162,9 +162,20 @@ impl HttpContext {
         plan: DryRunRequest,
         caller: Caller,
     ) -> Result<(DryRunResult, Arc<PublishedState>), HttpError> {
-        match self.write(YaktRequest::DryRun(plan), caller).await {
-            Ok((YaktResponse::Planned(planned), now)) => Ok((planned, now)),
-            Ok(_) => Err(refusal::internal().into()),
+        match self.read_at_leader(YaktRequest::DryRun(plan), caller).await? {
+            (YaktResponse::Planned(planned), now) => Ok((planned, now)),
+            _ => Err(refusal::internal().into()),
+        }
+    }
+
+    /// Sends a request that writes nothing to the leader. Without a response the error is a 503.
+    pub(super) async fn read_at_leader(
+        &self,
+        request: YaktRequest,
+        caller: Caller,
+    ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
+        match self.write(request, caller).await {
+            Ok(answered) => Ok(answered),
             Err(WriteError::Refused(refusal)) if refusal != refusal::outcome_unknown() => {
                 Err(refusal.into())
             }

@@ -40,6 +40,7 @@ use tokio::task::JoinHandle;
 
 use crate::ids::ApiKey;
 use crate::rules::authorize::AclOperation::{Alter, ClusterAction, Describe, DescribeConfigs};
+use crate::rules::moves::report::MovesReport;
 use crate::security::{ListenerSecurity, TokenValidator};
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
@@ -228,6 +229,35 @@ fn routes() -> Vec<Route> {
             .takes(history::state_at::AT)
             .answers::<v1::describe_configs::QuotasJson>()
             .or_csv(csv_format::QUOTAS),
+        Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
+            .describe("The state of decommissions and rebalances: brokers, partitions, progress, and why anything waits.")
+            .answers::<MovesReport>(),
+        Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
+            .describe("Pauses or resumes the moves, or changes their throttle.")
+            .takes(v1::moves::PAUSE)
+            .takes(v1::moves::THROTTLE)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::decommission))
+            .describe("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
+            .takes(v1::moves::DECOMMISSION)
+            .takes(v1::moves::THROTTLE)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::decommission))
+            .describe("Cancels the decommission: running moves are taken back.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::rebalance))
+            .describe("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
+            .takes(v1::moves::REBALANCE)
+            .takes(v1::moves::THROTTLE)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::rebalance))
+            .describe("Cancels the rebalance: running moves are taken back.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
             .describe("Makes a snapshot of the state as it is now.")
             .takes(v1::dry_run::DRY_RUN)

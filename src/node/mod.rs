@@ -9,6 +9,7 @@
 
 mod remote;
 mod offline;
+mod broker_sizes;
 mod certificate_reload;
 mod disk_space;
 mod doctor;
@@ -33,6 +34,7 @@ pub use super::client::kafka_client::BootstrapControllers;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::event_loop::ControllerLoop;
 use crate::controller::leader_router::LeaderRouter;
+use crate::controller::move_service::MoveService;
 use crate::controller::quorum_controller::QuorumController;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
@@ -56,6 +58,7 @@ pub use offline::remove_controller_role::{RoleRemovalPlan, restore_controller_ro
 pub use offline::restore_strays::{FoundStray, StrayReplicas, StrayState};
 pub use offline::stopped_node::{accept_loss, check_log_is_owned, confirm_format};
 use quorum_adapters::{PeerApi, QuorumApi};
+pub use remote::change_moves::change_moves;
 pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};
 pub use remote::restore::{RecordHolder, RestorePlan, RestoreSelection};
 pub use remote::status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
@@ -198,7 +201,10 @@ impl RunningNode {
             settings: Arc::clone(&settings),
             health: Arc::clone(&health),
         };
+        let moves =
+            MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::source(&settings));
         let leader = LeaderRouter {
+            moves: Arc::clone(&moves),
             published: published.clone(),
             mailbox: Arc::new(handle.clone()),
             quorum: Arc::new(members),
@@ -217,6 +223,7 @@ impl RunningNode {
             health: Arc::clone(&health),
         };
         quorum.fault().spawn_vital("the health monitor", health.run(leader.clone()));
+        quorum.fault().spawn_vital("the partition moves", moves.run(leader.clone()));
         let context = WireContext {
             published: published.clone(),
             leader: leader.clone(),

@@ -56,6 +56,7 @@ use openraft::{Raft, ReadPolicy};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::controller::forwarded_request_codec::CHANGE_KEY;
 use crate::controller::leader_router::RemoteLeader;
 use crate::controller::{BoxedFuture, Proposal, QuorumEvent, RaftClient};
 use crate::feed::SuccessorQuorum;
@@ -88,6 +89,8 @@ use publisher::Publisher;
 const BROKEN_CLOSED_WITHIN: Duration = Duration::from_secs(5);
 /// Time limit for a requested snapshot.
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+/// How long the leader may take to ask the brokers for sizes and to plan moves.
+const PLANNED_WITHIN: Duration = Duration::from_secs(20);
 /// Time limit for a connection to a node.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// The interval in which a snapshot is requested again.
@@ -281,7 +284,8 @@ impl RemoteLeader for Quorum {
         let there = settings.controller_quorum_request_timeout_ms.unsigned_abs();
         let patience =
             there.saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
-        let patience = Duration::from_millis(patience);
+        let patience =
+            if key == CHANGE_KEY { PLANNED_WITHIN } else { Duration::from_millis(patience) };
         Box::pin(self.0.forwarder.send_apart(key, body, patience))
     }
 }

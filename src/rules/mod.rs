@@ -13,6 +13,7 @@
 //! | [`broker_crash_detection`] | whether the process of a broker has ended |
 //! | [`block_registration_on_divergence`] [`find_stray_replicas`] [`epoch_jump`] | diverged brokers, stray replicas, and epochs after a recovery |
 //! | [`periodic_tasks`] [`activation_records`] | the controller's own work, and the first records of a leader |
+//! | [`moves`] | decommissions and rebalances |
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
 //! | [`authorize`] | authorization |
 //! | [`acls`] [`derive_scram_keys`] [`delegation_tokens`] | stored security data |
@@ -39,6 +40,7 @@ pub mod client_endpoints;
 pub mod placement;
 pub mod epoch_jump;
 pub mod health;
+pub mod moves;
 pub mod reassignment;
 #[cfg(test)]
 pub(crate) mod test_cluster;

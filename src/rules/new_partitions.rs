@@ -8,6 +8,7 @@ use kafka_protocol::error::ResponseError;
 
 use super::DecisionContext;
 use super::leader_eligibility::{default_directory, is_active, metadata_version};
+use super::moves::intent::{MoveIntent, stored_decommissions};
 use super::placement::{Racks, UsableBroker};
 use crate::features::gate;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
@@ -21,15 +22,20 @@ pub struct RacksMark {
     registrations: Registrations,
     /// Leaving brokers.
     going: BTreeSet<BrokerId>,
+    decommissions: String,
 }
 
 /// The brokers that can get new replicas: all registered ones, including fenced ones, except those that are
 /// leaving or whose directories are all cordoned (`BrokerHeartbeatManager.usableBrokers`, 4.3.1). Kafka
 /// considers only the heartbeats of leaving brokers. YAKt also considers the registration while the broker is
-/// unfenced, because it remains after a change of leader.
+/// unfenced, because it remains after a change of leader, and leaves out brokers that are being decommissioned.
 pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     let going = ctx.soft_state.leaving_brokers();
-    let mark = RacksMark { registrations: ctx.image.registrations(), going: going.clone() };
+    let mark = RacksMark {
+        registrations: ctx.image.registrations(),
+        going: going.clone(),
+        decommissions: stored_decommissions(ctx.image).to_owned(),
+    };
     ctx.soft_state.racks.get(mark, || racks_of(ctx.image, |broker| !going.contains(&broker.id)))
 }
 
@@ -39,7 +45,9 @@ pub fn unfenced_racks(image: &Image) -> Racks {
 }
 
 fn racks_of(image: &Image, is_wanted: impl Fn(&BrokerRegistration) -> bool) -> Racks {
-    let brokers = image.brokers().filter(|broker| is_usable(broker) && is_wanted(broker));
+    let intent = MoveIntent::of(image);
+    let brokers =
+        image.brokers().filter(|it| is_usable(it) && is_wanted(it) && !intent.is_leaving(it.id));
     Racks::of(brokers.map(|broker| UsableBroker {
         id: broker.id,
         rack: broker.rack.as_deref(),
@@ -55,7 +63,8 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
     !is_stopping && has_uncordoned_dirs(broker)
 }
 
-fn has_uncordoned_dirs(broker: &BrokerRegistration) -> bool {
+/// Whether a directory of this broker takes new replicas.
+pub(super) fn has_uncordoned_dirs(broker: &BrokerRegistration) -> bool {
     let Some(cordoned) = &broker.cordoned_log_dirs else {
         return true;
     };

@@ -221,6 +221,20 @@ with_defaults! {
         pub yakt_cluster_name: Option<String> = None,
         /// Whether a broker whose process has ended is fenced without waiting for its session timeout.
         pub yakt_fence_crashed_brokers: bool = true,
+        /// Most partitions that a decommission or a rebalance moves at one time.
+        pub yakt_moves_max: usize = 50,
+        /// The same for the copies to one broker, and for those from one broker.
+        pub yakt_moves_max_per_broker: usize = 5,
+        /// Moves fill a broker's disks to at most this percentage.
+        pub yakt_moves_disk_max_percent: u64 = 80,
+        /// Moves wait this long for a broker that is down.
+        pub yakt_moves_broker_timeout_ms: i64 = 600_000,
+        /// Whether brokers are asked for the sizes of their replicas.
+        pub yakt_moves_sizes: bool = true,
+        /// The client properties for these requests; `None`: PLAINTEXT.
+        pub yakt_moves_client_config: Option<PathBuf> = None,
+        /// The brokers' listener for these requests; `None`: the first one with the client's protocol.
+        pub yakt_moves_listener_name: Option<String> = None,
         /// `yakt.log`: the log filter, in the format of `RUST_LOG`; `None` for the default.
         pub yakt_log: Option<String> = None,
         /// `yakt.log.format`: whether each line of the log is JSON.

@@ -325,6 +325,24 @@ pub static TABLE: &[SupportedKey] = &[
     }, "name of the cluster in the web console, such as production; unset: the cluster id"),
     SupportedKey::flag("yakt.fence.crashed.brokers", |settings, value| settings.yakt_fence_crashed_brokers = value,
         "whether a broker is fenced as soon as its process has ended, and not after broker.session.timeout.ms"),
+    SupportedKey::number("yakt.moves.max", 1..=200, |settings, value| settings.yakt_moves_max = value as usize,
+        "most partitions that a decommission or a rebalance moves at one time"),
+    SupportedKey::number("yakt.moves.max.per.broker", 1..=200, |settings, value| settings.yakt_moves_max_per_broker = value as usize,
+        "most partitions that are copied to one broker, and from one broker, at one time"),
+    SupportedKey::number("yakt.moves.disk.max.percent", 1..=100, |settings, value| settings.yakt_moves_disk_max_percent = value as u64,
+        "moves fill the disks of a broker to at most this percentage"),
+    SupportedKey::number("yakt.moves.broker.timeout.ms", 1_000..=LONG_MAX, |settings, value| settings.yakt_moves_broker_timeout_ms = value,
+        "how long moves wait for a broker that is down, before they are planned without it"),
+    SupportedKey::flag("yakt.moves.sizes", |settings, value| settings.yakt_moves_sizes = value,
+        "ask brokers for the sizes of replicas and for free space during moves; false: balance by count"),
+    SupportedKey::text("yakt.moves.client.config", |settings, value| {
+        settings.yakt_moves_client_config = (!value.is_empty()).then(|| PathBuf::from(value));
+        Ok(())
+    }, "client properties file with the security settings for these requests, as for --command-config; unset: PLAINTEXT"),
+    SupportedKey::text("yakt.moves.listener.name", |settings, value| {
+        settings.yakt_moves_listener_name = (!value.is_empty()).then(|| value.to_owned());
+        Ok(())
+    }, "listener of the brokers for these requests; unset: the first one with the client's security protocol"),
     SupportedKey::text("yakt.log", |settings, value| {
         settings.yakt_log = Some(value.to_owned()).filter(|value| !value.is_empty());
         validate_log_filter::check(value)

@@ -7,6 +7,7 @@ mod https;
 mod limits;
 mod lists;
 mod metrics;
+mod moves;
 mod node;
 mod original;
 mod past;

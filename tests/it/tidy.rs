@@ -24,7 +24,8 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("fjall", &["quorum"]),
     ("lsm_tree", &["quorum"]),
     ("axum", &["http", "node"]),
-    ("utoipa", &["describe", "http"]),
+    // rules: the report of moves is one struct for commands and HTTP.
+    ("utoipa", &["rules", "describe", "http"]),
     ("clap", &["cli"]),
     ("clap_complete", &["cli"]),
     ("clap_mangen", &["cli"]),

@@ -25,7 +25,7 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 [[operations]]
 include-method = ["POST", "DELETE"]
-checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404"]
+checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 """
 TOOL = REPOSITORY / "target" / "compat" / "schemathesis" / "bin" / "st"
 

@@ -319,7 +319,10 @@ class Calls:
         body, query = self.arguments(method, path, operation)
         if path in ("/v1/watch", "/openapi.json", "/metrics", "/v1/snapshots/{id}"):
             return ""
-        url = path.replace("{name}", "orders") + query
+        # These need an operation in progress.
+        if (method, path) == ("POST", "/v1/moves") or (method == "DELETE" and path.startswith("/v1/")):
+            return ""
+        url = path.replace("{name}", "orders").replace("{id}/decommission", "2/decommission") + query
         status, answer = self.node.ask(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")
         option = "" if method == "GET" else f"-X {method} "
@@ -365,6 +368,8 @@ class Calls:
         queries = {
             "/unregister_broker": f"?brokerId={self.broker}",
             "/v1/audit": "?action=topic.create&limit=1",
+            "/v1/brokers/{id}/decommission": "?dry_run=true",
+            "/v1/rebalance": "?dry_run=true",
             "/v1/deltas": "?after=0",
             "/v1/diff": "?from=0",
             "/v1/timeline": "?from=0&slots=1",

@@ -47,7 +47,7 @@ QUESTIONS_WHILE_DOWN: list[tuple[str, list[Step], str, str, str]] = [
     ("which replica is out of sync", ["Topics", "orders"], r"102 \(out of sync\)", "/v1/partitions?topic=orders", '"isr":[101]'),
     ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d", "/v1/brokers?q=fenced", '"changed_at"'),
 ]
-SCREENS = ["", "topics", "topics/orders", "partitions", "brokers", "brokers/101", "controllers", "access", "changes", "difference"]
+SCREENS = ["", "topics", "topics/orders", "partitions", "brokers", "brokers/101", "moves", "controllers", "access", "changes", "difference"]
 
 
 class Look:

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::YaktResponse;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
-use crate::rules::{Decision, DecisionContext};
+use crate::rules::{Decision, DecisionContext, moves};
 
 /// Most controllers in a request.
 const HEIRS_MAX: usize = 15;
@@ -64,9 +64,16 @@ impl MigrateToKafka {
             }
         }
         let is_done = self.is_agreed && obstacles.is_empty();
-        let decision =
-            Decision::answer(YaktResponse::MigrationToKafka { successors, obstacles, is_done });
-        if is_done { Decision { new_controllers: voters, ..decision } } else { decision }
+        // Apache's controllers complete running reassignments, but would never remove their throttles.
+        let records = moves::removal_records(ctx.image);
+        let ends_moves = !records.is_empty();
+        let decision = Decision::answer(YaktResponse::MigrationToKafka {
+            successors,
+            obstacles,
+            is_done,
+            ends_moves,
+        });
+        if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }
 
     fn obstacles_to_all(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
@@ -217,7 +224,8 @@ mod tests {
     /// The obstacles, and the new voters.
     fn decide(fixture: &TestCluster, to: &[i32], is_agreed: bool) -> (Vec<String>, Vec<Voter>) {
         let decision = MigrateToKafka { to: to.to_vec(), is_agreed }.decide(&fixture.ctx(0));
-        let YaktResponse::MigrationToKafka { successors, obstacles, is_done } = decision.response
+        let YaktResponse::MigrationToKafka { successors, obstacles, is_done, .. } =
+            decision.response
         else {
             panic!("it answers something else")
         };

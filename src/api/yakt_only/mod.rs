@@ -19,6 +19,7 @@ mod required_acls;
 mod dry_run;
 mod register_sessionless_broker;
 mod restore_scram_credential;
+mod change_moves;
 
 #[cfg(test)]
 mod tests;
@@ -38,10 +39,12 @@ use crate::image::{BrokerRegistration, Incarnation};
 use crate::records::BrokerEndpoint;
 use crate::refusal::{self, Refusal};
 use crate::rules::find_stray_replicas::ReplicasOnDisk;
+use crate::rules::moves::report::MovesReport;
 use crate::rules::{Decision, DecisionContext};
 
 pub use add_remove_replicas::ChangeReplicas;
 pub use admit_diverged_broker::AdmitDivergedBroker;
+pub use change_moves::{MovesAction, MovesRequest};
 pub use create_empty_topic::CreateEmptyTopic;
 pub use create_one_partition::CreateOnePartition;
 pub use dry_run::{DryRunRequest, DryRunResult};
@@ -94,6 +97,8 @@ pub enum YaktRequest {
     /// Restores a user's SCRAM credential.
     #[serde(rename = "SetUser")]
     RestoreScramCredential(RestoreScramCredential),
+    /// Shows or changes decommissions and rebalances.
+    Moves(MovesRequest),
 }
 
 /// The result of a [`YaktRequest`].
@@ -140,6 +145,9 @@ pub enum YaktResponse {
         obstacles: Vec<String>,
         /// Whether the migration is done.
         is_done: bool,
+        /// Whether it ends a decommission or a rebalance.
+        #[serde(default)]
+        ends_moves: bool,
     },
     /// The topic was restored.
     #[serde(rename = "BroughtBack")]
@@ -149,6 +157,13 @@ pub enum YaktResponse {
     },
     /// The result of a dry run.
     Planned(DryRunResult),
+    /// The state of decommissions and rebalances.
+    Moves {
+        /// The state after the request.
+        report: Box<MovesReport>,
+        /// The obstacle because of which the request is not carried out.
+        refusal: Option<String>,
+    },
     /// The request was refused.
     Refused {
         /// Kafka's error code.
@@ -167,6 +182,7 @@ impl YaktRequest {
                 | Self::MigrateToKafka(_)
                 | Self::RestoreTopic(_)
                 | Self::RestoreScramCredential(_)
+                | Self::Moves(MovesRequest { is_command: true, .. })
         )
     }
 
@@ -209,6 +225,7 @@ impl YaktRequest {
             Self::RestoreTopic(request) => request.decide(ctx),
             Self::DryRun(request) => request.decide(ctx),
             Self::RestoreScramCredential(request) => request.decide(ctx),
+            Self::Moves(request) => request.decide(ctx),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 impl YaktRequest {
     /// Checks the caller's permissions.
     pub fn check(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
-        use AclOperation::{Alter, ClusterAction, Create, Describe};
+        use AclOperation::{Alter, AlterConfigs, ClusterAction, Create, Describe};
         let cluster = |api, operation| check_permission(view, api, operation, AclResource::Cluster);
         match self {
             // A dry run is authorized like its request, when that is decided.
@@ -25,6 +25,12 @@ impl YaktRequest {
             // The same permission as for changing the voters one by one.
             Self::MigrateToKafka(_) => cluster(ApiKey::AddRaftVoter, Alter),
             Self::MoveReplicas(_) => cluster(ApiKey::AlterPartitionReassignments, Alter),
+            Self::Moves(it) if it.is_read() => {
+                cluster(ApiKey::ListPartitionReassignments, Describe)
+            }
+            // Moves are reassignments with throttles.
+            Self::Moves(_) => cluster(ApiKey::AlterPartitionReassignments, Alter)
+                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
             Self::CreateTopic(it) => {

@@ -8,6 +8,7 @@ import { Controllers } from "./controllers.js";
 import { Difference } from "./difference.js";
 import { when } from "./format.js";
 import { followChanges } from "./live.js";
+import { Moves } from "./moves.js";
 import { Overview } from "./overview.js";
 import { Partitions } from "./partitions.js";
 import { ask, html, useAddress, useLive, useRead } from "./request.js";
@@ -23,6 +24,7 @@ const SCREENS = /** @type {const} */ ([
   ["topics", "Topics", "t"],
   ["partitions", "Partitions", "p"],
   ["brokers", "Brokers", "b"],
+  ["moves", "Moves", "v"],
   ["controllers", "Controllers", "q"],
   ["access", "Access", "a"],
   ["changes", "Changes", "c"],
@@ -78,6 +80,8 @@ function Screen({ cluster }) {
       return html`<${Partitions} />`;
     case "brokers":
       return name === "" ? html`<${Brokers} />` : html`<${Broker} key=${name} id=${name} />`;
+    case "moves":
+      return html`<${Moves} />`;
     case "controllers":
       return html`<${Controllers} />`;
     case "access":

@@ -106,6 +106,7 @@ fn reason(task: BackgroundTask) -> &'static str {
         BackgroundTask::UncleanElection => "no in-sync replica was left",
         BackgroundTask::ExpiredTokens => "delegation tokens expired",
         BackgroundTask::InternalTopics => "internal topics can have more replicas",
+        BackgroundTask::PartitionMoves => "decommission or rebalance",
         BackgroundTask::Idle => "periodic no-op record",
     }
 }

@@ -11,4 +11,5 @@ pub(super) mod describe_topics;
 pub(super) mod describe_configs;
 pub(super) mod list_partitions;
 pub(super) mod list_topics;
+pub(super) mod moves;
 mod partition_conditions;

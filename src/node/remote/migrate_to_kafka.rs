@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use tokio::time::{Instant, sleep};
 
-use super::send_to_leader::send_to_leader;
+use super::send_to_leader::send_to_cluster;
 use crate::api::yakt_only::{MigrateToKafka, NewController, YaktRequest, YaktResponse};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
@@ -26,6 +26,8 @@ pub struct MigrationOutcome {
     pub obstacles: Vec<String>,
     /// Whether the quorum was transferred.
     pub is_done: bool,
+    /// Whether the migration ends a decommission or a rebalance.
+    pub ends_moves: bool,
 }
 
 /// Asks the leader what prevents a migration to these controllers, and with `is_agreed` to transfer the
@@ -35,14 +37,10 @@ pub async fn migrate_to_kafka(
     to: Vec<i32>,
     is_agreed: bool,
 ) -> Result<MigrationOutcome> {
-    let asked = controllers.ask_any(async |mut client| client.cluster().await).await;
-    let (cluster_id, leader) = asked.context("no controller answers")?;
-    let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
-    let controllers = BootstrapControllers { servers, security: controllers.security.clone() };
     let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed });
-    match send_to_leader(&controllers, &cluster_id, &request).await? {
-        YaktResponse::MigrationToKafka { successors, obstacles, is_done } => {
-            Ok(MigrationOutcome { successors, obstacles, is_done })
+    match send_to_cluster(controllers, &request).await? {
+        YaktResponse::MigrationToKafka { successors, obstacles, is_done, ends_moves } => {
+            Ok(MigrationOutcome { successors, obstacles, is_done, ends_moves })
         }
         other => bail!("unexpected response from the leader: {other:?}"),
     }

@@ -1,5 +1,6 @@
 //! Commands that ask a running cluster.
 
+pub(super) mod change_moves;
 pub(super) mod migrate_to_kafka;
 mod find_deleted_topic_replicas;
 pub(super) mod restore;

@@ -24,6 +24,7 @@ use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset};
 use crate::image::{Image, PartitionView, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
+use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
 const AT_ONCE_MAX: usize = 5_000;
@@ -88,14 +89,15 @@ impl RestorePlan {
         }
         let is_wanted = |name: &str| wanted.topics.as_ref().is_none_or(|it| it.contains(name));
         let deleted = DeletedPartitions::between(then, now);
+        let configs = ConfigsWithoutMoves::of(then);
         for topic in then.topics().filter(|it| is_wanted(it.name())) {
-            plan.add_topic(then, now, topic, &deleted, wanted.is_empty_accepted);
+            plan.add_topic(&configs, now, topic, &deleted, wanted.is_empty_accepted);
         }
         if wanted.acls {
             plan.acls.extend(then.acls().filter(|it| !now.has_acl(it)).map(|it| it.value.clone()));
         }
         if wanted.configs {
-            plan.add_configs(then, now);
+            plan.add_configs(then, &configs, now);
         }
         if wanted.users {
             plan.add_users(then, now);
@@ -123,7 +125,7 @@ impl RestorePlan {
     /// did not reach.
     fn add_topic(
         &mut self,
-        then: &Image,
+        configs: &ConfigsWithoutMoves<'_>,
         now: &Image,
         topic: TopicView<'_>,
         deleted: &DeletedPartitions<'_>,
@@ -190,10 +192,7 @@ impl RestorePlan {
             let stopped_at = now.broker(broker).map_or(0, |it| it.stamp.offset);
             holder.is_far_behind |= now.end_offset() - stopped_at > RECORDS_IN_ONE_FETCH;
         }
-        let configs = then.config(&ConfigResource::topic(&name));
-        let configs = configs.iter().flat_map(|it| it.iter());
-        let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let mut configs: BTreeMap<_, _> = configs.collect();
+        let mut configs = configs.get(&ConfigResource::topic(&name));
         if partitions.iter().any(|it| !it.holders.is_empty()) {
             // The remaining records are all that is left: tiered storage was emptied with the topic, and records
             // may have grown older than the retention.
@@ -203,8 +202,8 @@ impl RestorePlan {
         self.topics.push(RestoreTopic { name, topic_id: topic.id(), configs, partitions });
     }
 
-    fn add_configs(&mut self, then: &Image, now: &Image) {
-        for (resource, before) in then.configs() {
+    fn add_configs(&mut self, then: &Image, configs: &ConfigsWithoutMoves<'_>, now: &Image) {
+        for (resource, _) in then.configs() {
             // A restored topic brings its own configuration. A new topic of the same name keeps the one that
             // it has.
             let id = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
@@ -212,12 +211,8 @@ impl RestorePlan {
                 continue;
             }
             let today = now.config(resource);
-            let is_other = |(key, value): &(&str, &str)| {
-                today.and_then(|today| today.get(key)) != Some(*value)
-            };
-            let keys = before.iter().filter(is_other);
-            let keys: BTreeMap<_, _> =
-                keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            let mut keys = configs.get(resource);
+            keys.retain(|key, value| today.and_then(|today| today.get(key)) != Some(value));
             if !keys.is_empty() {
                 self.configs.insert(resource.clone(), keys);
             }

@@ -10,6 +10,18 @@ use crate::quorum;
 use crate::rules::Caller;
 use crate::sockets::host_name;
 
+/// Asks for the cluster id and the leader, and sends the request there first.
+pub(crate) async fn send_to_cluster(
+    controllers: &BootstrapControllers,
+    change: &YaktRequest,
+) -> Result<YaktResponse> {
+    let asked = controllers.ask_any(async |mut client| client.cluster().await).await;
+    let (cluster_id, leader) = asked.context("no controller answers")?;
+    let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
+    let controllers = BootstrapControllers { servers, security: controllers.security.clone() };
+    send_to_leader(&controllers, &cluster_id, change).await
+}
+
 /// Tries the servers one after another until the leader decides the request.
 pub(crate) async fn send_to_leader(
     controllers: &BootstrapControllers,

@@ -44,7 +44,7 @@ const HOSTS_SINCE: u8 = 2;
 /// The API number of an origin that came over HTTP.
 const API_HTTP: i16 = -2;
 const API_COMMAND: i16 = -11;
-const CHORES: [(i16, BackgroundTask); 10] = [
+const CHORES: [(i16, BackgroundTask); 11] = [
     (-1, BackgroundTask::Unknown),
     (-3, BackgroundTask::Term),
     (-4, BackgroundTask::SilentBroker),
@@ -55,6 +55,7 @@ const CHORES: [(i16, BackgroundTask); 10] = [
     (-9, BackgroundTask::InternalTopics),
     (-10, BackgroundTask::Idle),
     (-12, BackgroundTask::CrashedBroker),
+    (-13, BackgroundTask::PartitionMoves),
 ];
 
 /// An entry as it is stored.
@@ -430,6 +431,7 @@ mod tests {
             (ChangeSource::BackgroundTask(BackgroundTask::InternalTopics), "ffff", "fff7"),
             (ChangeSource::BackgroundTask(BackgroundTask::Idle), "ffff", "fff6"),
             (ChangeSource::BackgroundTask(BackgroundTask::CrashedBroker), "ffff", "fff4"),
+            (ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves), "ffff", "fff3"),
         ] {
             let host = "h".into();
             let origins = [(

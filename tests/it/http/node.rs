@@ -10,6 +10,7 @@ use yakt::controller::cluster_health_monitor::HealthMonitor;
 use yakt::controller::event_loop::ControllerLoop;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
 use yakt::controller::mailbox::{ControllerHandle, Mailbox};
+use yakt::controller::move_service::MoveService;
 use yakt::controller::quorum_controller::QuorumController;
 use yakt::controller::{
     BoxedFuture, ChangeSource, Proposal, ProposalOutcome, QuorumEvent, RaftClient,
@@ -164,6 +165,7 @@ fn context(
     let feed = FetchServer::new(published.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
     let settings = Arc::new(settings);
     let leader = LeaderRouter {
+        moves: MoveService::new(Arc::clone(&clock), None),
         published: published.clone(),
         mailbox: Arc::new(mailbox.clone()),
         quorum: Arc::new(NoLeader),

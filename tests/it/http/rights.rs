@@ -72,6 +72,24 @@ async fn no_route_is_without_its_need() {
 }
 
 #[tokio::test]
+async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
+    for operations in [
+        [AclOperation::Alter, AclOperation::AlterConfigs],
+        [AclOperation::AlterConfigs, AclOperation::Alter],
+    ] {
+        let node = authorized().await;
+        set_password(&node, "alice", "a").await;
+        for (operation, status) in operations.into_iter().zip([403, 200]) {
+            allow(&node, "alice", operation, None).await;
+            assert_eq!(
+                ask(&node, ("alice", "a"), "POST", "/v1/rebalance", "").await.status,
+                status
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn acls_say_what_is_shown_and_written() {
     let node = authorized().await;
     set_password(&node, "alice", "a").await;

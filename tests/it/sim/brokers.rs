@@ -8,9 +8,12 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, CreateTopicsResponse, DeleteTopicsResponse,
 };
+use yakt::api::yakt_only::{MovesRequest, YaktRequest};
 use yakt::api::{AnyWriteRequest, erase};
 use yakt::controller::quorum_controller::RequestResult;
 use yakt::ids::{BrokerId, Uuid};
+use yakt::image::{Image, Partition};
+use yakt::rules::moves::round::MoveRound;
 use yakt::time_and_random::Ticks;
 
 use super::world::World;
@@ -30,6 +33,8 @@ pub(super) enum Asked {
     DeleteTopic { name: String },
     ProducerIds { broker: usize, epoch: i64 },
     ShrinkIsr { request: AlterPartitionRequest },
+    Moves(MovesRequest),
+    MoveRound(MoveRound),
 }
 
 impl Asked {
@@ -66,6 +71,8 @@ impl Asked {
                 (erase(request), 0)
             }
             Self::ShrinkIsr { request } => (erase(request.clone()), 3),
+            Self::Moves(request) => (Box::new(YaktRequest::Moves(request.clone())), 0),
+            Self::MoveRound(round) => (Box::new(round.clone()), 0),
         }
     }
 }
@@ -195,7 +202,7 @@ impl Deeds {
                     }
                 }
             }
-            Asked::ShrinkIsr { .. } => {}
+            Asked::ShrinkIsr { .. } | Asked::Moves(_) | Asked::MoveRound(_) => {}
         }
     }
 }
@@ -221,7 +228,10 @@ impl World {
 
     /// A random broker does what it has to do next.
     pub(super) fn broker_acts(&mut self) {
-        let broker = self.random.below(BROKERS);
+        self.act_as(self.random.below(BROKERS));
+    }
+
+    pub(super) fn act_as(&mut self, broker: usize) {
         let process = self.deeds.brokers[broker].clone();
         if !process.alive {
             return;
@@ -260,6 +270,35 @@ impl World {
         }
     }
 
+    /// Kills a broker, or starts it unless it runs and is registered.
+    pub(super) fn set_running(&mut self, broker: usize, runs: bool) {
+        let incarnation = Some(self.random.uuid());
+        let registered = self.nodes[0].applied.image.broker(id(broker)).map(|it| it.epoch);
+        let process = &mut self.deeds.brokers[broker];
+        let is_stale = process.epoch.is_some() && process.epoch != registered;
+        if !runs {
+            *process = Broker::default();
+        } else if !process.alive || is_stale {
+            *process = Broker { alive: true, incarnation, ..Broker::default() };
+        }
+    }
+
+    /// The leaders of all partitions take the replicas of running, active brokers into the ISR.
+    pub(super) fn catch_up_followers(&mut self) {
+        let place = self.believed_leader();
+        let image = self.nodes[place].applied.image.clone();
+        for partition in image.partitions().map(|it| it.to_owned()) {
+            let Some(leader) = partition.leader.and_then(|it| image.broker(it)) else { continue };
+            let mut isr = partition.replicas.clone();
+            isr.retain(|it| image.broker(*it).is_some_and(|it| it.is_active()));
+            isr.retain(|it| self.deeds.brokers[it.0 as usize - 1].alive);
+            if isr.len() > partition.isr.len() {
+                let request = alter_isr(&image, &partition, isr, leader.id, leader.epoch);
+                self.ask(place, Asked::ShrinkIsr { request });
+            }
+        }
+    }
+
     fn some_broker(&self) -> Option<(usize, i64)> {
         let broker = self.random.below(BROKERS);
         Some((broker, self.deeds.brokers[broker].epoch?))
@@ -276,23 +315,32 @@ impl World {
         let led_by_it = led.get(self.random.below(led.len()))?;
         let full = self.random.below(2) == 0;
         let isr = if full { led_by_it.replicas.clone() } else { vec![id(broker)] };
-        let isr = isr.into_iter().map(|member| {
-            let epoch = image.broker(member).map_or(-1, |broker| broker.epoch);
-            BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
-        });
-        let partition = PartitionData::default()
-            .with_partition_index(led_by_it.index)
-            .with_leader_epoch(led_by_it.leader_epoch)
-            .with_partition_epoch(led_by_it.partition_epoch)
-            .with_new_isr_with_epochs(isr.collect());
-        let topic =
-            TopicData::default().with_topic_id(led_by_it.topic_id).with_partitions(vec![partition]);
-        let request = AlterPartitionRequest::default()
-            .with_broker_id(id(broker))
-            .with_broker_epoch(epoch)
-            .with_topics(vec![topic]);
-        Some(request)
+        Some(alter_isr(image, led_by_it, isr, id(broker), epoch))
     }
+}
+
+fn alter_isr(
+    image: &Image,
+    led_by_it: &Partition,
+    isr: Vec<BrokerId>,
+    leader: BrokerId,
+    epoch: i64,
+) -> AlterPartitionRequest {
+    let isr = isr.into_iter().map(|member| {
+        let epoch = image.broker(member).map_or(-1, |broker| broker.epoch);
+        BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
+    });
+    let partition = PartitionData::default()
+        .with_partition_index(led_by_it.index)
+        .with_leader_epoch(led_by_it.leader_epoch)
+        .with_partition_epoch(led_by_it.partition_epoch)
+        .with_new_isr_with_epochs(isr.collect());
+    let topic =
+        TopicData::default().with_topic_id(led_by_it.topic_id).with_partitions(vec![partition]);
+    AlterPartitionRequest::default()
+        .with_broker_id(leader)
+        .with_broker_epoch(epoch)
+        .with_topics(vec![topic])
 }
 
 pub(super) fn id(broker: usize) -> BrokerId {

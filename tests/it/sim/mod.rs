@@ -16,12 +16,14 @@
 //! | `log` | raft as the controllers see it: terms, commitment, what a change of leader cuts off |
 //! | `brokers` | brokers and clients: what is asked, what was answered |
 //! | `observers` | brokers that fetch the log, answered by the real rules of Fetch |
+//! | `moves` | a decommission in this world |
 //! | `invariants` | what must be true whatever happens |
 //! | `tally` | how often each fault came up |
 
 mod brokers;
 mod invariants;
 mod log;
+mod moves;
 mod node;
 mod observers;
 mod tally;

@@ -121,16 +121,7 @@ impl World {
             self.elect();
         }
         for round in 0..220 {
-            self.pass_proposals(true);
-            self.log.committed = self.log.entries.len();
-            for place in 0..NODES {
-                self.learn(place);
-                while self.apply_one(place) {}
-            }
-            self.pass_news(true);
-            self.look_into_mailboxes(true);
-            self.answer_barriers(true);
-            self.collect_answers();
+            self.deliver_everything();
             // At the end nothing new is begun.
             if round < 200 {
                 self.pass_time(20);
@@ -139,6 +130,20 @@ impl World {
         for _ in 0..200 {
             self.observe();
         }
+    }
+
+    /// Commits and applies all proposals, and delivers all requests and responses.
+    pub(super) fn deliver_everything(&mut self) {
+        self.pass_proposals(true);
+        self.log.committed = self.log.entries.len();
+        for place in 0..NODES {
+            self.learn(place);
+            while self.apply_one(place) {}
+        }
+        self.pass_news(true);
+        self.look_into_mailboxes(true);
+        self.answer_barriers(true);
+        self.collect_answers();
     }
 
     /// The last events, oldest first.
@@ -265,7 +270,7 @@ impl World {
     }
 
     /// Moves the clocks and lets every controller do what is due.
-    fn pass_time(&mut self, ms: i64) {
+    pub(super) fn pass_time(&mut self, ms: i64) {
         self.now.millis += ms;
         self.now.ticks = self.now.ticks.plus_ms(ms);
         for place in 0..NODES {

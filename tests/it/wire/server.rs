@@ -17,6 +17,7 @@ use yakt::api::{AnyResponse, AnyWriteRequest, ApiResult};
 use yakt::controller::forwarded_request_codec::CALL_KEY;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
 use yakt::controller::mailbox::Mailbox;
+use yakt::controller::move_service::MoveService;
 use yakt::controller::quorum_controller::{RequestResult, RequestTimes};
 use yakt::controller::{BoxedFuture, ChangeSource};
 use yakt::features::METADATA_VERSION;
@@ -105,6 +106,7 @@ impl Server {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let feed = FetchServer::new(published.clone(), Arc::clone(&clock), "", 2_000);
         let leader = LeaderRouter {
+            moves: MoveService::new(Arc::clone(&clock), None),
             published: published.clone(),
             mailbox: fakes.clone(),
             quorum: fakes.clone(),

@@ -18,6 +18,7 @@ use yakt::controller::cluster_health_monitor::HealthMonitor;
 use yakt::controller::event_loop::ControllerLoop;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
 use yakt::controller::mailbox::ControllerHandle;
+use yakt::controller::move_service::MoveService;
 use yakt::controller::quorum_controller::QuorumController;
 use yakt::controller::{BoxedFuture, Proposal, RaftClient};
 use yakt::feed::PublishedState;
@@ -85,6 +86,7 @@ fn context() -> HttpContext {
     let feed = FetchServer::new(published.clone(), Arc::clone(&clock), "a cluster", 2_000);
     let (mailbox, settings) = (nobody(&settings), Arc::new(settings));
     let leader = LeaderRouter {
+        moves: MoveService::new(Arc::clone(&clock), None),
         published: published.clone(),
         mailbox: Arc::new(mailbox.clone()),
         quorum: Arc::new(Elsewhere),

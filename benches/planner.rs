@@ -1,0 +1,181 @@
+//! Time and memory of plans for 1,000 brokers and a million partitions with three replicas, and of one round.
+//!
+//! `cargo bench --bench planner` runs each case in a process of its own. Memory is the peak of resident memory beyond
+//! the image and the sizes. It fails if a plan takes more than 2 s or 100 MB. A number as argument after `--` is another
+//! number of partitions.
+
+#![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
+
+use std::collections::BTreeSet;
+use std::process::{Command, ExitCode};
+use std::time::Instant;
+
+use kafka_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_protocol::messages::{DescribeLogDirsResponse, TopicName};
+use yakt::ids::{BrokerId, QuorumView, Stamp, Uuid};
+use yakt::image::Image;
+use yakt::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
+use yakt::rules::moves::intent::{Decommission, MoveIntent};
+use yakt::rules::moves::scheduler::MoveScheduler;
+use yakt::rules::moves::sizes::ReplicaSizes;
+use yakt::rules::moves::{MoveContext, planner};
+use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, SoftStateChange};
+use yakt::settings::Settings;
+use yakt::time_and_random::{RandomSource, Ticks};
+
+const BROKERS: usize = 1_000;
+const RACKS: usize = 3;
+const PARTITIONS_PER_TOPIC: usize = 100;
+const SECONDS_MAX: f64 = 2.0;
+const MEGABYTES_MAX: f64 = 100.0;
+
+/// A name, the number of empty brokers, and the number of decommissioned ones; without those it is a rebalance.
+const CASES: [(&str, usize, i32); 4] = [
+    ("decommission of 1 broker", 0, 1),
+    ("decommission of 50 brokers", 0, 50),
+    ("rebalance without a new broker", 0, 0),
+    ("rebalance with 50 new brokers", 50, 0),
+];
+
+fn main() -> ExitCode {
+    let mut numbers = std::env::args().filter_map(|arg| arg.parse::<usize>().ok());
+    let partitions = numbers.next().unwrap_or(1_000_000);
+    if let Some(case) = numbers.next() {
+        return measure(partitions, CASES[case]);
+    }
+    println!("{BROKERS} brokers in {RACKS} racks, {partitions} partitions with 3 replicas");
+    let this = std::env::current_exe().expect("a process knows its file");
+    let run = |case: usize| {
+        Command::new(&this).args([partitions, case].map(|it| it.to_string())).status()
+    };
+    let failed = (0..CASES.len()).filter(|case| !run(*case).is_ok_and(|it| it.success())).count();
+    ExitCode::from(failed as u8)
+}
+
+fn measure(partitions: usize, (name, empty, leaving): (&str, usize, i32)) -> ExitCode {
+    let mut image = cluster(partitions, BROKERS - empty);
+    let intent = MoveIntent {
+        decommissions: (0..leaving).map(|id| (BrokerId(id), Decommission::default())).collect(),
+        rebalance: (leaving == 0).then(BTreeSet::new),
+        ..MoveIntent::default()
+    };
+    intent.records(&image).into_iter().for_each(|record| apply(&mut image, record));
+    let (sizes, settings, quorum) = (sizes(&image), Settings::default(), QuorumView::default());
+    let (caller, random) = (Caller::internal(), || RandomSource::seeded(1));
+    let view = ReadContext {
+        image: &image,
+        quorum: &quorum,
+        caller: &caller,
+        settings: &settings,
+        version: 0,
+        random,
+    };
+    let ctx = MoveContext { view, intent: &intent, sizes: &sizes, now: 0 };
+
+    // Resets the peak.
+    std::fs::write("/proc/self/clear_refs", "5").ok();
+    let (before, start) = (status_megabytes("VmRSS:"), Instant::now());
+    let plan = planner::plan(&ctx, &BTreeSet::new());
+    let (seconds, megabytes) = (start.elapsed().as_secs_f64(), status_megabytes("VmHWM:") - before);
+    assert!(plan.obstacles.is_empty(), "{:?}", plan.obstacles);
+
+    let mut scheduler = MoveScheduler::default();
+    scheduler.next_round(&ctx);
+    let start = Instant::now();
+    let (round, _) = scheduler.next_round(&ctx);
+    let scheduled_ms = start.elapsed().as_secs_f64() * 1e3;
+    let mut soft_state = LeaderSoftState::default();
+    soft_state.apply(SoftStateChange::Heartbeat {
+        broker: BrokerId(0),
+        epoch: 0,
+        at: Ticks(0),
+        metadata_offset: 0,
+    });
+    let start = Instant::now();
+    let decision = round.decide(&DecisionContext {
+        view,
+        soft_state: &soft_state,
+        now: 0,
+        ticks: Ticks(0),
+        random: &random(),
+    });
+    println!(
+        "{name}: {} moves planned in {seconds:.2} s and {megabytes:.0} MB; a round takes {scheduled_ms:.1} ms beside the \
+         controller, and {:.2} ms in it for {} records",
+        plan.moves.len(),
+        start.elapsed().as_secs_f64() * 1e3,
+        decision.records.len()
+    );
+    ExitCode::from(u8::from(seconds > SECONDS_MAX || megabytes > MEGABYTES_MAX))
+}
+
+/// Each partition has one replica in each rack, on random brokers among the first `used`.
+fn cluster(partitions: usize, used: usize) -> Image {
+    let (mut image, random) = (Image::default(), RandomSource::seeded(1));
+    for id in 0..BROKERS {
+        let (broker_id, incarnation_id) = (BrokerId(id as i32), Uuid::from_u128(1 + id as u128));
+        let rack = Some(format!("rack-{}", id % RACKS));
+        apply(
+            &mut image,
+            RegisterBrokerRecord {
+                broker_id,
+                incarnation_id,
+                rack,
+                fenced: false,
+                ..Default::default()
+            }
+            .into(),
+        );
+    }
+    for number in 0..partitions {
+        let (topic, index) = (number / PARTITIONS_PER_TOPIC, number % PARTITIONS_PER_TOPIC);
+        let topic_id = Uuid::from_u128(1 << 100 | topic as u128);
+        if index == 0 {
+            apply(&mut image, TopicRecord { name: format!("topic-{topic}"), topic_id }.into());
+        }
+        let broker = |place| {
+            BrokerId((random.below(used / RACKS) * RACKS + (number + place) % RACKS) as i32)
+        };
+        let replicas: Vec<_> = (0..RACKS).map(broker).collect();
+        let (partition_id, isr, leader) = (index as i32, replicas.clone(), replicas[0]);
+        apply(
+            &mut image,
+            PartitionRecord { partition_id, topic_id, replicas, isr, leader, ..Default::default() }
+                .into(),
+        );
+    }
+    image
+}
+
+fn apply(image: &mut Image, record: Record) {
+    image.apply(&record, Stamp { offset: image.end_offset(), time: 0 }).expect("the record fits");
+}
+
+/// The partitions of a topic have one size, between 1 MB and 16 GB.
+fn sizes(image: &Image) -> ReplicaSizes {
+    let mut sizes = ReplicaSizes::new(0);
+    for broker in image.brokers() {
+        let topics = image.partitions_on_broker(broker.id, Default::default()).map(|it| {
+            let replica = DescribeLogDirsPartition::default().with_partition_index(it.index());
+            let replica = replica.with_partition_size(1_000_000 << (it.topic_id().as_u128() % 15));
+            let name = TopicName(it.topic_name().to_owned().into());
+            DescribeLogDirsTopic::default().with_name(name).with_partitions(vec![replica])
+        });
+        let dir =
+            DescribeLogDirsResult::default().with_total_bytes(1 << 46).with_usable_bytes(1 << 45);
+        let dirs = vec![dir.with_topics(topics.collect())];
+        sizes.add(image, broker.id, &DescribeLogDirsResponse::default().with_results(dirs));
+    }
+    sizes
+}
+
+/// A line of `/proc/self/status`; 0 on other systems than Linux.
+fn status_megabytes(key: &str) -> f64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let kibibytes = status
+        .lines()
+        .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse::<f64>().ok());
+    kibibytes.unwrap_or(0.0) * 1024.0 / 1e6
+}

@@ -1,0 +1,129 @@
+"""Clusters of stock brokers for the cases of `yakt decommission`, `yakt rebalance` and `yakt moves`."""
+
+import json
+import re
+import subprocess
+import urllib.request
+from typing import Any
+
+import clients
+from confluent_kafka import Producer
+from stock import PATIENCE_SECONDS, YAKT, Cluster, note, older_version, say, until
+
+Json = dict[str, Any]
+MB = 1_000_000
+# Brokers enforce a throttle over several fetches and seconds. With little data, both must be small for it to show.
+BROKER = {
+    "replica.fetch.max.bytes": 65_536,
+    "replica.fetch.response.max.bytes": 131_072,
+    "replica.fetch.backoff.ms": 200,
+    "replication.quota.window.num": 3,
+    "log.index.size.max.bytes": 65_536,
+    "file.delete.delay.ms": 1_000,
+    "log.segment.delete.delay.ms": 1_000,
+    "broker.rack": None,
+}
+
+
+class MovesCluster(Cluster):
+    """A cluster with the commands of moves, and with what they must leave behind."""
+
+    def common(self) -> Json:
+        """The disk of the machine may be fuller than moves allow by default."""
+        return super().common() | {"yakt.moves.disk.max.percent": 100}
+
+    def start_brokers(self, releases: dict[int, str | None], **more: object) -> None:
+        """Starts brokers of these releases; None is the newest."""
+        for id, release in releases.items():
+            self.add_broker(id, wait=False, version=release and older_version(release), **(BROKER | more))
+        self.await_brokers()
+
+    def run(self, command: str, *words: str) -> subprocess.CompletedProcess[str]:
+        """A command for this cluster; the first word of `decommission` names its brokers."""
+        place = 1 if command == "decommission" else 0
+        line = [YAKT, command, *words[:place], self.at_controllers, *words[place:]]
+        return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
+
+    def command(self, *words: str) -> str:
+        done = self.run(*words)
+        note(f"yakt {' '.join(words)}\n{done.stdout}{done.stderr}")
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def report(self, *words: str) -> Json:
+        return json.loads(self.command(*words, "--json"))
+
+    def ask(self, path: str, method: str = "GET") -> Json:
+        """The answer of a follower, if there is one."""
+
+        def answer() -> Json | None:
+            leader = self.leading()
+            node = min(self.running(self.controllers), key=lambda id: id == leader)
+            request = urllib.request.Request(f"http://{self.http[node]}{path}", method=method)
+            try:
+                with urllib.request.urlopen(request, timeout=30) as response:
+                    return json.load(response)
+            except OSError as error:
+                note(f"{path}: {error}")
+                return None
+
+        return until(f"{path} is answered", answer, 60)
+
+    def await_state(self, state: str, seconds: int = PATIENCE_SECONDS) -> Json:
+        def reached() -> Json | None:
+            report = self.ask("/v1/moves")
+            assert report["partitions_moving"] <= 50
+            return report if report["state"] == state else None
+
+        return until(f"the moves are {state}", reached, seconds)
+
+    def await_copies(self) -> list[Json]:
+        """The running moves, as soon as there are any."""
+
+        def running() -> list[Json]:
+            return [it for it in self.ask("/v1/moves")["moves"] if it["state"] == "moving"]
+
+        return until("a partition moves", running)
+
+    def partitions(self, query: str = "") -> list[Json]:
+        return self.ask(f"/v1/partitions?consistent=true&limit=1000&{query}")["partitions"]
+
+    def replicas(self) -> dict[tuple[str, int], list[int]]:
+        return {(it["topic"], it["partition"]): it["replicas"] for it in self.partitions()}
+
+    def broker_ids(self) -> list[int]:
+        return [it["id"] for it in self.ask("/v1/brokers")["brokers"]]
+
+    def servers(self) -> str:
+        return ",".join(self.broker_addresses[id] for id in self.running(self.brokers))
+
+    def fill(self, topic: str, assignment: list[list[int]], size: int) -> None:
+        """Creates a topic with so many bytes in each partition."""
+        clients.create_topic_at(self.servers(), topic, assignment)
+        producer = Producer({"bootstrap.servers": self.servers(), "batch.size": 32_768, **clients.QUIET})
+        for partition in range(len(assignment)):
+            for _ in range(size // 10_000):
+                producer.produce(topic, bytes(10_000), partition=partition)
+        assert producer.flush(PATIENCE_SECONDS) == 0
+
+    def throttles(self) -> list[str]:
+        """The keys of throttles that Kafka's tool shows."""
+        self.settle()
+        configs = f"kafka-configs --bootstrap-server {self.servers()} --describe --entity-type"
+        said = self.tools(f"{configs} topics", f"{configs} brokers --entity-default")
+        assert "Default configs for brokers" in said, said
+        return sorted(set(re.findall(r"(?m)^ +(\S*throttled\S*?)=\S", said)))
+
+    def check_no_throttle(self) -> None:
+        until("no throttle is left", lambda: not self.throttles(), 60)
+        say("  kafka-configs shows no throttle")
+
+    def check_account(self, account: clients.Account) -> None:
+        account.goes_on()
+        say(f"records lost, repeated or out of order: {account.close()}")
+        self.check_brokers()
+
+
+def spread(brokers: list[int], partitions: int, factor: int) -> list[list[int]]:
+    """An even assignment."""
+    return [[brokers[(index + place) % len(brokers)] for place in range(factor)] for index in range(partitions)]

@@ -1,0 +1,310 @@
+//! The periodic task of decommissions and rebalances, and the responses to requests about them.
+//!
+//! It runs beside the event loop of the active controller, because a plan for a million partitions takes a second. Twice
+//! a second it lets the scheduler of `rules/moves` make a round from the published image, on a blocking thread, and
+//! submits the round like a request. It asks brokers for sizes only while an operation or a dry run needs them.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::leader_router::{LeaderRouter, view};
+use super::quorum_controller::{RequestResult, RequestTimes};
+use super::{BackgroundTask, BoxedFuture, ChangeSource};
+use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
+use crate::api::{AnyResponse, AnyWriteRequest};
+use crate::feed::PublishedState;
+use crate::ids::{Epoch, Millis, Offset};
+use crate::image::Image;
+use crate::locks::lock;
+use crate::refusal::{self, Refusal};
+use crate::rules::Caller;
+use crate::rules::moves::intent::MoveIntent;
+use crate::rules::moves::report::{MoveState, MovesReport};
+use crate::rules::moves::round::MoveRound;
+use crate::rules::moves::scheduler::MoveScheduler;
+use crate::rules::moves::sizes::ReplicaSizes;
+use crate::rules::moves::{MoveContext, throttles};
+use crate::time_and_random::Clock;
+
+/// The pause between two rounds.
+const ROUND_EVERY: Duration = Duration::from_millis(500);
+/// Sizes are requested again after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
+const MEASURE_EVERY_MS: Millis = 3_000;
+const PARTITIONS_PER_MS: usize = 20;
+
+/// Asks the brokers for the sizes of their replicas.
+pub trait SizeSource: Send + Sync {
+    /// Adds the response or the failure of every active broker of this image. It returns within a few seconds.
+    fn measure(&self, image: Image, sizes: ReplicaSizes) -> BoxedFuture<ReplicaSizes>;
+}
+
+/// Carries out decommissions and rebalances while this node leads.
+pub struct MoveService {
+    clock: Arc<dyn Clock>,
+    source: Option<Box<dyn SizeSource>>,
+    /// With its term. It is locked for a whole round or request, so that each sees the result of the previous one.
+    scheduler: tokio::sync::Mutex<(Epoch, MoveScheduler)>,
+    /// Locked while brokers are asked.
+    measuring: tokio::sync::Mutex<()>,
+    /// With the time at which the last broker had responded.
+    sizes: Mutex<Option<(Millis, Arc<ReplicaSizes>)>>,
+    /// The report of the last round, with its term.
+    report: Mutex<Option<(Epoch, Arc<MovesReport>)>>,
+}
+
+impl MoveService {
+    /// Without a source, partitions are placed by count.
+    pub fn new(clock: Arc<dyn Clock>, source: Option<Box<dyn SizeSource>>) -> Arc<Self> {
+        Arc::new(Self {
+            clock,
+            source,
+            scheduler: Default::default(),
+            measuring: Default::default(),
+            sizes: Mutex::default(),
+            report: Mutex::default(),
+        })
+    }
+
+    /// Runs as long as the node does.
+    pub async fn run(self: Arc<Self>, router: LeaderRouter) {
+        let rounds = async {
+            loop {
+                if let Err(refusal) = self.run_round(&router).await {
+                    tracing::trace!("no round of moves: {}", refusal.text);
+                }
+                sleep(ROUND_EVERY).await;
+            }
+        };
+        // A broker that does not respond delays only this loop.
+        let measurements = async {
+            loop {
+                match leading(&router) {
+                    Ok(now) if needs_sizes(&MoveIntent::of(&now.image), &now.image) => {
+                        self.fresh_sizes(&now.image).await;
+                    }
+                    _ => _ = lock(&self.sizes).take_if(|(at, _)| self.is_old(*at, 0)),
+                }
+                sleep(ROUND_EVERY).await;
+            }
+        };
+        tokio::join!(rounds, measurements);
+    }
+
+    /// The report of the last round, if this node led this term then.
+    pub fn latest(&self, epoch: Epoch) -> Option<Arc<MovesReport>> {
+        lock(&self.report).as_ref().filter(|(of, _)| *of == epoch).map(|(_, it)| Arc::clone(it))
+    }
+
+    /// Answers a request on the leader.
+    pub(super) async fn answer(
+        &self,
+        router: &LeaderRouter,
+        request: MovesRequest,
+        caller: Caller,
+        source: ChangeSource,
+    ) -> RequestResult {
+        let (result, offset) = match self.carry_out(router, &request, caller, source).await {
+            Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
+            Err(refusal) => {
+                let response = YaktRequest::Moves(request).refuse(&refusal);
+                (Err((refusal, response)), 0)
+            }
+        };
+        RequestResult { result, offset, times: RequestTimes::default() }
+    }
+
+    async fn carry_out(
+        &self,
+        router: &LeaderRouter,
+        request: &MovesRequest,
+        caller: Caller,
+        source: ChangeSource,
+    ) -> Result<(YaktResponse, Offset), Refusal> {
+        let respond = |report, refusal| YaktResponse::Moves { report: Box::new(report), refusal };
+        let (now, change) = (leading(router)?, YaktRequest::Moves(request.clone()));
+        change.check(&view(&now, &router.settings, &caller, 0))?;
+        if request.is_read() {
+            // A read never waits, because followers forward it in one order with their writes.
+            let latest = self.latest(now.quorum.epoch).map(Arc::unwrap_or_clone);
+            return Ok((
+                respond(latest.unwrap_or_else(|| report_before_first_round(&now.image)), None),
+                0,
+            ));
+        }
+        let begins =
+            matches!(request.action, MovesAction::Decommission { .. } | MovesAction::Rebalance(_));
+        let sizes = self.sizes_for(&request.intent(&now.image)?, &now.image, begins).await;
+        let mut guard = self.scheduler.lock().await;
+        let now = leading(router)?;
+        let (epoch, intent) = (now.quorum.epoch, request.intent(&now.image)?);
+        let mut trial = if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
+        if begins {
+            trial.discard_plan();
+        }
+        let (trial, _, mut report) = self.schedule(router, now, trial, intent, sizes).await?;
+        report.throttle = request.throttle.unwrap_or(report.throttle);
+        let refusal = match &request.action {
+            MovesAction::Decommission { brokers, is_forced: false, .. } => trial
+                .obstacles()
+                .iter()
+                .find(|it| brokers.contains(&it.broker.0))
+                .map(|it| it.text.clone()),
+            _ => None,
+        };
+        if request.is_dry_run || refusal.is_some() {
+            return Ok((respond(report, refusal), 0));
+        }
+        let offset = submit(router, Box::new(change), caller, source).await?;
+        // The plan of the response is the one that is carried out.
+        *guard = (epoch, trial);
+        self.publish(epoch, Arc::new(report.clone()));
+        Ok((respond(report, None), offset))
+    }
+
+    /// One round, if this node leads.
+    async fn run_round(&self, router: &LeaderRouter) -> Result<(), Refusal> {
+        let mut guard = self.scheduler.lock().await;
+        let now = leading(router).inspect_err(|_| *guard = Default::default())?;
+        let (epoch, intent) = (now.quorum.epoch, MoveIntent::of(&now.image));
+        if guard.0 != epoch {
+            *guard = (epoch, MoveScheduler::default());
+        }
+        if self.latest(epoch).is_some_and(|it| it.state == MoveState::Idle)
+            && guard.1.is_idle(&now.image)
+        {
+            return Ok(());
+        }
+        let sizes = self.sizes_for(&intent, &now.image, false).await;
+        let scheduler = std::mem::take(&mut guard.1);
+        let (scheduler, round, report) =
+            self.schedule(router, Arc::clone(&now), scheduler, intent, sizes).await?;
+        let is_idle = scheduler.is_idle(&now.image);
+        guard.1 = scheduler;
+        if !is_idle {
+            let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
+            let caller =
+                Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
+            submit(router, Box::new(round), caller, source).await?;
+        }
+        self.publish(epoch, Arc::new(report));
+        Ok(())
+    }
+
+    async fn schedule(
+        &self,
+        router: &LeaderRouter,
+        now: Arc<PublishedState>,
+        mut scheduler: MoveScheduler,
+        intent: MoveIntent,
+        sizes: Arc<ReplicaSizes>,
+    ) -> Result<(MoveScheduler, MoveRound, MovesReport), Refusal> {
+        let (settings, time) = (Arc::clone(&router.settings), self.clock.now());
+        let scheduling = spawn_blocking(move || {
+            let caller = Caller::internal();
+            let view = view(&now, &settings, &caller, 0);
+            let (round, report) = scheduler.next_round(&MoveContext {
+                view,
+                intent: &intent,
+                sizes: &sizes,
+                now: time,
+            });
+            (scheduler, round, report)
+        });
+        scheduling.await.map_err(|_| refusal::internal())
+    }
+
+    /// Keeps the report, and logs a change of its state.
+    fn publish(&self, epoch: Epoch, report: Arc<MovesReport>) {
+        let before = lock(&self.report).replace((epoch, Arc::clone(&report)));
+        if before.map_or(MoveState::Idle, |(_, it)| it.state) == report.state {
+            return;
+        }
+        let reason = report.reasons.first().map_or("", String::as_str);
+        match report.state {
+            MoveState::Blocked => tracing::warn!("partition moves are blocked: {reason}"),
+            state => tracing::info!(reason, "state of partition moves: {}", state.name()),
+        }
+    }
+
+    /// The sizes, if the intent needs any. Known ones suffice unless they `must_be_fresh`.
+    async fn sizes_for(
+        &self,
+        intent: &MoveIntent,
+        image: &Image,
+        must_be_fresh: bool,
+    ) -> Arc<ReplicaSizes> {
+        let known = lock(&self.sizes).clone().filter(|_| !must_be_fresh);
+        match known {
+            _ if !needs_sizes(intent, image) => Arc::default(),
+            Some((_, sizes)) => sizes,
+            None => self.fresh_sizes(image).await,
+        }
+    }
+
+    /// The newest sizes. The brokers are asked if those are old.
+    async fn fresh_sizes(&self, image: &Image) -> Arc<ReplicaSizes> {
+        let _measuring = self.measuring.lock().await;
+        let partitions = image.counts().partitions;
+        if let Some((_, sizes)) =
+            lock(&self.sizes).clone().filter(|(at, _)| !self.is_old(*at, partitions))
+        {
+            return sizes;
+        }
+        let sizes = ReplicaSizes::new(self.clock.now());
+        let sizes = Arc::new(match &self.source {
+            Some(source) => source.measure(image.clone(), sizes).await,
+            None => sizes,
+        });
+        *lock(&self.sizes) = Some((self.clock.now(), Arc::clone(&sizes)));
+        sizes
+    }
+
+    fn is_old(&self, measured: Millis, partitions: usize) -> bool {
+        let age_ms = (self.clock.now() - measured).abs();
+        age_ms >= MEASURE_EVERY_MS + (partitions / PARTITIONS_PER_MS) as Millis
+    }
+}
+
+/// The published state, if this node leads.
+fn leading(router: &LeaderRouter) -> Result<Arc<PublishedState>, Refusal> {
+    let now = Arc::clone(&router.published.borrow());
+    match now.quorum.active && !now.is_transferred() {
+        true => Ok(now),
+        false => Err(refusal::not_controller(now.quorum.leader)),
+    }
+}
+
+fn report_before_first_round(image: &Image) -> MovesReport {
+    let intent = MoveIntent::of(image);
+    let report =
+        MovesReport { throttle: throttles::rate(image, &intent), ..MovesReport::default() };
+    if intent.is_idle() {
+        return report;
+    }
+    let reasons = vec!["The active controller has changed, and the new one is planning".to_owned()];
+    MovesReport {
+        state: MoveState::Waiting,
+        reasons,
+        is_rebalancing: intent.rebalance.is_some(),
+        ..report
+    }
+}
+
+fn needs_sizes(intent: &MoveIntent, image: &Image) -> bool {
+    intent.rebalance.is_some() || intent.is_emptying(image)
+}
+
+/// Lets the controller decide, and returns the end offset from which an image holds the result.
+async fn submit(
+    router: &LeaderRouter,
+    request: Box<dyn AnyWriteRequest>,
+    caller: Caller,
+    source: ChangeSource,
+) -> Result<Offset, Refusal> {
+    let replied = router.mailbox.submit(request, caller.into(), source, 0).await;
+    let replied = replied.map_err(|_| refusal::outcome_unknown())?;
+    YaktResponse::of(replied.result).map(|_| replied.offset)
+}

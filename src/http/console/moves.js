@@ -1,0 +1,118 @@
+// Decommissions and rebalances: which brokers and partitions move, how far they are, and why anything waits.
+
+import { many, number, roughly } from "./format.js";
+import { Answer, BrokerLink, Command, State, Table, TopicLink } from "./parts.js";
+import { html, useAddress, useRead } from "./request.js";
+
+/** So many partitions are listed. */
+const LISTED_MAX = 200;
+const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
+
+/** The level of each state. */
+const LEVELS = /** @type {Record<string, import("./parts.js").Level>} */ ({
+  moving: "good",
+  empty: "good",
+  planned: "muted",
+  waiting: "attention",
+  paused: "attention",
+  blocked: "bad",
+});
+
+/**
+ * `1.2 GB`, as `yakt moves` writes it.
+ * @param {number | null} bytes
+ */
+function size(bytes) {
+  if (bytes === null) return "unknown";
+  const power = Math.min(Math.floor((String(bytes).length - 1) / 3), UNITS.length - 1);
+  return `${(bytes / 1000 ** power).toFixed(power > 0 ? 1 : 0)} ${UNITS[power]}`;
+}
+
+/**
+ * @param {string} now
+ * @param {string} after
+ */
+const change = (now, after) => (now === after ? now : `${now} → ${after}`);
+
+/** @param {{ state: string, reason?: string | null }} props */
+const MoveState = ({ state, reason }) =>
+  html`<${State} is=${LEVELS[state] ?? "muted"}>${state}<//>${reason && html` <span class="note">${reason}</span>`}`;
+
+/** @type {import("./parts.js").Column[]} */
+const BROKERS = [
+  { label: "Broker", isNumber: true, cell: (it) => html`<${BrokerLink} id=${it.id} />` },
+  { label: "Rack", isWide: true, cell: (it) => it.rack ?? "–" },
+  { label: "Replicas", isNumber: true, cell: (it) => change(number(it.replicas), number(it.replicas_after)) },
+  { label: "Leaders", isNumber: true, cell: (it) => change(number(it.leaders), number(it.leaders_after)) },
+  { label: "Size", isNumber: true, cell: (it) => change(size(it.bytes), size(it.bytes_after)) },
+  {
+    label: "Decommission",
+    cell: (it) => {
+      const reason = it.decommission === "empty" ? "Stop it; then it is unregistered." : it.reason;
+      return it.decommission === null ? "–" : html`<${MoveState} state=${it.decommission} reason=${reason} />`;
+    },
+  },
+];
+
+/** @type {import("./parts.js").Column[]} */
+const PARTITIONS = [
+  { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
+  { label: "Partition", isNumber: true, cell: (it) => it.partition },
+  { label: "Replicas", cell: (it) => change(it.from.join(", "), it.to.join(", ")) },
+  { label: "To copy", isNumber: true, isWide: true, cell: (it) => size(it.bytes) },
+  { label: "Left", isNumber: true, cell: (it) => size(it.bytes_left) },
+  { label: "State", cell: (it) => html`<${MoveState} state=${it.state} reason=${it.reason} />` },
+];
+
+export function Moves() {
+  const { at } = useAddress();
+  const read = useRead(at === null ? "/v1/moves" : null);
+  if (at !== null) {
+    return html`<h1>Moves</h1><p class="none">Progress is known only for the present. Changes shows past moves.</p>`;
+  }
+  return html`
+    <h1>Moves</h1>
+    <${Answer} read=${read}>${(/** @type {any} */ it) =>
+      it.state === "idle" ? html`<${Idle} />` : html`<${Progress} report=${it} />`}<//>`;
+}
+
+const Idle = () => html`
+  <p class="none">No decommission or rebalance is in progress.</p>
+  <${Command} about="Show the plan for removing a broker" command="yakt decommission ID HOST:PORT" />
+  <${Command} about="Show the plan for an even distribution" command="yakt rebalance HOST:PORT" />`;
+
+/** @param {any} report */
+function summary(report) {
+  if (report.partitions_left === 0) return "No partition is planned to move.";
+  const parts = [
+    `${many(report.partitions_left, "partition")} left, ${number(report.partitions_moving)} moving`,
+    report.bytes_left !== null && `${size(report.bytes_done)} done, ${size(report.bytes_left)} left`,
+    report.bytes_per_second !== null && `${size(report.bytes_per_second)}/s`,
+    report.seconds_left > 0 && `about ${roughly(report.seconds_left * 1000)}`,
+    `throttle ${size(report.throttle)}/s for each broker`,
+  ];
+  return `${parts.filter(Boolean).join("; ")}.`;
+}
+
+/** @param {{ report: any }} props */
+function Progress({ report }) {
+  const rows = report.moves.slice(0, LISTED_MAX);
+  const more = report.partitions_left - rows.length;
+  const band = report.state === "blocked" ? "band bad" : "band";
+  const [about, option] = report.state === "paused" ? ["Resume", "--resume"] : ["Pause", "--pause"];
+  return html`
+    <p class="sentence"><${MoveState} state=${report.state} /> ${report.is_rebalancing && "Rebalance: "}${summary(report)}</p>
+    ${report.reasons.map((/** @type {string} */ text) => html`<p class=${band} key=${text}>${text}.</p>`)}
+    ${report.notes.map((/** @type {string} */ text) => html`<p class="note" key=${text}>${text}.</p>`)}
+    <${Command} about=${`${about} the moves`} command=${`yakt moves HOST:PORT ${option}`} />
+    <${Command} about="Change the throttle" command="yakt moves HOST:PORT --throttle 80MB" />
+    <h2>Brokers, now and afterwards</h2>
+    <${Table} label="Brokers" columns=${BROKERS} rows=${report.brokers} keyOf=${(/** @type {any} */ it) => it.id} />
+    ${
+      rows.length > 0 &&
+      html`<h2>Partitions</h2>
+      <${Table} label="Partitions" columns=${PARTITIONS} rows=${rows}
+        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition}`} />`
+    }
+    ${more > 0 && html`<p class="note">And ${number(more)} more.</p>`}`;
+}

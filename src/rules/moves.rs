@@ -1,0 +1,148 @@
+//! Partition moves that the controller plans itself: `yakt decommission` and `yakt rebalance`.
+//!
+//! The metadata log holds the [`intent`] and Kafka's own reassignments, never a plan. The active controller plans
+//! from the current state, starts a few reassignments at a time, and plans again when the state requires it. Planning
+//! reads a published image on another thread. Only a [`round`] is decided by the controller, which checks each of its
+//! moves again.
+//!
+//! | file | contents |
+//! |---|---|
+//! | [`intent`] | what the operator has requested, as cluster-wide broker configurations |
+//! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
+//! | [`planner`] `model` `balance` | which replica moves where |
+//! | [`scheduler`] `delays` | which moves start next, and why others wait |
+//! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
+//! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
+//! | [`report`] `progress` | what commands, HTTP and metrics show |
+
+pub mod intent;
+pub mod sizes;
+pub mod planner;
+mod model;
+mod balance;
+pub mod scheduler;
+mod delays;
+pub mod round;
+pub mod throttles;
+pub mod other_tools;
+pub mod report;
+mod progress;
+#[cfg(test)]
+mod planner_tests;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use crate::ids::{BrokerId, ConfigResource, Millis, PartitionIndex, TopicId};
+use crate::image::{Image, PartitionView};
+use crate::records::{ConfigRecord, Record};
+use crate::rules::{ReadContext, reassignment};
+
+use intent::MoveIntent;
+use sizes::ReplicaSizes;
+
+/// A partition: the id of its topic, and its index.
+pub type PartitionKey = (TopicId, PartitionIndex);
+
+/// The input of planning and scheduling.
+#[derive(Clone, Copy)]
+pub struct MoveContext<'a> {
+    /// The metadata and the configuration.
+    pub view: ReadContext<'a>,
+    /// The stored intent; in a dry run, the requested one.
+    pub intent: &'a MoveIntent,
+    /// The newest sizes.
+    pub sizes: &'a ReplicaSizes,
+    /// Wall clock.
+    pub now: Millis,
+}
+
+impl MoveContext<'_> {
+    /// Whether moves no longer wait for this broker: it is unregistered, sessionless, or has been down for
+    /// `yakt.moves.broker.timeout.ms`. The time is that of its last record, so it survives a change of leader.
+    fn is_given_up(&self, broker: BrokerId) -> bool {
+        let timeout_ms = self.view.settings.yakt_moves_broker_timeout_ms;
+        let registration = self.view.image.broker(broker);
+        self.view.image.is_sessionless(broker)
+            || registration
+                .is_none_or(|it| !it.is_active() && self.now - it.stamp.time >= timeout_ms)
+    }
+}
+
+/// The records that end all of this: they delete the intent and the throttles. Running reassignments continue.
+pub fn removal_records(image: &Image) -> Vec<Record> {
+    let mut lists = throttles::ThrottleLists::new(image);
+    for (topic, index) in throttles::marked_partitions(image) {
+        lists.release(topic, index);
+    }
+    let mut records = lists.records();
+    records.extend(throttles::restore_rates(image));
+    records.extend(MoveIntent::default().records(image));
+    records
+}
+
+/// The configurations of an image as they are after [`removal_records`]. A restore from a backup uses them, so that it
+/// neither repeats a decommission nor brings back a throttle.
+pub struct ConfigsWithoutMoves<'a> {
+    image: &'a Image,
+    changes: BTreeMap<(i8, String), Vec<ConfigRecord>>,
+}
+
+impl<'a> ConfigsWithoutMoves<'a> {
+    /// Those of this image.
+    pub fn of(image: &'a Image) -> Self {
+        let mut changes = BTreeMap::<_, Vec<_>>::new();
+        for record in removal_records(image) {
+            if let Record::Config(it) = record {
+                changes.entry((it.resource_type, it.resource_name.clone())).or_default().push(it);
+            }
+        }
+        Self { image, changes }
+    }
+
+    /// The keys and values of this resource.
+    pub fn get(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
+        let stored = self.image.config(resource).into_iter().flat_map(|it| it.iter());
+        let mut keys: BTreeMap<_, _> = stored.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
+        let changes = self.changes.get(&(resource.kind as i8, resource.name.clone()));
+        for ConfigRecord { name, value, .. } in changes.into_iter().flatten() {
+            match value {
+                Some(value) => keys.insert(name.clone(), value.clone()),
+                None => keys.remove(name),
+            };
+        }
+        keys
+    }
+}
+
+fn key_of(partition: PartitionView<'_>) -> PartitionKey {
+    (partition.topic_id(), partition.index())
+}
+
+/// `orders-3`.
+fn name_of(partition: PartitionView<'_>) -> String {
+    format!("{}-{}", partition.topic_name(), partition.index())
+}
+
+/// The replicas after the running reassignment, if there is one.
+fn target_of(partition: PartitionView<'_>) -> Vec<BrokerId> {
+    reassignment::without(&partition.replicas(), partition.removing())
+}
+
+/// The record that sets or deletes a key, unless the key has this value already.
+fn config_change(
+    image: &Image,
+    resource: &ConfigResource,
+    key: &str,
+    value: Option<String>,
+) -> Option<Record> {
+    (image.config_value(resource, key) != value.as_deref()).then(|| {
+        Record::from(ConfigRecord {
+            resource_type: resource.kind as i8,
+            resource_name: resource.name.clone(),
+            name: key.to_owned(),
+            value,
+        })
+    })
+}

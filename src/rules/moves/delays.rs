@@ -1,0 +1,96 @@
+//! Why a planned move cannot start yet.
+//!
+//! A move never shrinks the ISR: it replaces replicas one for one, and an old one leaves only when the new one is in
+//! sync. But a copy competes with replicas that catch up, so a partition that lacks replicas is moved only if that does
+//! not delay its recovery.
+
+use super::name_of;
+use super::planner::PlannedMove;
+use crate::ids::{BrokerId, ConfigResource};
+use crate::image::{Image, Partition, PartitionView};
+use crate::rules::ReadContext;
+use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::leader_eligibility::is_online;
+use crate::rules::new_partitions::has_uncordoned_dirs;
+
+/// Why a move waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MoveDelay {
+    NoLeader,
+    NoSpace(BrokerId),
+    UnderMinIsr,
+    CatchingUp(BrokerId),
+    DestinationUnavailable(BrokerId),
+    SizesUnknown(BrokerId),
+}
+
+impl MoveDelay {
+    /// Whether only an operator can end it.
+    pub(super) fn blocks(self) -> bool {
+        matches!(self, Self::NoLeader | Self::NoSpace(_))
+    }
+
+    /// The reason, for this partition.
+    pub(super) fn text(self, partition: PartitionView<'_>) -> String {
+        let name = name_of(partition);
+        match self {
+            Self::NoLeader => format!(
+                "{name} has no leader, so it cannot be copied. Its data is lost unless one of its brokers ({}) \
+                 returns",
+                crate::ids::listed(partition.replicas().iter().copied())
+            ),
+            Self::NoSpace(it) => format!(
+                "{name} does not fit on the fullest disk of broker {} within yakt.moves.disk.max.percent",
+                it.0
+            ),
+            Self::UnderMinIsr => {
+                format!("{name} has fewer in-sync replicas than min.insync.replicas")
+            }
+            Self::CatchingUp(it) => {
+                format!("{name} waits until its replica on broker {} is in sync", it.0)
+            }
+            Self::DestinationUnavailable(it) => {
+                format!("{name} waits for broker {}, which is down or cordoned", it.0)
+            }
+            Self::SizesUnknown(it) => {
+                format!("{name} waits until broker {} reports its log directories", it.0)
+            }
+        }
+    }
+}
+
+/// Checks what the metadata says about the start of a move.
+pub(super) fn check_start(
+    view: &ReadContext<'_>,
+    partition: PartitionView<'_>,
+    planned: &PlannedMove,
+) -> Result<(), MoveDelay> {
+    let image = view.image;
+    if partition.leader().is_none() {
+        return Err(MoveDelay::NoLeader);
+    }
+    let accepts = |id| image.broker(id).is_some_and(|it| it.is_active() && has_uncordoned_dirs(it));
+    if let Some(broker) = planned.adding().find(|broker| !accepts(*broker)) {
+        return Err(MoveDelay::DestinationUnavailable(broker));
+    }
+    // A move that replaces a replica outside the ISR adds a member to it.
+    if !partition.is_under_replicated() || planned.removing().any(|it| !partition.is_in_sync(it)) {
+        return Ok(());
+    }
+    let overrides = overrides(image, &ConfigResource::topic(partition.topic_name()));
+    if (partition.isr().len() as i32) < ConfigLayers::of(view).min_insync_replicas(&overrides) {
+        return Err(MoveDelay::UnderMinIsr);
+    }
+    recovering_replica(image, &partition.to_owned())
+        .map_or(Ok(()), |it| Err(MoveDelay::CatchingUp(it)))
+}
+
+/// An old replica that is out of sync although its broker and its directory work.
+pub(super) fn recovering_replica(image: &Image, partition: &Partition) -> Option<BrokerId> {
+    let works = |id: BrokerId| {
+        let broker = image.broker(id).filter(|it| it.is_active());
+        broker.zip(partition.directory(id)).is_some_and(|(it, dir)| is_online(it, dir))
+    };
+    let old = partition.replicas.iter().copied().filter(|it| !partition.adding.contains(it));
+    old.filter(|it| !partition.isr.contains(it)).find(|it| works(*it))
+}

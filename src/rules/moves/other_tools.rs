@@ -1,0 +1,69 @@
+//! What AlterPartitionReassignments requests of other tools mean for a decommission or a rebalance.
+//!
+//! Such a request has the same result as with Apache's controllers. If it contradicts the intent, the controller pauses
+//! its own moves, because it would undo the request in its next round. The pause is written in the same batch, so that
+//! the next leader respects it too.
+
+use super::intent::MoveIntent;
+use super::throttles::{self, ThrottleLists};
+use super::{name_of, target_of};
+use crate::ids::BrokerId;
+use crate::image::{Image, PartitionView};
+use crate::records::Record;
+
+/// The conflicts of one request with the controller's moves.
+pub struct MoveConflicts<'a> {
+    image: &'a Image,
+    intent: MoveIntent,
+    lists: ThrottleLists<'a>,
+    reason: Option<String>,
+}
+
+impl<'a> MoveConflicts<'a> {
+    /// None yet.
+    pub fn new(image: &'a Image) -> Self {
+        Self {
+            image,
+            intent: MoveIntent::of(image),
+            lists: ThrottleLists::new(image),
+            reason: None,
+        }
+    }
+
+    /// Notes that the request gives this partition a target, or with `None` cancels its reassignment.
+    pub fn note(&mut self, partition: PartitionView<'a>, target: Option<&[BrokerId]>) {
+        if self.intent.is_idle() || target.is_some_and(|it| *it == *target_of(partition)) {
+            return;
+        }
+        let is_leaving = |broker: &&BrokerId| self.intent.is_leaving(**broker);
+        let mark = throttles::has_mark(self.image, partition);
+        let is_own = partition.is_reassigning() && mark != Some(false);
+        let replicas = partition.replicas();
+        let is_news = |it: &&BrokerId| !replicas.contains(it) || partition.removing().contains(it);
+        let returning =
+            target.unwrap_or_else(|| partition.removing()).iter().filter(is_news).find(is_leaving);
+        if mark == Some(true) {
+            self.lists.release(partition.topic_name(), partition.index());
+        }
+        let name = name_of(partition);
+        let reason = match (target, returning) {
+            (None, _) if is_own || returning.is_some() => {
+                format!("another tool cancelled the move of {name}")
+            }
+            (Some(_), _) if is_own => format!("another tool changed the move of {name}"),
+            (Some(_), Some(it)) => format!("another tool assigned {name} to broker {}", it.0),
+            _ => return,
+        };
+        self.reason.get_or_insert(reason);
+    }
+
+    /// The records that pause the controller's moves, and remove the throttles of those that the request has ended.
+    pub fn records(mut self) -> Vec<Record> {
+        let mut records = self.lists.records();
+        if self.reason.is_some() && self.intent.paused.is_none() {
+            self.intent.paused = self.reason;
+            records.extend(self.intent.records(self.image));
+        }
+        records
+    }
+}

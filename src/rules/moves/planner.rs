@@ -1,0 +1,269 @@
+//! Decides which replica moves where. The same input gives the same plan.
+//!
+//! A decommission moves the replicas of its brokers and no others, the largest first. Each goes to the rack with the
+//! fewest replicas of its partition, and there to the broker with the lowest load. `balance.rs` plans a rebalance.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::intent::Decommission;
+use super::model::{ClusterModel, Measure};
+use super::report::{count_text, size_text};
+use super::{MoveContext, PartitionKey, balance, key_of, name_of};
+use crate::ids::BrokerId;
+use crate::image::PartitionView;
+
+/// Most partitions that an obstacle names.
+const NAMED_MAX: usize = 3;
+/// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
+/// brokers.
+const SMALL_PART: u64 = 4;
+
+/// The moves that fulfil an intent, as far as they are possible.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MovePlan {
+    /// The moves in the order in which they should start.
+    pub moves: Vec<PlannedMove>,
+    /// The replicas of decommissioned brokers that have no destination.
+    pub obstacles: Vec<MoveObstacle>,
+}
+
+/// The change of one partition. With the same brokers in both lists, only the leader changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedMove {
+    /// The partition.
+    pub partition: PartitionKey,
+    /// Its replicas before.
+    pub from: Box<[BrokerId]>,
+    /// Its replicas afterwards.
+    pub to: Box<[BrokerId]>,
+}
+
+/// Replicas of one broker that cannot move for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MoveObstacle {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The partitions, the cause and the remedy.
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ObstacleCause {
+    TooFewBrokers,
+    FewerRacks,
+    NoSpace,
+    ReplacementUnavailable,
+}
+
+impl PlannedMove {
+    /// The brokers that get a copy.
+    pub fn adding(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.to.iter().copied().filter(|broker| !self.from.contains(broker))
+    }
+
+    /// The brokers that lose their replica.
+    pub fn removing(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.from.iter().copied().filter(|broker| !self.to.contains(broker))
+    }
+
+    /// Whether any data is copied.
+    pub fn copies(&self) -> bool {
+        self.adding().next().is_some()
+    }
+}
+
+/// The plan for the intent: that of the decommissions while their brokers have replicas, then that of the rebalance.
+/// A rebalance leaves the `pinned` partitions where they are.
+pub fn plan(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
+    match ctx.intent.is_emptying(ctx.view.image) {
+        true => plan_decommissions(ctx),
+        false => plan_rebalance(ctx, pinned, balance::balance),
+    }
+}
+
+/// The last step of a rebalance, which copies nothing: preferred leaders, and their elections.
+pub fn plan_leaders(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
+    plan_rebalance(ctx, pinned, balance::balance_leaders)
+}
+
+fn plan_rebalance(
+    ctx: &MoveContext<'_>,
+    pinned: &BTreeSet<PartitionKey>,
+    improve: fn(&mut ClusterModel<'_>),
+) -> MovePlan {
+    let Some(names) = &ctx.intent.rebalance else { return MovePlan::default() };
+    let image = ctx.view.image;
+    let topics = image.topics().filter(|it| names.is_empty() || names.contains(it.name()));
+    let copying = image.brokers().filter(|it| it.is_active() && !image.is_sessionless(it.id));
+    let copying: Vec<BrokerId> = copying.map(|it| it.id).collect();
+    let is_movable = |partition: PartitionView<'_>| {
+        partition.leader().is_some()
+            && partition.replicas().iter().all(|broker| copying.binary_search(broker).is_ok())
+            && !pinned.contains(&key_of(partition))
+    };
+    let mut model = ClusterModel::of(ctx, topics, is_movable);
+    improve(&mut model);
+    if image.counts().not_preferred > 0 {
+        for partition in 0..model.partitions.len() as u32 {
+            let first = model.replicas(partition).first().copied();
+            if model.partition(partition).is_movable && needs_election(model.view(partition)) {
+                first.inspect(|first| model.prefer(partition, *first));
+            }
+        }
+    }
+    MovePlan { moves: moves_of(&model, true), obstacles: Vec::new() }
+}
+
+/// Whether the preferred leader could lead but does not.
+pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
+    let preferred = partition.preferred_leader();
+    partition.leader() != preferred && preferred.is_some_and(|it| partition.is_in_sync(it))
+}
+
+fn plan_decommissions(ctx: &MoveContext<'_>) -> MovePlan {
+    let mut model = ClusterModel::of(ctx, ctx.view.image.topics(), |_| true);
+    let mut replicas: Vec<(u32, u32)> = Vec::new();
+    for id in ctx.intent.decommissions.keys() {
+        let broker = model.position(*id);
+        let held = model.broker(broker).partitions.iter();
+        replicas.extend(held.filter(|it| model.partition(**it).is_movable).map(|it| (*it, broker)));
+    }
+    // A partition with more replicas has fewer possible destinations.
+    replicas
+        .sort_by_key(|(it, _)| Reverse((model.replicas(*it).len(), model.partition(*it).bytes)));
+    let (small, mut ranked_by) = (model.mean_bytes() / SMALL_PART, None);
+    let mut stuck = BTreeMap::<_, Vec<u32>>::new();
+    for (partition, from) in replicas {
+        let measure = if model.partition(partition).bytes > small {
+            Measure::Bytes
+        } else {
+            Measure::Replicas
+        };
+        if ranked_by.replace(measure) != Some(measure) {
+            model.rank_by(measure, 0);
+        }
+        let id = model.broker(from).id;
+        let options = ctx.intent.decommissions.get(&id).copied().unwrap_or_default();
+        match destination(&mut model, partition, from, options) {
+            Ok(to) => model.move_replica(partition, from, to),
+            Err(cause) => stuck.entry((id, cause)).or_default().push(partition),
+        }
+    }
+    let obstacle = |((broker, cause), partitions): ((BrokerId, ObstacleCause), Vec<u32>)| {
+        MoveObstacle { broker, text: describe_obstacle(ctx, &model, broker, cause, &partitions) }
+    };
+    MovePlan {
+        moves: moves_of(&model, false),
+        obstacles: stuck.into_iter().map(obstacle).collect(),
+    }
+}
+
+/// The new place of a replica of a decommissioned broker.
+fn destination(
+    model: &mut ClusterModel<'_>,
+    partition: u32,
+    from: u32,
+    options: Decommission,
+) -> Result<u32, ObstacleCause> {
+    let replacement = options.to.map(|to| model.position(to));
+    let replicas = model.replicas(partition);
+    let others_in = |rack| model.others_in_rack(partition, from, rack);
+    let source = model.broker(from);
+    let needs_new_rack =
+        source.has_rack && others_in(source.rack) == 0 && !options.allows_fewer_racks;
+    let keeps_racks = |to: u32| !needs_new_rack || others_in(model.broker(to).rack) == 0;
+    if let Some(to) = replacement.filter(|to| !replicas.contains(to)) {
+        return match (model.broker(to).accepts, keeps_racks(to), model.fits(partition, to)) {
+            (false, _, _) => Err(ObstacleCause::ReplacementUnavailable),
+            (_, false, _) => Err(ObstacleCause::FewerRacks),
+            (_, _, false) => Err(ObstacleCause::NoSpace),
+            _ => Ok(to),
+        };
+    }
+    let mut levels = 0..if needs_new_rack { 1 } else { replicas.len() };
+    let lightest =
+        |level| model.lightest(partition, u64::MAX, |it| others_in(it) == level, |_| true);
+    levels.find_map(lightest).ok_or_else(|| {
+        let mut free = model.destinations().filter(|it| !replicas.contains(it)).peekable();
+        if free.peek().is_none() {
+            ObstacleCause::TooFewBrokers
+        } else if free.any(keeps_racks) {
+            ObstacleCause::NoSpace
+        } else {
+            ObstacleCause::FewerRacks
+        }
+    })
+}
+
+fn describe_obstacle(
+    ctx: &MoveContext<'_>,
+    model: &ClusterModel<'_>,
+    broker: BrokerId,
+    cause: ObstacleCause,
+    partitions: &[u32],
+) -> String {
+    let mut names: Vec<_> =
+        partitions.iter().take(NAMED_MAX).map(|it| name_of(model.view(*it))).collect();
+    names.extend((partitions.len() > NAMED_MAX).then(|| "…".to_owned()));
+    let why = match cause {
+        ObstacleCause::TooFewBrokers => {
+            let factor = partitions.iter().map(|it| model.replicas(*it).len()).max().unwrap_or(0);
+            let left = count_text(model.destinations().count(), "broker");
+            format!(
+                "the replication factor is {factor}, and {left} can take replicas. Add or start a broker, or \
+                 lower the replication factor"
+            )
+        }
+        ObstacleCause::FewerRacks => {
+            let rack = ctx.view.image.broker(broker).and_then(|it| it.rack.as_deref());
+            format!(
+                "they would be in fewer racks without rack {}. Add a broker to that rack, or use \
+                 --allow-fewer-racks",
+                rack.unwrap_or_default()
+            )
+        }
+        ObstacleCause::NoSpace => {
+            let bytes =
+                partitions.iter().map(|it| model.partition(*it).bytes).fold(0, u64::saturating_add);
+            format!(
+                "no suitable broker has space for {} within yakt.moves.disk.max.percent={}. Add disk space or a \
+                 broker",
+                size_text(bytes),
+                ctx.view.settings.yakt_moves_disk_max_percent
+            )
+        }
+        ObstacleCause::ReplacementUnavailable => {
+            let to = ctx.intent.decommissions.get(&broker).and_then(|it| it.to).unwrap_or(broker);
+            format!(
+                "broker {} is down, cordoned or being decommissioned. Make it available, or decommission \
+                 without --to",
+                to.0
+            )
+        }
+    };
+    let count = count_text(partitions.len(), "replica");
+    format!("{count} of broker {} cannot move ({}): {why}", broker.0, names.join(", "))
+}
+
+/// The changes of the model. Partitions that lack a replica come first. Internal topics come last, because a new leader
+/// of theirs interrupts groups and transactions. Otherwise the largest come first, because they determine the end.
+fn moves_of(model: &ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
+    let mut changed: Vec<u32> = model.changed().collect();
+    changed.sort_by_cached_key(|partition| {
+        let view = model.view(*partition);
+        let is_internal = view.topic_name().starts_with("__");
+        let bytes = model.partition(*partition).bytes;
+        (!view.is_under_replicated(), is_internal, Reverse(bytes))
+    });
+    let mut moves = Vec::with_capacity(changed.len());
+    for partition in changed {
+        let view = model.view(partition);
+        let from: Box<[BrokerId]> = view.replicas().iter().copied().collect();
+        let to = model.replicas(partition).iter().map(|it| model.broker(*it).id).collect();
+        if from != to || (with_elections && needs_election(view)) {
+            moves.push(PlannedMove { partition: model.key(partition), from, to });
+        }
+    }
+    moves
+}

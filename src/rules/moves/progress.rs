@@ -1,0 +1,441 @@
+//! Measures the progress of moves, and writes the report with a reason for everything that waits.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::delays::MoveDelay;
+use super::planner::{MovePlan, PlannedMove};
+use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
+use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
+use crate::ids::{BrokerId, ConfigResource, Millis, listed};
+use crate::image::PartitionView;
+use crate::rules::reassignment::without;
+
+/// Most moves in a report.
+const LISTED_MAX: usize = 1_000;
+/// Most reasons in a report, and most brokers in a note.
+const REASONS_MAX: usize = 10;
+/// The rate is measured over this time.
+const RATE_WINDOW_MS: Millis = 60_000;
+/// Copies to a broker that have not come closer to their leaders for this long are blocked.
+pub(super) const STALLED_MS: Millis = 120_000;
+
+/// What the scheduler knows in a round.
+pub(super) struct RoundState<'a> {
+    pub(super) plan: &'a MovePlan,
+    pub(super) running: &'a BTreeMap<PartitionKey, Vec<BrokerId>>,
+    /// By position in the plan.
+    pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
+    /// The broker that the rebalance waits for.
+    pub(super) down: Option<BrokerId>,
+}
+
+/// The progress of an operation under this leader.
+#[derive(Clone, Default)]
+pub(super) struct MoveProgress {
+    /// The bytes of the moves that have ended.
+    bytes_ended: u64,
+    /// Times of measurements, each with all bytes copied until then.
+    samples: VecDeque<(Millis, u64)>,
+    /// By destination.
+    backlogs: BTreeMap<BrokerId, CopyBacklog>,
+    blocked_since: Option<Millis>,
+    /// Whether the last report had a planned move that only the limits held back.
+    has_ready_moves: bool,
+}
+
+/// The fewest bytes that the running copies to a broker have lacked.
+#[derive(Clone)]
+struct CopyBacklog {
+    partitions: Vec<PartitionKey>,
+    throttle: u64,
+    bytes: u64,
+    since: Millis,
+}
+
+/// A report while it is written.
+struct ReportDraft<'a> {
+    ctx: &'a MoveContext<'a>,
+    report: MovesReport,
+    brokers: BTreeMap<BrokerId, BrokerMoves>,
+    /// The bytes that each broker still has to receive (true) and to send (false).
+    traffic: BTreeMap<(BrokerId, bool), u64>,
+    bytes_copied: u64,
+    bytes_left: u64,
+    /// The first reason of each kind, with its state and the number of its partitions.
+    reasons: BTreeMap<ReasonKind, (MoveState, String, usize)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ReasonKind {
+    Obstacle(usize),
+    Stalled(BrokerId),
+    Delay(MoveDelay),
+    OtherTool,
+}
+
+impl MoveProgress {
+    /// Notes that a move of this size has ended.
+    pub(super) fn note_end(&mut self, bytes: u64) {
+        self.bytes_ended = self.bytes_ended.saturating_add(bytes);
+    }
+
+    /// Whether every planned move had a reason to wait in the last report.
+    pub(super) fn is_delayed_or_done(&self) -> bool {
+        !self.has_ready_moves
+    }
+
+    /// The report of this round.
+    pub(super) fn report(&mut self, ctx: &MoveContext<'_>, state: &RoundState<'_>) -> MovesReport {
+        let image = ctx.view.image;
+        let throttle = throttles::rate(image, ctx.intent);
+        if ctx.intent.is_idle() && state.running.is_empty() {
+            return MovesReport { throttle, ..MovesReport::default() };
+        }
+        let mut draft = ReportDraft::new(ctx, throttle);
+        let find = |key: &PartitionKey| image.partition(key.0, key.1);
+        self.update_backlogs(ctx, state.running.keys().filter_map(find), throttle);
+        for (key, to) in state.running {
+            let Some(partition) = find(key) else { continue };
+            let from = without(&partition.replicas(), partition.adding()).into();
+            let running = PlannedMove { partition: *key, from, to: to.as_slice().into() };
+            draft.add(partition, &running, self.running_reason(ctx, partition));
+        }
+        for (position, planned) in state.plan.moves.iter().enumerate() {
+            let Some(partition) = find(&planned.partition) else { continue };
+            draft.add(
+                partition,
+                planned,
+                state.delays.get(&position).copied().map(ReasonKind::Delay),
+            );
+        }
+        self.has_ready_moves = state.delays.len() < state.plan.moves.len();
+        draft.add_obstacles(state);
+        self.add_rate(&mut draft);
+        let mut report = draft.finish(state.down, self.has_ready_moves);
+        let is_blocked = report.state == MoveState::Blocked;
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(ctx.now));
+        let blocked_ms = self.blocked_since.map_or(0, |since| ctx.now - since);
+        report.seconds_blocked = u64::try_from(blocked_ms / 1000).unwrap_or(0);
+        report
+    }
+
+    fn update_backlogs<'a>(
+        &mut self,
+        ctx: &MoveContext<'_>,
+        running: impl Iterator<Item = PartitionView<'a>>,
+        throttle: u64,
+    ) {
+        let mut backlogs = BTreeMap::new();
+        for partition in running.filter(|it| it.leader().is_some()) {
+            for broker in
+                partition.adding().iter().filter(|it| ctx.sizes.broker_bytes(**it).is_some())
+            {
+                let empty =
+                    || CopyBacklog { partitions: Vec::new(), throttle, bytes: 0, since: ctx.now };
+                let backlog = backlogs.entry(*broker).or_insert_with(empty);
+                backlog.partitions.push(key_of(partition));
+                backlog.bytes += ctx.sizes.bytes_to_copy(key_of(partition), *broker);
+            }
+        }
+        for (broker, new) in &mut backlogs {
+            let is_same =
+                |old: &CopyBacklog| old.partitions == new.partitions && old.throttle == throttle;
+            if let Some(old) =
+                self.backlogs.remove(broker).filter(|it| is_same(it) && it.bytes <= new.bytes)
+            {
+                *new = old;
+            }
+        }
+        self.backlogs = backlogs;
+    }
+
+    fn running_reason(
+        &self,
+        ctx: &MoveContext<'_>,
+        partition: PartitionView<'_>,
+    ) -> Option<ReasonKind> {
+        if partition.leader().is_none() {
+            return Some(ReasonKind::Delay(MoveDelay::NoLeader));
+        }
+        partition.adding().iter().filter(|it| !partition.is_in_sync(**it)).find_map(|broker| {
+            if !ctx.view.image.broker(*broker).is_some_and(|it| it.is_active()) {
+                return Some(ReasonKind::Delay(MoveDelay::DestinationUnavailable(*broker)));
+            }
+            let is_stalled = ctx.sizes.measured_at - self.backlogs.get(broker)?.since >= STALLED_MS;
+            is_stalled.then_some(ReasonKind::Stalled(*broker))
+        })
+    }
+
+    fn add_rate(&mut self, draft: &mut ReportDraft<'_>) {
+        let (sizes, report) = (draft.ctx.sizes, &mut draft.report);
+        if !sizes.is_known() {
+            return;
+        }
+        let (at, done) = (sizes.measured_at, self.bytes_ended.saturating_add(draft.bytes_copied));
+        if self.samples.back().is_none_or(|(last, _)| *last != at) {
+            self.samples.push_back((at, done));
+        }
+        while self.samples.len() > 2
+            && self.samples.front().is_some_and(|it| (at - it.0).abs() > RATE_WINDOW_MS)
+        {
+            self.samples.pop_front();
+        }
+        let window =
+            self.samples.front().zip(self.samples.back()).filter(|(first, last)| first.0 < last.0);
+        let rate = window.map(|(first, last)| {
+            last.1.saturating_sub(first.1).saturating_mul(1000) / (last.0 - first.0).unsigned_abs()
+        });
+        let busiest = draft.traffic.values().copied().max().unwrap_or(0);
+        let at_throttle = busiest.div_ceil(report.throttle.max(1));
+        let measured = rate.filter(|rate| *rate > 0).map(|rate| draft.bytes_left.div_ceil(rate));
+        report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
+        report.seconds_left = Some(measured.unwrap_or(0).max(at_throttle));
+        (report.bytes_done, report.bytes_left) = (Some(done), Some(draft.bytes_left));
+    }
+}
+
+impl<'a> ReportDraft<'a> {
+    fn new(ctx: &'a MoveContext<'a>, throttle: u64) -> Self {
+        let image = ctx.view.image;
+        let ids = image.brokers().map(|it| it.id).chain(ctx.intent.decommissions.keys().copied());
+        let broker = |id: BrokerId| {
+            let (replicas, leaders, bytes) =
+                (image.replica_count(id), image.leader_count(id), ctx.sizes.broker_bytes(id));
+            let state = if replicas == 0 { MoveState::Empty } else { MoveState::Waiting };
+            BrokerMoves {
+                id: id.0,
+                rack: image.broker(id).and_then(|it| it.rack.clone()),
+                decommission: ctx.intent.is_leaving(id).then_some(state),
+                reason: None,
+                replicas,
+                replicas_after: replicas,
+                leaders,
+                leaders_after: leaders,
+                bytes,
+                bytes_after: bytes,
+            }
+        };
+        Self {
+            ctx,
+            report: MovesReport {
+                throttle,
+                is_rebalancing: ctx.intent.rebalance.is_some(),
+                ..Default::default()
+            },
+            brokers: ids.map(|id| (id, broker(id))).collect(),
+            traffic: BTreeMap::new(),
+            bytes_copied: 0,
+            bytes_left: 0,
+            reasons: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a running or planned move.
+    fn add(&mut self, partition: PartitionView<'_>, it: &PlannedMove, reason: Option<ReasonKind>) {
+        let (sizes, is_running) = (self.ctx.sizes, partition.is_reassigning());
+        let size = sizes.bytes(it.partition);
+        let (mut bytes, mut left) = (0, 0);
+        for broker in it.adding() {
+            let lacking = if is_running { sizes.bytes_to_copy(it.partition, broker) } else { size };
+            (bytes, left) = (bytes + size, left + lacking);
+            for end in [(broker, true)].into_iter().chain(partition.leader().map(|it| (it, false)))
+            {
+                let traffic = self.traffic.entry(end).or_default();
+                *traffic = traffic.saturating_add(lacking);
+            }
+            self.edit(broker, |row| {
+                // The image counts a replica from the start of its copy.
+                row.replicas -= usize::from(is_running);
+                row.replicas_after += usize::from(!is_running);
+                row.bytes_after = row.bytes_after.map(|it| it.saturating_add(lacking));
+            });
+        }
+        self.bytes_left = self.bytes_left.saturating_add(left);
+        self.bytes_copied += bytes - left;
+        self.add_leader_change(partition, it);
+        let state = match reason {
+            Some(ReasonKind::Delay(delay)) if !delay.blocks() => MoveState::Waiting,
+            Some(_) => MoveState::Blocked,
+            None if is_running => MoveState::Moving,
+            None => MoveState::Planned,
+        };
+        let text =
+            reason.map(|kind| self.note_reason(kind, state, self.reason_text(kind, partition)));
+        for broker in it.removing() {
+            self.edit(broker, |row| {
+                row.replicas_after = row.replicas_after.saturating_sub(1);
+                row.bytes_after = row.bytes_after.map(|it| it.saturating_sub(size));
+            });
+            self.note_broker_state(broker, state, text.as_deref());
+        }
+        self.report.partitions_left += 1;
+        self.report.partitions_moving += usize::from(is_running);
+        self.report.state = self.report.state.max(state);
+        if self.report.moves.len() < LISTED_MAX {
+            let numbers = |list: &[BrokerId]| list.iter().map(|broker| broker.0).collect();
+            self.report.moves.push(PartitionMove {
+                topic: partition.topic_name().to_owned(),
+                partition: partition.index(),
+                from: numbers(&it.from),
+                to: numbers(&it.to),
+                state,
+                reason: text,
+                bytes: sizes.is_known().then_some(bytes),
+                bytes_left: sizes.is_known().then_some(left),
+            });
+        }
+    }
+
+    fn add_leader_change(&mut self, partition: PartitionView<'_>, it: &PlannedMove) {
+        let is_replaced = |leader: &BrokerId| self.report.is_rebalancing || !it.to.contains(leader);
+        if let Some((old, new)) = partition.leader().filter(is_replaced).zip(it.to.first()) {
+            self.edit(*new, |row| row.leaders_after += 1);
+            self.edit(old, |row| row.leaders_after = row.leaders_after.saturating_sub(1));
+        }
+    }
+
+    fn reason_text(&self, kind: ReasonKind, partition: PartitionView<'_>) -> String {
+        match kind {
+            ReasonKind::Delay(delay) => delay.text(partition),
+            ReasonKind::Stalled(broker) => format!(
+                "{} has not come closer to its leader on broker {} for {} minutes: the throttle of {}/s is below \
+                 what producers write, or that broker cannot fetch. Raise it with `yakt moves --throttle`",
+                name_of(partition),
+                broker.0,
+                STALLED_MS / 60_000,
+                size_text(self.report.throttle)
+            ),
+            ReasonKind::Obstacle(_) | ReasonKind::OtherTool => {
+                format!(
+                    "{} waits for the end of a reassignment of another tool",
+                    name_of(partition)
+                )
+            }
+        }
+    }
+
+    /// Adds the replicas of decommissioned brokers that have no move.
+    fn add_obstacles(&mut self, state: &RoundState<'_>) {
+        for (position, obstacle) in state.plan.obstacles.iter().enumerate() {
+            self.note_reason(
+                ReasonKind::Obstacle(position),
+                MoveState::Blocked,
+                obstacle.text.clone(),
+            );
+            self.note_broker_state(obstacle.broker, MoveState::Blocked, Some(&obstacle.text));
+        }
+        let ctx = self.ctx;
+        for partition in
+            ctx.view.image.reassigning().filter(|it| !state.running.contains_key(&key_of(*it)))
+        {
+            for broker in partition.replicas().iter().filter(|it| ctx.intent.is_leaving(**it)) {
+                let text = self.reason_text(ReasonKind::OtherTool, partition);
+                let text = self.note_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
+                self.note_broker_state(*broker, MoveState::Waiting, Some(&text));
+            }
+        }
+    }
+
+    fn note_reason(&mut self, kind: ReasonKind, state: MoveState, text: String) -> String {
+        self.reasons.entry(kind).or_insert_with(|| (state, text.clone(), 0)).2 += 1;
+        text
+    }
+
+    /// A decommission has the most urgent state of its moves.
+    fn note_broker_state(&mut self, broker: BrokerId, state: MoveState, reason: Option<&str>) {
+        let state = if state == MoveState::Planned { MoveState::Moving } else { state };
+        self.edit(broker, |row| {
+            let Some(before) = row.decommission else { return };
+            if reason.is_some() && (row.reason.is_none() || state > before) {
+                row.reason = reason.map(str::to_owned);
+            }
+            row.decommission = Some(before.max(state));
+        });
+    }
+
+    fn edit(&mut self, broker: BrokerId, edit: impl FnOnce(&mut BrokerMoves)) {
+        if let Some(row) = self.brokers.get_mut(&broker) {
+            edit(row);
+        }
+    }
+
+    fn finish(self, down: Option<BrokerId>, has_ready_moves: bool) -> MovesReport {
+        let Self { ctx, mut report, mut brokers, reasons, .. } = self;
+        let mut reasons: Vec<_> = reasons.into_values().collect();
+        reasons.sort_by_key(|(state, ..)| *state != MoveState::Blocked);
+        let is_empty = ctx.intent.rebalance.is_none() && !ctx.intent.is_emptying(ctx.view.image);
+        report.state = match report.state {
+            _ if is_empty && report.partitions_left == 0 => MoveState::Empty,
+            _ if ctx.intent.paused.is_some() => MoveState::Paused,
+            _ if reasons.first().is_some_and(|(state, ..)| *state == MoveState::Blocked) => {
+                MoveState::Blocked
+            }
+            MoveState::Moving => MoveState::Moving,
+            _ if down.is_some() || (!has_ready_moves && !reasons.is_empty()) => MoveState::Waiting,
+            _ => MoveState::Moving,
+        };
+        if let Some(why) = ctx.intent.paused.as_ref().filter(|_| report.state == MoveState::Paused)
+        {
+            report
+                .reasons
+                .push(format!("Moves are paused: {why}. `yakt moves --resume` continues them"));
+            let emptying =
+                brokers.values_mut().filter(|it| it.decommission > Some(MoveState::Empty));
+            emptying.for_each(|it| it.decommission = Some(MoveState::Paused));
+        }
+        report.reasons.extend(
+            down.map(|it| format!("The rebalance waits for broker {}, which is down", it.0)),
+        );
+        report.reasons.extend(reasons.into_iter().take(REASONS_MAX).map(|(_, text, count)| {
+            match count {
+                1 => text,
+                _ => format!("{text} (and {} more)", count - 1),
+            }
+        }));
+        // Replicas differ slightly in size, so the sum of the moves is not exact.
+        let emptied = brokers.values_mut().filter(|it| it.replicas_after == 0);
+        emptied.for_each(|it| it.bytes_after = it.bytes_after.map(|_| 0));
+        MovesReport {
+            brokers: brokers.into_values().collect(),
+            notes: notes(ctx, report.state),
+            ..report
+        }
+    }
+}
+
+fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
+    let (image, mut notes) = (ctx.view.image, Vec::new());
+    if state == MoveState::Empty {
+        return notes;
+    }
+    let failure =
+        ctx.sizes.failures().next().map(|(broker, why)| format!("broker {}: {why}", broker.0));
+    if !ctx.sizes.is_known() {
+        let why = match ctx.view.settings.yakt_moves_sizes {
+            true => failure.unwrap_or_else(|| "no broker has reported".to_owned()),
+            false => "yakt.moves.sizes=false".to_owned(),
+        };
+        notes.push(format!("Sizes are unknown ({why}). Partitions are placed by count, and free space is not checked"));
+    } else if let Some(failure) = failure {
+        let brokers = listed(ctx.sizes.failures().map(|(broker, _)| broker).take(REASONS_MAX));
+        notes.push(format!(
+            "Brokers without sizes get no replicas until they report: {brokers} ({failure})"
+        ));
+    }
+    let has_rate = |id: &BrokerId| {
+        throttles::RATES
+            .iter()
+            .any(|key| image.config_value(&ConfigResource::broker(*id), key).is_some())
+    };
+    let own: Vec<_> = image.brokers().map(|it| it.id).filter(has_rate).take(REASONS_MAX).collect();
+    if !own.is_empty() {
+        notes.push(format!(
+            "Brokers with a throttled rate of their own use that one: {}",
+            listed(own)
+        ));
+    }
+    if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
+        notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
+    }
+    notes
+}

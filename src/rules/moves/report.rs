@@ -1,0 +1,175 @@
+//! The state of decommissions and rebalances, as `yakt moves`, `GET /v1/moves`, the console and the metrics show it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The state of decommissions and rebalances; in a dry run, the state right after the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct MovesReport {
+    /// The state of all moves together.
+    pub state: MoveState,
+    /// Why moves are paused, blocked or waiting, the most urgent reason first.
+    pub reasons: Vec<String>,
+    /// What else the operator should know, such as brokers whose sizes are unknown.
+    pub notes: Vec<String>,
+    /// Whether a rebalance is requested.
+    pub is_rebalancing: bool,
+    /// The throttle of each broker in bytes per second, for each direction.
+    pub throttle: u64,
+    /// Partitions that are moving.
+    pub partitions_moving: usize,
+    /// Partitions that are moving or planned.
+    pub partitions_left: usize,
+    /// Bytes copied since the operation began or the active controller changed. Null without sizes, like all bytes.
+    pub bytes_done: Option<u64>,
+    /// Bytes still to copy.
+    pub bytes_left: Option<u64>,
+    /// The measured rate of the last minute.
+    pub bytes_per_second: Option<u64>,
+    /// Estimated from the measured rate, or from the throttle.
+    pub seconds_left: Option<u64>,
+    /// How long the state has been `blocked`.
+    pub seconds_blocked: u64,
+    /// All brokers; empty while the state is `idle`.
+    pub brokers: Vec<BrokerMoves>,
+    /// The running moves, then the planned ones in their order; at most 1,000.
+    pub moves: Vec<PartitionMove>,
+}
+
+/// The state of moves.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum MoveState {
+    /// Nothing is requested.
+    #[default]
+    Idle,
+    /// The decommissioned broker has no replicas, and can be stopped.
+    Empty,
+    /// The move starts when the limits allow it.
+    Planned,
+    /// Waiting for something that usually ends by itself.
+    Waiting,
+    /// Data is being copied.
+    Moving,
+    /// An operator has to act.
+    Blocked,
+    /// No move starts until the operator resumes them.
+    Paused,
+}
+
+/// A broker before and after the moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct BrokerMoves {
+    /// Its id.
+    pub id: i32,
+    /// Its rack.
+    pub rack: Option<String>,
+    /// The state of its decommission; null if there is none.
+    pub decommission: Option<MoveState>,
+    /// Why its decommission is blocked or waiting.
+    pub reason: Option<String>,
+    /// Its replicas now, without those that are being copied to it.
+    pub replicas: usize,
+    /// Its replicas afterwards.
+    pub replicas_after: usize,
+    /// The partitions that it leads.
+    pub leaders: usize,
+    /// The same afterwards.
+    pub leaders_after: usize,
+    /// The size of its replicas.
+    pub bytes: Option<u64>,
+    /// The same afterwards.
+    pub bytes_after: Option<u64>,
+}
+
+/// The move of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct PartitionMove {
+    /// The name of the topic.
+    pub topic: String,
+    /// The index of the partition.
+    pub partition: i32,
+    /// The replicas before.
+    pub from: Vec<i32>,
+    /// The replicas afterwards, the preferred leader first. With the same brokers as before, only the leader changes.
+    pub to: Vec<i32>,
+    /// `moving`, `planned`, `waiting` or `blocked`.
+    pub state: MoveState,
+    /// Why it is blocked or waiting.
+    pub reason: Option<String>,
+    /// Bytes to copy in all.
+    pub bytes: Option<u64>,
+    /// Bytes still to copy.
+    pub bytes_left: Option<u64>,
+}
+
+impl MoveState {
+    /// The states of [`MovesReport::state`].
+    pub const OVERALL: [Self; 6] =
+        [Self::Idle, Self::Moving, Self::Waiting, Self::Blocked, Self::Paused, Self::Empty];
+
+    /// As JSON and metrics name it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Empty => "empty",
+            Self::Planned => "planned",
+            Self::Waiting => "waiting",
+            Self::Moving => "moving",
+            Self::Blocked => "blocked",
+            Self::Paused => "paused",
+        }
+    }
+}
+
+const UNITS: [&str; 6] = ["B", "kB", "MB", "GB", "TB", "PB"];
+
+/// `1.2 GB`, in powers of 1,000.
+pub fn size_text(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog10() as usize / 3).min(UNITS.len() - 1);
+    let decimals = usize::from(power > 0);
+    format!("{:.decimals$} {}", bytes as f64 / 1000f64.powi(power as i32), UNITS[power])
+}
+
+/// Reads a throttle such as `80MB`, `1.5GB/s` or `500000`, as bytes per second.
+pub fn parse_throttle(text: &str) -> Result<u64, String> {
+    let size = text.trim().trim_end_matches("/s");
+    let (number, unit) = size.split_at(size.find(char::is_alphabetic).unwrap_or(size.len()));
+    let power = UNITS.iter().position(|it| it.eq_ignore_ascii_case(unit) || unit.is_empty());
+    let bytes = number
+        .trim()
+        .parse::<f64>()
+        .ok()
+        .zip(power)
+        .map(|(it, power)| it * 1000f64.powi(power as i32));
+    let bytes = bytes.filter(|it| (1.0..i64::MAX as f64).contains(it)).map(|it| it as u64);
+    bytes.ok_or_else(|| {
+        "it must be a positive number of bytes per second, such as 500kB, 80MB or 1GB".to_owned()
+    })
+}
+
+/// `1 replica`, `2 replicas`.
+pub fn count_text(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_written_and_read_in_powers_of_1000() {
+        let texts = [0, 999, 1_000, 1_250_000_000, u64::MAX].map(size_text);
+        assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.2 GB", "18446.7 PB"]);
+        let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|it| parse_throttle(it).unwrap());
+        assert_eq!(rates, [7, 80_000_000, 1_500_000_000, 500_000]);
+        for wrong in ["", "0", "-1", "MB", "80MiB", "0.5", "1e30", "99999PB", "NaN"] {
+            assert!(parse_throttle(wrong).is_err(), "{wrong}");
+        }
+    }
+}

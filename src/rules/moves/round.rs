@@ -1,0 +1,220 @@
+//! One round of moves: the decision that starts and abandons reassignments, sets and removes their throttles, and
+//! unregisters empty brokers.
+//!
+//! The scheduler made the round from an older image, possibly under another leader. So everything is checked again, and
+//! what no longer applies is skipped.
+
+use std::collections::BTreeMap;
+
+use super::intent::MoveIntent;
+use super::planner::PlannedMove;
+use super::throttles::{self, ThrottleLists};
+use super::{PartitionKey, delays, target_of};
+use crate::ids::BrokerId;
+use crate::image::{BrokerRegistration, PartitionView};
+use crate::records::{PartitionChangeRecord, Record};
+use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
+use crate::rules::partition_change::Election;
+use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
+use crate::settings::Settings;
+
+/// What the scheduler wants to be done.
+#[derive(Clone, Debug, Default)]
+pub struct MoveRound {
+    /// The intent that it is for.
+    pub intent: MoveIntent,
+    /// Moves to start.
+    pub start: Vec<PlannedMove>,
+    /// The controller's running moves.
+    pub running: Vec<RunningTarget>,
+    /// Partitions whose move has ended.
+    pub ended: Vec<PartitionKey>,
+    /// Whether no further move is expected soon, so that the rates can be removed.
+    pub is_quiet: bool,
+    /// Whether the rebalance is complete.
+    pub ends_rebalance: bool,
+}
+
+/// A running move.
+#[derive(Clone, Debug)]
+pub struct RunningTarget {
+    /// The partition.
+    pub partition: PartitionKey,
+    /// Its target.
+    pub to: Vec<BrokerId>,
+    /// New replicas that are no longer wanted.
+    pub abandoned: Vec<BrokerId>,
+}
+
+/// The number of running copies, against `yakt.moves.max` and `yakt.moves.max.per.broker`. Moves of other tools do not
+/// count, so that one of them that is stuck does not stop a decommission.
+#[derive(Default)]
+pub(super) struct MoveSlots {
+    total: usize,
+    incoming: BTreeMap<BrokerId, usize>,
+    outgoing: BTreeMap<BrokerId, usize>,
+}
+
+impl MoveSlots {
+    /// Counts a move. New replicas copy from the leader.
+    pub(super) fn take(
+        &mut self,
+        leader: Option<BrokerId>,
+        adding: impl Iterator<Item = BrokerId>,
+    ) {
+        self.total += 1;
+        leader.inspect(|it| *self.outgoing.entry(*it).or_default() += 1);
+        adding.for_each(|it| *self.incoming.entry(it).or_default() += 1);
+    }
+
+    /// Whether this move may start.
+    pub(super) fn is_free(
+        &self,
+        settings: &Settings,
+        leader: Option<BrokerId>,
+        it: &PlannedMove,
+    ) -> bool {
+        let has_slot = |counts: &BTreeMap<BrokerId, usize>, broker| {
+            counts.get(&broker).is_none_or(|count| *count < settings.yakt_moves_max_per_broker)
+        };
+        self.total < settings.yakt_moves_max
+            && leader.is_some_and(|leader| has_slot(&self.outgoing, leader))
+            && it.adding().all(|broker| has_slot(&self.incoming, broker))
+    }
+}
+
+impl MoveRound {
+    /// The records of the round.
+    pub fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<()> {
+        let image = ctx.view.image;
+        let mut intent = MoveIntent::of(image);
+        // While a broker's log has diverged, the assignment that it knows may be the true one.
+        let is_current = intent == self.intent && ctx.soft_state.is_followed(image);
+        let electorate = LeaderEligibility::of(ctx);
+        let mut lists = ThrottleLists::new(image);
+        let mut changes: Vec<PartitionChangeRecord> = Vec::new();
+        let find = |(topic, index): PartitionKey| image.partition(topic, index);
+        for partition in
+            self.ended.iter().filter_map(|it| find(*it)).filter(|it| !it.is_reassigning())
+        {
+            lists.release(partition.topic_name(), partition.index());
+        }
+        for running in &self.running {
+            let is_same =
+                |it: &PartitionView<'_>| it.is_reassigning() && target_of(*it) == running.to;
+            let Some(partition) = find(running.partition).filter(is_same) else { continue };
+            lists.throttle(partition.topic_name(), &partition.to_owned());
+            if is_current && !running.abandoned.is_empty() {
+                changes.extend(abandon(&electorate, partition, &running.abandoned));
+            }
+        }
+        let mut slots = running_slots(ctx);
+        if is_current && intent.paused.is_none() {
+            for planned in &self.start {
+                changes.extend(start(ctx, &electorate, planned, &mut slots, &mut lists));
+            }
+        }
+        let mut records = match slots.total + self.running.len() {
+            0 if self.is_quiet => throttles::restore_rates(image),
+            0 => Vec::new(),
+            _ => throttles::ensure_rates(image, &intent),
+        };
+        records.extend(lists.records());
+        records.extend(changes.into_iter().map(Record::from));
+        if !is_current {
+            return Decision::write(records, ());
+        }
+        if self.ends_rebalance {
+            intent.rebalance = None;
+        }
+        // The configuration outlives a registration, and would empty a new broker with the same id.
+        intent
+            .decommissions
+            .retain(|id, _| image.broker(*id).is_some() || image.replica_count(*id) > 0);
+        let stopped = stopped_and_empty(ctx, &intent);
+        stopped.inspect(|it| _ = intent.decommissions.remove(&it.id));
+        records.extend(intent.records(image));
+        let decision = Decision::write(records, ());
+        match stopped {
+            Some(it) => broker_changes::add_plan(decision, ctx, BrokerChangePlan::unregister(it)),
+            None => decision,
+        }
+    }
+}
+
+fn running_slots(ctx: &DecisionContext<'_>) -> MoveSlots {
+    let mut slots = MoveSlots::default();
+    // Without the rates no move of the controller runs, however many of other tools do.
+    if throttles::has_rates(ctx.image) {
+        for it in
+            ctx.image.reassigning().filter(|it| throttles::has_mark(ctx.image, *it) == Some(true))
+        {
+            slots.take(it.leader(), it.adding().iter().copied());
+        }
+    }
+    slots
+}
+
+fn start<'a>(
+    ctx: &DecisionContext<'a>,
+    electorate: &LeaderEligibility<'_>,
+    planned: &PlannedMove,
+    slots: &mut MoveSlots,
+    lists: &mut ThrottleLists<'a>,
+) -> Option<PartitionChangeRecord> {
+    let view = ctx.view.image.partition(planned.partition.0, planned.partition.1)?;
+    let partition = view.to_owned();
+    if view.is_reassigning() || *partition.replicas != *planned.from {
+        return None;
+    }
+    delays::check_start(ctx, view, planned).ok()?;
+    if !planned.copies() {
+        return electorate.change(view.topic(), &partition, |change| {
+            change.replicas = planned.to.to_vec().into();
+            change.election = Election::Preferred;
+        });
+    }
+    if !planned.adding().all(|it| is_active(ctx, it))
+        || !slots.is_free(ctx.settings, view.leader(), planned)
+    {
+        return None;
+    }
+    let record = electorate.reassign(view.topic(), &partition, &planned.to)?;
+    lists.throttle(view.topic_name(), &partition.merge(&record).ok()?);
+    slots.take(view.leader(), planned.adding());
+    Some(record)
+}
+
+/// Keeps an old replica for each of these new ones. Unlike a cancellation, this preserves the order of the replicas and
+/// new ones that are in sync already, and never needs an unclean election.
+fn abandon(
+    electorate: &LeaderEligibility<'_>,
+    view: PartitionView<'_>,
+    abandoned: &[BrokerId],
+) -> Option<PartitionChangeRecord> {
+    let partition = view.to_owned();
+    let mut old: Vec<_> =
+        partition.removing.iter().filter(|it| !partition.adding.contains(it)).collect();
+    old.sort_by_key(|it| partition.isr.contains(it));
+    let mut target = target_of(view);
+    for replica in
+        target.iter_mut().filter(|it| abandoned.contains(it) && !partition.isr.contains(it))
+    {
+        *replica = *old.pop()?;
+    }
+    electorate.reassign(view.topic(), &partition, &target)
+}
+
+/// A decommissioned broker without replicas whose process has ended.
+fn stopped_and_empty<'a>(
+    ctx: &DecisionContext<'a>,
+    intent: &MoveIntent,
+) -> Option<&'a BrokerRegistration> {
+    let (image, timeout_ms) = (ctx.view.image, ctx.settings.broker_session_timeout_ms);
+    intent.decommissions.keys().filter_map(|id| image.broker(*id)).find(|it| {
+        it.fenced
+            && image.partitions_on_broker(it.id, Default::default()).next().is_none()
+            && !ctx.soft_state.is_busy(it.id)
+            && !ctx.soft_state.has_session(it.id, it.epoch, ctx.ticks, timeout_ms)
+    })
+}

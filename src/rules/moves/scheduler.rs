@@ -1,0 +1,311 @@
+//! Turns a plan into rounds: which moves start next, when to plan again, and when an operation has ended.
+//!
+//! The scheduler is soft state of the leader. A new one finds the running moves by their marks in the throttle lists, and
+//! plans the rest again. It keeps a plan as long as the plan is valid, so that the moves that a command has shown are the
+//! moves that happen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::delays::{self, MoveDelay};
+use super::intent::MoveIntent;
+use super::planner::{self, MovePlan, PlannedMove};
+use super::progress::{MoveProgress, RoundState};
+use super::report::MovesReport;
+use super::round::{MoveRound, MoveSlots, RunningTarget};
+use super::{MoveContext, PartitionKey, key_of, target_of, throttles};
+use crate::ids::{BrokerId, Millis};
+use crate::image::{Image, PartitionView};
+use crate::rules::new_partitions::has_uncordoned_dirs;
+
+/// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
+const REPLAN_MS: Millis = 5_000;
+const PARTITIONS_PER_MS: usize = 50;
+/// Most changes of preferred leaders in a round.
+const ELECTIONS_MAX: usize = 100;
+/// A copy can end this long after the round that saw it last.
+const ROUND_MS_MAX: Millis = 2_000;
+
+/// If no broker reports sizes, copies start by count only after this time. The first login can fail on a busy broker.
+const SIZES_WAIT_MS: Millis = 15_000;
+
+/// The state between two rounds.
+#[derive(Clone, Default)]
+pub struct MoveScheduler {
+    /// The moves that have not started.
+    plan: MovePlan,
+    /// What the plan was made for, and when.
+    basis: Option<(PlanBasis, Millis)>,
+    /// Whether a move of the plan has become impossible.
+    is_outdated: bool,
+    /// Whether the copies of the rebalance are done.
+    only_leaders: bool,
+    /// The targets of the controller's running moves.
+    running: BTreeMap<PartitionKey, Vec<BrokerId>>,
+    /// Copies of any tool that the newest sizes may not include yet, and when they were seen last.
+    copies: BTreeMap<(PartitionKey, BrokerId), Millis>,
+    /// Partitions that other tools have moved during the operation.
+    pinned: BTreeSet<PartitionKey>,
+    /// Once brokers have reported their free space, no copy starts without it.
+    had_sizes: bool,
+    /// The first round in which a broker had failed to report.
+    first_failure: Option<Millis>,
+    /// Whether the last round found nothing that belongs to the controller.
+    is_clean: bool,
+    progress: MoveProgress,
+}
+
+/// What a plan depends on, apart from its partitions.
+#[derive(Clone, PartialEq)]
+struct PlanBasis {
+    intent: MoveIntent,
+    is_emptying: bool,
+    has_sizes: bool,
+    /// The possible destinations. A restart of one does not change the plan.
+    brokers: Vec<BrokerId>,
+}
+
+impl MoveScheduler {
+    /// Whether there is nothing to do, without reading more than one configuration.
+    pub fn is_idle(&self, image: &Image) -> bool {
+        self.is_clean && MoveIntent::of(image).is_idle() && !throttles::has_rates(image)
+    }
+
+    /// The replicas that the plan cannot move.
+    pub fn obstacles(&self) -> &[planner::MoveObstacle] {
+        &self.plan.obstacles
+    }
+
+    /// Discards the plan, so that the next round makes a new one.
+    pub fn discard_plan(&mut self) {
+        self.basis = None;
+    }
+
+    /// The next round, and the state before it. It takes seconds if it plans for millions of partitions.
+    pub fn next_round(&mut self, ctx: &MoveContext<'_>) -> (MoveRound, MovesReport) {
+        let (image, intent) = (ctx.view.image, ctx.intent);
+        self.had_sizes |= ctx.sizes.is_known();
+        self.first_failure =
+            self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
+        self.take_started(ctx);
+        let ended = self.follow_running(ctx);
+        let running: Vec<_> = self.running_views(image).map(|it| running_target(ctx, it)).collect();
+        self.is_outdated |= running.iter().any(|it| !it.abandoned.is_empty());
+        let down = awaited_broker(ctx);
+        let ends_rebalance = down.is_none() && self.update_plan(ctx);
+        let may_start = down.is_none() && intent.paused.is_none();
+        let (start, delays) = self.choose(ctx, may_start);
+        let state = RoundState { plan: &self.plan, running: &self.running, delays: &delays, down };
+        let report = self.progress.report(ctx, &state);
+        let is_quiet = self.plan.moves.iter().enumerate().all(|(position, it)| {
+            !it.copies() || delays.get(&position).is_some_and(|delay| delay.blocks())
+        }) || intent.paused.is_some();
+        if intent.is_idle() && running.is_empty() {
+            *self = Self { is_clean: ended.is_empty(), ..Self::default() };
+        } else {
+            self.is_clean = false;
+        }
+        (
+            MoveRound { intent: intent.clone(), start, running, ended, is_quiet, ends_rebalance },
+            report,
+        )
+    }
+
+    /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
+    fn take_started(&mut self, ctx: &MoveContext<'_>) {
+        let Self { plan, running, copies, is_outdated, .. } = self;
+        plan.moves.retain(|planned| {
+            let (topic, index) = planned.partition;
+            let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
+            if !partition.is_reassigning() && *partition.replicas() == *planned.from {
+                return planned.from != planned.to || planner::needs_election(partition);
+            }
+            if *target_of(partition) != *planned.to {
+                *is_outdated = true;
+            } else if planned.copies() {
+                running.insert(planned.partition, planned.to.to_vec());
+                copies
+                    .extend(planned.adding().map(|broker| ((planned.partition, broker), ctx.now)));
+            }
+            false
+        });
+    }
+
+    /// Updates the running moves from the image, and returns those that have ended. A move stays the controller's if
+    /// another tool overwrites the throttle lists, so that its mark is written again.
+    fn follow_running(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
+        let image = ctx.view.image;
+        let mut ended = BTreeSet::new();
+        self.running.retain(|key, target| {
+            let Some(partition) = image.partition(key.0, key.1) else { return false };
+            let is_same = target_of(partition) == *target;
+            if !partition.is_reassigning() {
+                ended.insert(*key);
+                self.progress.note_end(if is_same { ctx.sizes.bytes(*key) } else { 0 });
+            }
+            self.is_outdated |= !is_same;
+            is_same && partition.is_reassigning()
+        });
+        let marked = throttles::marked_partitions(image).into_iter();
+        for partition in
+            marked.filter_map(|(topic, index)| image.topic_by_name(topic)?.partition(index))
+        {
+            if partition.is_reassigning() {
+                self.running.insert(key_of(partition), target_of(partition));
+            } else {
+                ended.insert(key_of(partition));
+            }
+        }
+        self.copies.retain(|_, seen| {
+            *seen + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
+        });
+        for partition in image.reassigning() {
+            let key = key_of(partition);
+            self.copies.extend(partition.adding().iter().map(|broker| ((key, *broker), ctx.now)));
+            if !self.running.contains_key(&key) {
+                self.pinned.insert(key);
+            }
+        }
+        ended.into_iter().collect()
+    }
+
+    /// Plans again if that is necessary. Returns whether the rebalance is complete.
+    fn update_plan(&mut self, ctx: &MoveContext<'_>) -> bool {
+        let basis = PlanBasis::of(ctx);
+        let is_rebalancing = ctx.intent.rebalance.is_some() && !basis.is_emptying;
+        let planned_at = self.basis.as_ref().filter(|(old, _)| *old == basis).map(|(_, at)| *at);
+        let is_done = self.plan.moves.is_empty() && self.running.is_empty();
+        match planned_at {
+            None => self.only_leaders = false,
+            Some(_) if is_rebalancing && is_done && !self.is_outdated => {
+                // Sizes change all the time, so a new plan of copies would never be empty.
+                if std::mem::replace(&mut self.only_leaders, true) {
+                    return true;
+                }
+            }
+            Some(at) => {
+                let is_stuck = self.running.is_empty() && self.progress.is_delayed_or_done();
+                let is_doubtful = is_stuck || self.is_outdated || !self.plan.obstacles.is_empty();
+                let partitions = ctx.view.image.counts().partitions;
+                let is_due =
+                    (ctx.now - at).abs() >= REPLAN_MS + (partitions / PARTITIONS_PER_MS) as Millis;
+                if !is_doubtful || !is_due {
+                    return false;
+                }
+            }
+        }
+        let plan = if self.only_leaders { planner::plan_leaders } else { planner::plan };
+        self.plan = plan(ctx, &self.pinned);
+        (self.basis, self.is_outdated) = (Some((basis, ctx.now)), false);
+        false
+    }
+
+    /// The moves to start now, and why others wait, by their position in the plan.
+    fn choose(
+        &self,
+        ctx: &MoveContext<'_>,
+        may_start: bool,
+    ) -> (Vec<PlannedMove>, BTreeMap<usize, MoveDelay>) {
+        let (image, settings) = (ctx.view.image, ctx.view.settings);
+        let mut slots = MoveSlots::default();
+        self.running_views(image)
+            .for_each(|it| slots.take(it.leader(), it.adding().iter().copied()));
+        let mut reserved = BTreeMap::<BrokerId, u64>::new();
+        for (key, broker) in self.copies.keys() {
+            *reserved.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
+        }
+        let (mut start, mut delays, mut elections) = (Vec::new(), BTreeMap::new(), 0);
+        for (position, planned) in self.plan.moves.iter().enumerate() {
+            let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
+                continue;
+            };
+            let checked = delays::check_start(&ctx.view, partition, planned);
+            match checked.and_then(|()| self.check_space(ctx, planned, &reserved)) {
+                Err(delay) => _ = delays.insert(position, delay),
+                Ok(has_space) if !has_space || !may_start => {}
+                Ok(_) if !planned.copies() => {
+                    start.extend((elections < ELECTIONS_MAX).then(|| planned.clone()));
+                    elections += 1;
+                }
+                Ok(_) if slots.is_free(settings, partition.leader(), planned) => {
+                    slots.take(partition.leader(), planned.adding());
+                    let bytes = ctx.sizes.bytes(planned.partition);
+                    planned.adding().for_each(|it| *reserved.entry(it).or_default() += bytes);
+                    start.push(planned.clone());
+                }
+                Ok(_) => {}
+            }
+        }
+        (start, delays)
+    }
+
+    /// Whether the copies fit beside the running ones, even if all of them go to the fullest disk. An error if they would
+    /// not fit alone.
+    fn check_space(
+        &self,
+        ctx: &MoveContext<'_>,
+        planned: &PlannedMove,
+        reserved: &BTreeMap<BrokerId, u64>,
+    ) -> Result<bool, MoveDelay> {
+        let (bytes, mut fits) = (ctx.sizes.bytes(planned.partition), true);
+        let is_early = self.first_failure.is_some_and(|at| (ctx.now - at).abs() < SIZES_WAIT_MS);
+        for broker in planned.adding().filter(|_| self.had_sizes || is_early) {
+            ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
+            let percent = ctx.view.settings.yakt_moves_disk_max_percent;
+            let Some(space) = ctx.sizes.free_space(broker, percent) else { continue };
+            if bytes.max(1) > space.at_once {
+                return Err(MoveDelay::NoSpace(broker));
+            }
+            fits &= bytes + reserved.get(&broker).copied().unwrap_or(0) <= space.at_once;
+        }
+        // The size of a partition is unknown unless a broker that has it has reported.
+        let is_measured = planned.from.iter().any(|it| ctx.sizes.broker_bytes(*it).is_some());
+        match planned.from.first() {
+            Some(first) if self.had_sizes && planned.copies() && !is_measured => {
+                Err(MoveDelay::SizesUnknown(*first))
+            }
+            _ => Ok(fits),
+        }
+    }
+
+    fn running_views<'a>(&self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
+        self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index))
+    }
+}
+
+impl PlanBasis {
+    fn of(ctx: &MoveContext<'_>) -> Self {
+        let image = ctx.view.image;
+        let brokers =
+            image.brokers().filter(|it| has_uncordoned_dirs(it) && !ctx.is_given_up(it.id));
+        Self {
+            intent: MoveIntent { throttle: None, ..ctx.intent.clone() },
+            is_emptying: ctx.intent.is_emptying(image),
+            has_sizes: ctx.sizes.is_known(),
+            brokers: brokers.map(|it| it.id).collect(),
+        }
+    }
+}
+
+/// A running move with the new replicas that should be given up: all if its operation was cancelled.
+fn running_target(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> RunningTarget {
+    let intent = ctx.intent;
+    let is_wanted =
+        intent.rebalance.is_some() || partition.removing().iter().any(|it| intent.is_leaving(*it));
+    let new = partition.adding().iter().copied().filter(|it| !partition.is_in_sync(*it));
+    let abandoned = new.filter(|it| !is_wanted || intent.is_leaving(*it) || ctx.is_given_up(*it));
+    RunningTarget {
+        partition: key_of(partition),
+        to: target_of(partition),
+        abandoned: abandoned.collect(),
+    }
+}
+
+/// A broker that a rebalance waits for. It may be restarting, and a plan without it would be uneven.
+fn awaited_broker(ctx: &MoveContext<'_>) -> Option<BrokerId> {
+    let image = ctx.view.image;
+    if ctx.intent.rebalance.is_none() || ctx.intent.is_emptying(image) {
+        return None;
+    }
+    let mut down = image.brokers().filter(|it| !it.is_active()).map(|it| it.id);
+    down.find(|id| !ctx.is_given_up(*id) && !ctx.intent.is_leaving(*id))
+}

@@ -1,0 +1,121 @@
+//! Sizes of replicas and free space, from the DescribeLogDirs responses of the brokers. Soft state of the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::DescribeLogDirsResponse;
+
+use super::PartitionKey;
+use crate::ids::{BrokerId, ConfigResource, Millis, PartitionIndex, TopicId};
+use crate::image::Image;
+use crate::rules::configs::CORDONED_LOG_DIRS;
+use crate::text_normalization::list;
+
+/// Larger sizes are cut to this, so that no sum overflows: 64 TiB for a replica.
+const REPLICA_BYTES_MAX: u64 = 1 << 46;
+
+/// What the brokers reported at one time. Without any response, partitions are balanced by count.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaSizes {
+    /// When the first request was sent.
+    pub measured_at: Millis,
+    /// The largest replica of each partition.
+    partitions: BTreeMap<TopicId, BTreeMap<PartitionIndex, u64>>,
+    /// The replicas that reassignments are adding.
+    copies: BTreeMap<(PartitionKey, BrokerId), u64>,
+    brokers: BTreeMap<BrokerId, BrokerDisks>,
+    /// Why a broker has not reported.
+    failures: BTreeMap<BrokerId, String>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct BrokerDisks {
+    /// The sum of its replicas.
+    bytes: u64,
+    /// Total and usable bytes of the volumes that take new replicas. Directories on one volume report the same pair.
+    volumes: BTreeSet<(u64, u64)>,
+}
+
+/// The bytes that may still be copied to a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FreeSpace {
+    /// At one time: the space of its fullest volume. The broker chooses the directory of a new replica by the number of
+    /// logs and ignores the directory id in the record, so every copy may go there.
+    pub at_once: u64,
+    /// In all, assuming that the copies are spread evenly over its volumes.
+    pub in_all: u64,
+}
+
+impl ReplicaSizes {
+    /// No responses yet.
+    pub fn new(measured_at: Millis) -> Self {
+        Self { measured_at, ..Self::default() }
+    }
+
+    /// Adds the response of a broker, which has no error code.
+    pub fn add(&mut self, image: &Image, broker: BrokerId, response: &DescribeLogDirsResponse) {
+        let cordoned = image.config_value(&ConfigResource::broker(broker), CORDONED_LOG_DIRS);
+        let mut disks = BrokerDisks::default();
+        for dir in response.results.iter().filter(|dir| dir.error_code == 0) {
+            let is_cordoned = list(cordoned.unwrap_or_default()).any(|it| it == &*dir.log_dir);
+            let volume = u64::try_from(dir.total_bytes).ok().zip(dir.usable_bytes.try_into().ok());
+            disks.volumes.extend(volume.filter(|_| !is_cordoned));
+            for reported in &dir.topics {
+                let Some(topic) = image.topic_by_name(&reported.name) else { continue };
+                let largest = self.partitions.entry(topic.id()).or_default();
+                for replica in reported.partitions.iter().filter(|it| !it.is_future_key) {
+                    let index = replica.partition_index;
+                    let Some(partition) = topic.partition(index) else { continue };
+                    let bytes =
+                        u64::try_from(replica.partition_size).unwrap_or(0).min(REPLICA_BYTES_MAX);
+                    disks.bytes = disks.bytes.saturating_add(bytes);
+                    let known = largest.entry(index).or_default();
+                    *known = bytes.max(*known);
+                    if partition.adding().contains(&broker) {
+                        self.copies.insert(((topic.id(), index), broker), bytes);
+                    }
+                }
+            }
+        }
+        self.brokers.insert(broker, disks);
+    }
+
+    /// Notes why a broker has not reported.
+    pub fn add_failure(&mut self, broker: BrokerId, why: String) {
+        self.failures.insert(broker, why);
+    }
+
+    /// Whether any broker has reported.
+    pub fn is_known(&self) -> bool {
+        !self.brokers.is_empty()
+    }
+
+    /// The size of a partition; 0 if it is unknown.
+    pub fn bytes(&self, (topic, index): PartitionKey) -> u64 {
+        self.partitions.get(&topic).and_then(|it| it.get(&index)).copied().unwrap_or(0)
+    }
+
+    /// The bytes that a new replica on this broker still lacks.
+    pub fn bytes_to_copy(&self, partition: PartitionKey, broker: BrokerId) -> u64 {
+        let copied = self.copies.get(&(partition, broker)).copied().unwrap_or(0);
+        self.bytes(partition).saturating_sub(copied)
+    }
+
+    /// The sum of a broker's replicas, if it has reported.
+    pub fn broker_bytes(&self, broker: BrokerId) -> Option<u64> {
+        self.brokers.get(&broker).map(|it| it.bytes)
+    }
+
+    /// The space that is left on a broker whose disks may be filled to `percent`; `None` if it is unknown.
+    pub fn free_space(&self, broker: BrokerId, percent: u64) -> Option<FreeSpace> {
+        let volumes = &self.brokers.get(&broker)?.volumes;
+        let free =
+            |(total, usable): &(u64, u64)| usable.saturating_sub(total / 100 * (100 - percent));
+        let at_once = volumes.iter().map(free).min()?;
+        Some(FreeSpace { at_once, in_all: at_once.saturating_mul(volumes.len() as u64) })
+    }
+
+    /// The brokers that have not reported, each with the reason.
+    pub fn failures(&self) -> impl Iterator<Item = (BrokerId, &str)> {
+        self.failures.iter().map(|(broker, why)| (*broker, why.as_str()))
+    }
+}

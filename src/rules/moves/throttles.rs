@@ -1,0 +1,174 @@
+//! Replication throttles (KIP-73) of the controller's own moves.
+//!
+//! A throttle needs a rate on the brokers and an entry in two lists of the topic. The rates are cluster-wide defaults,
+//! because `kafka-reassign-partitions --verify` deletes those of single brokers. They are set once for an operation,
+//! because each change makes every broker log its whole configuration.
+//!
+//! The entries of a partition come with one for broker 2147483647. It has no effect on brokers, and tells any later
+//! leader that this move and its entries are the controller's. Entries of partitions without it belong to other tools
+//! and are never removed, as with Apache's controllers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::intent::MoveIntent;
+use super::{config_change, delays};
+use crate::ids::{BrokerId, ConfigKind, ConfigResource, PartitionIndex};
+use crate::image::{Image, Partition, PartitionView};
+use crate::records::Record;
+use crate::rules::configs::alter::TEXT_BYTES_MAX;
+use crate::text_normalization::list;
+
+/// The rate in bytes per second unless the operator names one: the example of Kafka's manual.
+pub const THROTTLE_DEFAULT: u64 = 50_000_000;
+/// The cluster-wide rates from before the operation, as `leader/follower`. It exists while the controller's are set.
+pub(super) const SAVED_RATES: &str = "yakt.moves.saved.rates";
+/// The keys of the rates.
+pub(super) const RATES: [&str; 2] =
+    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+const LEADER_LIST: &str = "leader.replication.throttled.replicas";
+const FOLLOWER_LIST: &str = "follower.replication.throttled.replicas";
+/// The broker id of the entry that marks a move.
+const MARK: i32 = i32::MAX;
+
+/// Partitions and brokers.
+type Entries = BTreeSet<(PartitionIndex, i32)>;
+
+/// Changes of the topics' lists within one decision.
+pub struct ThrottleLists<'a> {
+    image: &'a Image,
+    /// By topic and key; `None` for a list that must stay as it is.
+    lists: BTreeMap<(&'a str, &'static str), Option<Entries>>,
+}
+
+impl<'a> ThrottleLists<'a> {
+    /// No changes yet.
+    pub fn new(image: &'a Image) -> Self {
+        Self { image, lists: BTreeMap::new() }
+    }
+
+    /// Marks and throttles the reassignment of a partition. A leader throttles every follower that is out of sync, so
+    /// the leader's side is left out while an old replica catches up. The new replicas stay throttled.
+    pub fn throttle(&mut self, topic: &'a str, partition: &Partition) {
+        let is_old = |broker: &&BrokerId| !partition.adding.contains(broker);
+        let is_recovering = delays::recovering_replica(self.image, partition).is_some();
+        let old = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
+        self.replace(topic, LEADER_LIST, partition.index, old.map(|it| it.0).chain([MARK]));
+        let new = partition.adding.iter().map(|it| it.0);
+        self.replace(topic, FOLLOWER_LIST, partition.index, new.chain([MARK]));
+    }
+
+    /// Removes the entries of a partition.
+    pub fn release(&mut self, topic: &'a str, index: PartitionIndex) {
+        self.replace(topic, LEADER_LIST, index, []);
+        self.replace(topic, FOLLOWER_LIST, index, []);
+    }
+
+    /// The records for the lists that have changed.
+    pub fn records(self) -> Vec<Record> {
+        let record = |((topic, key), entries): ((&str, &str), Option<Entries>)| {
+            let entries =
+                entries.filter(|it| Some(it) != stored(self.image, topic, key).as_ref())?;
+            let texts: Vec<_> = entries.iter().map(|(index, id)| format!("{index}:{id}")).collect();
+            let value = (!texts.is_empty()).then(|| texts.join(","));
+            let fits = value.as_ref().is_none_or(|it| it.len() <= TEXT_BYTES_MAX);
+            config_change(self.image, &ConfigResource::topic(topic), key, value).filter(|_| fits)
+        };
+        self.lists.into_iter().filter_map(record).collect()
+    }
+
+    fn replace(
+        &mut self,
+        topic: &'a str,
+        key: &'static str,
+        index: PartitionIndex,
+        brokers: impl IntoIterator<Item = i32>,
+    ) {
+        let entries =
+            self.lists.entry((topic, key)).or_insert_with(|| stored(self.image, topic, key));
+        if let Some(entries) = entries {
+            entries.retain(|(other, _)| *other != index);
+            entries.extend(brokers.into_iter().map(|broker| (index, broker)));
+        }
+    }
+}
+
+/// The entries of a list. `None` for `*`, which throttles everything already, and for the empty value that marks an
+/// internal topic with too few replicas (`api/internal_topics.rs`).
+fn stored(image: &Image, topic: &str, key: &str) -> Option<Entries> {
+    match image.config_value(&ConfigResource::topic(topic), key) {
+        Some("") if key == FOLLOWER_LIST && topic.starts_with("__") => None,
+        text => list(text.unwrap_or_default()).map(parse_entry).collect(),
+    }
+}
+
+fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
+    let (index, broker) = entry.split_once(':')?;
+    Some((index.parse().ok()?, broker.parse().ok()?))
+}
+
+/// The partitions with the controller's mark, by topic name. Their reassignments may have ended.
+pub fn marked_partitions(image: &Image) -> BTreeSet<(&str, PartitionIndex)> {
+    let mut marked = BTreeSet::new();
+    for (resource, config) in image.configs().filter(|(it, _)| it.kind == ConfigKind::Topic) {
+        let texts = [LEADER_LIST, FOLLOWER_LIST].into_iter().filter_map(|key| config.get(key));
+        let marks = texts.flat_map(list).filter_map(parse_entry).filter(|(_, id)| *id == MARK);
+        marked.extend(marks.map(|(index, _)| (resource.name.as_str(), index)));
+    }
+    marked
+}
+
+/// Whether this partition has the controller's mark. `None`: the lists of its topic cannot hold one.
+pub fn has_mark(image: &Image, partition: PartitionView<'_>) -> Option<bool> {
+    let Some(config) = image.config(&ConfigResource::topic(partition.topic_name())) else {
+        return Some(false);
+    };
+    let lists = [LEADER_LIST, FOLLOWER_LIST].map(|key| config.get(key).unwrap_or_default());
+    let mark = format!("{}:{MARK}", partition.index());
+    let is_marked = lists.iter().any(|text| list(text).any(|entry| entry == mark));
+    (lists != ["*"; 2]).then_some(is_marked)
+}
+
+/// Whether the controller's rates are set.
+pub fn has_rates(image: &Image) -> bool {
+    image.config_value(&ConfigResource::cluster(), SAVED_RATES).is_some()
+}
+
+/// The rate of the moves in bytes per second. A cluster-wide rate that an operator has set with Kafka's tools counts,
+/// before the operation unless the intent names one, and at any time during it.
+pub fn rate(image: &Image, intent: &MoveIntent) -> u64 {
+    let stored = RATES.iter().filter_map(|key| image.config_value(&ConfigResource::cluster(), key));
+    let stored = stored.filter_map(|text| text.trim().parse().ok()).min();
+    let rate =
+        if has_rates(image) { stored.or(intent.throttle) } else { intent.throttle.or(stored) };
+    rate.unwrap_or(THROTTLE_DEFAULT)
+}
+
+/// The records that set both rates, and save the previous ones the first time.
+pub fn set_rates(image: &Image, rate: u64) -> Vec<Record> {
+    let cluster = ConfigResource::cluster();
+    let previous = RATES.map(|key| image.config_value(&cluster, key).unwrap_or_default()).join("/");
+    let saved = (!has_rates(image)).then_some((SAVED_RATES, previous));
+    let values = saved.into_iter().chain(RATES.map(|key| (key, rate.to_string())));
+    values.filter_map(|(key, value)| config_change(image, &cluster, key, Some(value))).collect()
+}
+
+/// The records that make sure that there are rates. They change none that is in effect.
+pub(super) fn ensure_rates(image: &Image, intent: &MoveIntent) -> Vec<Record> {
+    let is_set = |key: &&str| image.config_value(&ConfigResource::cluster(), key).is_some();
+    match has_rates(image) && RATES.iter().all(is_set) {
+        true => Vec::new(),
+        false => set_rates(image, rate(image, intent)),
+    }
+}
+
+/// The records that bring back the rates from before the operation.
+pub(super) fn restore_rates(image: &Image) -> Vec<Record> {
+    let cluster = ConfigResource::cluster();
+    let Some(saved) = image.config_value(&cluster, SAVED_RATES) else { return Vec::new() };
+    let (leader, follower) = saved.split_once('/').unwrap_or_default();
+    let values = RATES.into_iter().zip([leader, follower]).chain([(SAVED_RATES, "")]);
+    let change = |(key, value): (&str, &str)| {
+        config_change(image, &cluster, key, (!value.is_empty()).then(|| value.to_owned()))
+    };
+    values.filter_map(change).collect()
+}

@@ -1,0 +1,186 @@
+//! A decommission in the simulated world: brokers and controllers die while it runs, and rounds come late, from former
+//! leaders, or never. When the trouble ends, the broker becomes empty and is unregistered, and no throttle is left.
+
+use std::collections::BTreeMap;
+
+use yakt::api::yakt_only::{MovesAction, MovesRequest};
+use yakt::controller::leader_router::view;
+use yakt::image::Image;
+use yakt::rules::Caller;
+use yakt::rules::moves::intent::MoveIntent;
+use yakt::rules::moves::scheduler::MoveScheduler;
+use yakt::rules::moves::{MoveContext, throttles};
+use yakt::settings::Settings;
+
+use super::brokers::{Asked, BROKERS, id};
+use super::invariants;
+use super::world::World;
+
+/// The broker that is decommissioned. Another one shares its rack.
+const LEAVING: usize = 0;
+const STEPS: usize = 1_500;
+/// Most rounds without trouble until the decommission has ended.
+const CALM_ROUNDS_MAX: usize = 400;
+
+/// The move task of every node.
+struct MoveTasks {
+    settings: Settings,
+    /// By node and term.
+    schedulers: BTreeMap<(usize, u64), MoveScheduler>,
+}
+
+impl MoveTasks {
+    /// Every node that believes that it leads submits a round.
+    fn run(&mut self, world: &mut World) {
+        for place in 0..world.nodes.len() {
+            let node = &world.nodes[place];
+            let Some(term) = node.leads.filter(|_| node.stopped_until.is_none()) else { continue };
+            let (published, caller, now) =
+                (node.published(), Caller::internal(), node.now(world.now).millis);
+            let (view, intent) =
+                (view(&published, &self.settings, &caller, 0), MoveIntent::of(&published.image));
+            let ctx = MoveContext { view, intent: &intent, sizes: &Default::default(), now };
+            let (round, _) = self.schedulers.entry((place, term)).or_default().next_round(&ctx);
+            world.tally.add("moves that were submitted", round.start.len() as u64);
+            world.tally.add(
+                "moves that were abandoned",
+                round.running.iter().map(|it| it.abandoned.len() as u64).sum(),
+            );
+            world.ask(place, Asked::MoveRound(round));
+        }
+    }
+}
+
+/// The operator repeats the command until it is stored, also if the broker has come back after its removal.
+fn decommission(world: &mut World) {
+    let place = world.believed_leader();
+    let image = &world.nodes[place].applied.image;
+    if image.broker(id(LEAVING)).is_some() && MoveIntent::of(image).is_idle() {
+        let brokers = vec![id(LEAVING).0];
+        let action = MovesAction::Decommission {
+            brokers,
+            to: None,
+            allows_fewer_racks: false,
+            is_forced: true,
+        };
+        world.ask(
+            place,
+            Asked::Moves(MovesRequest {
+                action,
+                throttle: None,
+                is_dry_run: false,
+                is_command: true,
+            }),
+        );
+    }
+}
+
+/// All reassignments are the controller's here. Each is throttled, and within the limit of its destination.
+fn check_moves(image: &Image, settings: &Settings) {
+    let mut incoming = BTreeMap::<_, usize>::new();
+    for partition in image.reassigning() {
+        assert!(
+            throttles::has_rates(image) && throttles::has_mark(image, partition) == Some(true),
+            "{partition:?}"
+        );
+        partition.adding().iter().for_each(|broker| *incoming.entry(*broker).or_default() += 1);
+    }
+    assert!(
+        incoming.values().all(|count| *count <= settings.yakt_moves_max_per_broker),
+        "{incoming:?}"
+    );
+}
+
+/// Lets all brokers run, except the empty one if `stops`, until the leader's image satisfies `is_done`.
+fn run_calmly(
+    world: &mut World,
+    tasks: &mut MoveTasks,
+    stops: bool,
+    is_done: fn(&Image) -> bool,
+) -> Result<(), String> {
+    for _ in 0..CALM_ROUNDS_MAX {
+        for broker in 0..BROKERS {
+            world.set_running(broker, !stops || broker != LEAVING);
+            world.act_as(broker);
+        }
+        world.catch_up_followers();
+        decommission(world);
+        tasks.run(world);
+        for _ in 0..4 {
+            world.deliver_everything();
+            world.pass_time(100);
+        }
+        let image = &world.nodes[world.log.leader.expect("a node leads")].applied.image;
+        check_moves(image, &tasks.settings);
+        if is_done(image) {
+            return Ok(());
+        }
+    }
+    let left = world.nodes[0].applied.image.partitions_on_broker(id(LEAVING), Default::default());
+    Err(format!("it does not end; the broker has {:?}", left.collect::<Vec<_>>()))
+}
+
+#[test]
+fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let seeds = number("YAKT_SIM_SEED")
+        .map_or(0..6, |seed| seed..seed + number("YAKT_SIM_SEEDS").unwrap_or(1));
+    let mut tally = super::Tally::default();
+    for seed in seeds {
+        let settings = Settings { yakt_moves_broker_timeout_ms: 1_000, ..Settings::default() };
+        let (mut world, mut tasks) =
+            (World::new(seed), MoveTasks { settings, schedulers: BTreeMap::new() });
+        world.is_big = false;
+        let mut victim = None;
+        for step in 0..STEPS {
+            world.step();
+            // The first destination of a move dies, and stays down until the trouble ends.
+            let moving = || {
+                world.nodes[0]
+                    .applied
+                    .image
+                    .reassigning()
+                    .find_map(|it| it.adding().first().copied())
+            };
+            victim = victim.or_else(|| moving().map(|broker| broker.0 as usize - 1));
+            if let Some(broker) = victim {
+                world.set_running(broker, false);
+            }
+            if step > STEPS / 3 && step % 5 == 0 {
+                decommission(&mut world);
+                tasks.run(&mut world);
+            }
+            if step % 60 == 0 {
+                world.catch_up_followers();
+            }
+            invariants::check(&mut world)
+                .unwrap_or_else(|broken| panic!("seed {seed}, step {step}: {broken}"));
+            world.nodes.iter().for_each(|node| check_moves(&node.applied.image, &tasks.settings));
+        }
+        world.calm_down();
+        let is_empty = |image: &Image| {
+            !MoveIntent::of(image).is_idle() && image.replica_count(id(LEAVING)) == 0
+        };
+        let is_gone =
+            |image: &Image| image.broker(id(LEAVING)).is_none() && !throttles::has_rates(image);
+        run_calmly(&mut world, &mut tasks, false, is_empty)
+            .and_then(|()| run_calmly(&mut world, &mut tasks, true, is_gone))
+            .unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
+        world.calm_down();
+        let image = &world.nodes[0].applied.image;
+        let keys = image.configs().flat_map(|(_, config)| config.iter()).map(|(key, _)| key);
+        let left: Vec<_> = keys.filter(|key| *key != "min.insync.replicas").collect();
+        assert!(left.is_empty(), "seed {seed}: {left:?}");
+        assert_eq!(image.replica_count(id(LEAVING)), 0, "seed {seed}");
+        tally.merge(&world.tally);
+    }
+    println!("{tally}");
+    for what in [
+        "moves that were submitted",
+        "moves that were abandoned",
+        "processes that crashed",
+        "elections",
+    ] {
+        assert!(tally.of(what) > 0 || number("YAKT_SIM_SEED").is_some(), "never happened: {what}");
+    }
+}
