@@ -13,6 +13,7 @@ mod export;
 mod grafana;
 mod hand_back;
 mod moves;
+mod migrate_in_place;
 mod admit_diverged_broker;
 mod nonblocking_stderr;
 mod stdout_lines;
@@ -117,6 +118,12 @@ enum Command {
     /// The Kafka controllers must already replicate the metadata log: see the manual. Shows their lag and what
     /// prevents the migration. With --yes, they become the quorum, permanently.
     HandBack(hand_back::HandBackArgs),
+    /// Migrate a static quorum to YAKt or back to Kafka in its own directories; brokers keep running.
+    ///
+    /// For start scripts, such as that of the image for Strimzi. Run it on every controller instead of the old one, and
+    /// start the new one when it succeeds. It waits for all of controller.quorum.voters, and can be interrupted and
+    /// repeated at any moment. On a directory that is migrated already, it succeeds at once.
+    MigrateInPlace(migrate_in_place::MigrateInPlaceArgs),
     /// Recover from the permanent loss of a majority of the controllers: this node becomes the only one.
     ///
     /// For a stopped node. Compares its directory with those given by --from, shows what is left, what is missing
@@ -283,6 +290,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::TakeOver(args)) => take_over::take_over(&args)?,
         Some(Command::BrokerOnly(args)) => remove_controller_role::broker_only(&args)?,
         Some(Command::HandBack(args)) => hand_back::hand_back(&args)?,
+        Some(Command::MigrateInPlace(args)) => migrate_in_place::migrate_in_place(&args)?,
         Some(Command::LetGo(args)) => admit_diverged_broker::let_go(&args)?,
         Some(Command::Strays(args)) => strays::strays(&args)?,
         Some(Command::Recover(args)) => recover::recover(&args)?,

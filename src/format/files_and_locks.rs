@@ -100,7 +100,7 @@ fn holder(lock: &mut File) -> String {
 
 /// Creates the directory and its missing parents, and syncs their parents. Otherwise a power loss could
 /// remove the directory with all its files, even if those were synced.
-pub(super) fn create_directory(directory: &Path) -> anyhow::Result<()> {
+pub fn create_directory(directory: &Path) -> anyhow::Result<()> {
     let create = || -> io::Result<()> {
         let missing = directory.ancestors().take_while(|it| !it.exists());
         let missing: Vec<_> = missing.filter(|it| !it.as_os_str().is_empty()).collect();

@@ -28,14 +28,36 @@ const BROKERS_FILE: &str = "recovery-point-offset-checkpoint";
 /// Writes the guard, unless the folder of the log belongs to a Kafka process.
 pub fn write(directory: &Path) -> anyhow::Result<()> {
     let folder = directory.join(LOG_DIRECTORY);
-    let path = folder.join(FILE);
     // A plain file in the place of the folder stops Kafka as well.
-    let is_guarded = folder.is_file() || fs::read(&path).is_ok_and(|text| text == TEXT.as_bytes());
-    if is_guarded || directory.join(BROKERS_FILE).exists() || holds_segments(&folder)? {
+    if folder.is_file() || directory.join(BROKERS_FILE).exists() || holds_segments(&folder)? {
+        return Ok(());
+    }
+    write_beside_log(directory)
+}
+
+/// Writes the guard, also into the log of a Kafka controller, which then cannot start again.
+pub fn write_beside_log(directory: &Path) -> anyhow::Result<()> {
+    let folder = directory.join(LOG_DIRECTORY);
+    if is_guard(&folder.join(FILE)) {
         return Ok(());
     }
     create_directory(&folder)?;
-    write_durably(&path, TEXT.as_bytes())
+    write_durably(&folder.join(FILE), TEXT.as_bytes())
+}
+
+/// Removes the guard, if it is there. Kafka makes its own file again from the log.
+pub fn remove(directory: &Path) -> anyhow::Result<()> {
+    let folder = directory.join(LOG_DIRECTORY);
+    let path = folder.join(FILE);
+    if !is_guard(&path) {
+        return Ok(());
+    }
+    let removed = fs::remove_file(&path).and_then(|()| fs::File::open(&folder)?.sync_all());
+    removed.with_context(|| format!("cannot remove {}", path.display()))
+}
+
+fn is_guard(path: &Path) -> bool {
+    fs::read(path).is_ok_and(|text| text == TEXT.as_bytes())
 }
 
 /// Whether the folder of a metadata log holds segments. Only Kafka writes them.
@@ -63,7 +85,7 @@ pub fn refuse_kafka_log(directory: &Path) -> anyhow::Result<()> {
     ensure!(
         !holds_segments(&folder)?,
         "{} holds the log of an Apache Kafka controller; give YAKt another directory, and migrate that cluster with \
-         yakt take-over",
+         yakt take-over, or convert the directories of all controllers with yakt migrate-in-place",
         folder.display()
     );
     Ok(())

@@ -14,8 +14,9 @@ use super::super::client::kafka_client::KafkaClient;
 use super::certificate_reload::{TOLD_BEFORE_MS, warning};
 use super::remote::status;
 use crate::format::meta_properties::MetaProperties;
-use crate::format::{check_owner, directories, files_and_locks};
+use crate::format::{check_owner, directories, files_and_locks, kafka_start_guard};
 use crate::ids::{Millis, is_loopback};
+use crate::quorum::Quorum;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -150,6 +151,13 @@ fn examine_directory(found: &mut Findings, settings: &Settings, directory: &Path
                 found.add_passed(ABOUT, format!("{shown} belongs to cluster {}", meta.cluster_id))
             }
         },
+    }
+    // A start sets aside a log that Kafka began beside YAKt's own.
+    if *directory == settings.metadata_log_dir
+        && !Quorum::has_log(directory)
+        && let Err(error) = kafka_start_guard::refuse_kafka_log(directory)
+    {
+        found.add_error(ABOUT, error.to_string());
     }
     if let Ok(disk) = statvfs(&there) {
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);

@@ -53,6 +53,7 @@ pub use offline::admit_diverged_broker::{AdmissionPlan, admit_diverged_broker};
 pub use offline::export::{Export, export};
 pub use offline::log_copies::{LogCopy, MissingTopic};
 pub use offline::migrate_from_kafka::{check_migration_target, migrate_from_kafka};
+pub use offline::migrate_in_place::migrate_in_place;
 pub use offline::recover::{RecoveryPlan, finish_recovery};
 pub use offline::remove_controller_role::{RoleRemovalPlan, restore_controller_role};
 pub use offline::restore_strays::{FoundStray, StrayReplicas, StrayState};

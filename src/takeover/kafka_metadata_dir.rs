@@ -1,6 +1,7 @@
 //! The metadata directory of one controller or broker.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -50,8 +51,13 @@ impl KafkaMetadataDir {
         ensure!(folder.is_dir(), "{shown} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
         let unused = UnusedDirectory::check(directory)?;
         let path = folder.join(kafka_quorum_state::FILE);
-        let promise = fs::read(&path).map_err(anyhow::Error::from);
-        let promise = promise.and_then(|text| KafkaQuorumState::parse(&text));
+        let promise = match fs::read(&path) {
+            // Strimzi's start script deletes the file, and Kafka may not have written it again.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Ok(KafkaQuorumState::default())
+            }
+            text => text.map_err(Into::into).and_then(|text| KafkaQuorumState::parse(&text)),
+        };
         let promise = promise.with_context(|| format!("cannot read {}", path.display()))?;
         let mut log = KafkaLog::find(&folder)?;
         let end = log.end()?;

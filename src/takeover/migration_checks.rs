@@ -36,6 +36,11 @@ pub fn check_migration(found: &KafkaQuorumCopies, settings: &Settings) -> Migrat
 /// Without the copies of a majority it is unknown what was committed.
 fn too_few(found: &KafkaQuorumCopies) -> Option<String> {
     let voters = found.voters();
+    if voters.is_empty() && !found.is_complete {
+        return Some(
+            "the voters are unknown: no directory has a quorum-state that names them".to_owned(),
+        );
+    }
     let is_voter = |id| voters.contains(id);
     let here =
         found.copies.iter().map(|copy| &copy.owner.node_id).filter(|id| is_voter(id)).count();

@@ -12,6 +12,7 @@
 //! | `kafka_log` | its snapshots and batches, checked one by one |
 //! | `kafka_quorum_state` | its `quorum-state`: the epoch, and the voters if the log does not have them |
 //! | `log_follower`, `log_copy_writer` | the same from a running quorum, over the network |
+//! | `in_place` | how all voters agree on a migration in their own directories |
 //! | `migration_checks` | what prevents a migration, and warnings |
 //! | `detect_returned_controller` | whether a replaced controller is active again |
 //! | `end_quorum_epoch` | requests to controllers that the quorum was transferred to |
@@ -21,6 +22,7 @@
 
 pub mod kafka_metadata_dir;
 pub mod detect_returned_controller;
+pub mod in_place;
 pub mod log_follower;
 pub mod log_copy_writer;
 pub mod end_quorum_epoch;

@@ -19,7 +19,7 @@ use crate::service::secured;
 const JUDGED: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:ANONYMOUS";
 
-fn create_topic(node: &Node, name: &str) {
+pub(super) fn create_topic(node: &Node, name: &str) {
     let mut request = requests::create_topic(name, 2, 1);
     let config = CreatableTopicConfig::default().with_name("retention.ms".into());
     request.topics[0].configs = vec![config.with_value(Some("5".into()))];

@@ -13,6 +13,7 @@ mod http;
 mod licenses;
 mod logins;
 mod looking;
+mod migrate_in_place;
 mod manual;
 mod model;
 #[path = "../../benches/load/ports.rs"]

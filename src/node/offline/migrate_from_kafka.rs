@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
+use super::migrate_in_place::migration_directory::check_is_not_sealed;
 use super::recover;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file::RECORDS_PER_BATCH_MAX;
@@ -176,5 +177,6 @@ pub(crate) fn check_is_whole(directory: &Path) -> Result<()> {
         "yakt take-over was interrupted in {}: remove that directory, and run it again",
         directory.display()
     );
+    check_is_not_sealed(directory, None)?;
     recover::check_is_finished(directory)
 }

@@ -16,7 +16,7 @@ use crate::feed::snapshot_file::SnapshotHeader;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::files_and_locks::write_durably;
 use crate::format::meta_properties::MetaProperties;
-use crate::ids::{Endpoint, Epoch, Voter};
+use crate::ids::{BrokerId, Endpoint, Epoch, Voter};
 use crate::quorum::Quorum;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
@@ -33,6 +33,20 @@ struct MigratedCluster<'a> {
     published: &'a PublishedState,
 }
 
+impl<'a> MigratedCluster<'a> {
+    fn of(copy: &'a LogCopy, epoch: Epoch) -> Result<Self> {
+        let shown = copy.directory.display();
+        let published = copy.published();
+        let published = published.with_context(|| format!("{shown} holds no log of YAKt's"))?;
+        ensure!(published.image.end_offset() > 0, "{shown} holds no records yet");
+        ensure!(
+            published.image.open_transaction().is_none(),
+            "the log ends within a metadata transaction: start the controllers, and stop them again"
+        );
+        Ok(Self { id: &copy.owner.cluster_id, epoch, published })
+    }
+}
+
 /// Writes a directory for each of these controllers, named after its id, and returns the paths. `from`: the
 /// directories of the other voters.
 pub(crate) async fn write(
@@ -44,24 +58,34 @@ pub(crate) async fn write(
     let voters = voters(settings, controllers).map_err(anyhow::Error::msg);
     let voters = voters.with_context(|| format!("--controllers {controllers}"))?;
     let (copies, epoch) = newest(settings, from).await?;
-    let best = &copies[0];
-    let shown = best.directory.display();
-    let published = best.published().with_context(|| format!("{shown} holds no log of YAKt's"))?;
-    let image = &published.image;
-    ensure!(image.end_offset() > 0, "{shown} holds no records yet");
-    ensure!(
-        image.open_transaction().is_none(),
-        "the log ends within a metadata transaction: start the controllers, and stop them again"
-    );
+    let cluster = MigratedCluster::of(&copies[0], epoch)?;
     for voter in &voters {
         ensure!(
-            image.broker(voter.id).is_none(),
+            cluster.published.image.broker(voter.id).is_none(),
             "--controllers {controllers}: {} is a broker's id",
             voter.id.0
         );
     }
-    let cluster = MigratedCluster { id: &best.owner.cluster_id, epoch, published };
-    voters.iter().map(|own| write_one(&cluster, own, &voters, output)).collect()
+    let write = |own: &Voter| {
+        let directory = output.join(own.id.0.to_string());
+        ensure!(!directory.exists(), "{} already exists", directory.display());
+        write_one(&cluster, own, &voters, &directory).map(|()| directory)
+    };
+    voters.iter().map(write).collect()
+}
+
+/// Writes this node's files for a quorum of `controller.quorum.voters` into `directory`. No controller has been in a
+/// later epoch than `epoch`.
+pub(super) fn write_for_configured_voters(
+    settings: &Settings,
+    copy: &LogCopy,
+    epoch: Epoch,
+    directory: &Path,
+) -> Result<()> {
+    let voters = new_voters(settings, settings.controller_quorum_voters.clone());
+    let own = voters.iter().find(|voter| voter.id == settings.node_id);
+    let own = own.context("controller.quorum.voters does not name this node")?;
+    write_one(&MigratedCluster::of(copy, epoch)?, own, &voters, directory)
 }
 
 /// Copies of the log from a majority of the voters, which must all be stopped, and the latest epoch that any
@@ -101,26 +125,29 @@ async fn newest(settings: &Settings, from: &[PathBuf]) -> Result<(Vec<LogCopy>, 
 }
 
 fn voters(settings: &Settings, controllers: &str) -> Result<Vec<Voter>, String> {
+    let voters = new_voters(settings, parse_voters(controllers)?);
+    if voters.is_empty() { Err("it must name a controller".to_owned()) } else { Ok(voters) }
+}
+
+/// Voters with these ids and addresses, and new directory ids.
+fn new_voters(settings: &Settings, addresses: Vec<(BrokerId, String, u16)>) -> Vec<Voter> {
     let random = RandomSource::from_entropy();
     let listener = settings.controller_listener_names.first();
     let voter = |(id, host, port)| {
         let name = listener.cloned().unwrap_or_default();
         Voter { id, directory_id: random.uuid(), endpoints: vec![Endpoint { name, host, port }] }
     };
-    let voters: Vec<_> = parse_voters(controllers)?.into_iter().map(voter).collect();
-    if voters.is_empty() { Err("it must name a controller".to_owned()) } else { Ok(voters) }
+    addresses.into_iter().map(voter).collect()
 }
 
 fn write_one(
     cluster: &MigratedCluster<'_>,
     own: &Voter,
     voters: &[Voter],
-    output: &Path,
-) -> Result<PathBuf> {
+    directory: &Path,
+) -> Result<()> {
     let (published, image) = (cluster.published, &cluster.published.image);
-    let directory = output.join(own.id.0.to_string());
     let log = directory.join(LOG_DIRECTORY);
-    ensure!(!directory.exists(), "{} already exists", directory.display());
     fs::create_dir_all(&log).with_context(|| format!("cannot create {}", log.display()))?;
     // The log does not begin at 0 if it was recovered, or if its beginning was deleted.
     let kept = published.log.history().map_or(0, |history| history.first_offset());
@@ -134,6 +161,5 @@ fn write_one(
     write_durably(&log.join(format!("{end:020}.log")), &named.0)?;
     write_durably(&log.join(kafka_quorum_state::FILE), kafka_quorum_state::text(epoch).as_bytes())?;
     let meta = MetaProperties::new(cluster.id.to_owned(), own.id, own.directory_id);
-    meta.write(&directory, SystemClock::new().now())?;
-    Ok(directory)
+    meta.write(directory, SystemClock::new().now())
 }

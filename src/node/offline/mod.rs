@@ -4,6 +4,7 @@ pub(super) mod admit_diverged_broker;
 pub(super) mod export;
 pub(super) mod log_copies;
 pub(super) mod migrate_from_kafka;
+pub(super) mod migrate_in_place;
 pub(super) mod migrate_to_kafka;
 pub(super) mod recover;
 pub(super) mod remove_controller_role;

@@ -1,0 +1,89 @@
+//! `yakt migrate-in-place` with real processes. `scripts/strimzi` runs it with Apache's controllers and a broker.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Stdio;
+
+use crate::backup::create_topic;
+use crate::cli::{directory, printed, refused, yakt};
+use crate::process::{CLUSTER, Node, YAKT};
+
+const SEGMENT: &str = "data/__cluster_metadata-0/00000000000000000000.log";
+
+/// The directory of Kafka's controller 3000 after Strimzi's start script has deleted `quorum-state`. Returns the
+/// lines of its file; `others` are further voters.
+fn kafka_controller(root: &Path, others: &str) -> String {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/log");
+    fs::create_dir_all(root.join("data/__cluster_metadata-0")).unwrap();
+    fs::copy(recorded.join("00000000000000000000.log"), root.join(SEGMENT)).unwrap();
+    let meta = format!("version=1\ncluster.id={CLUSTER}\nnode.id=3000\n");
+    fs::write(root.join("data/meta.properties"), meta).unwrap();
+    // No other test uses this address, so its port stays free.
+    let address = TcpListener::bind("127.0.36.1:0").unwrap().local_addr().unwrap();
+    let lines = format!(
+        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
+         controller.quorum.voters=3000@{address}{others}\n"
+    );
+    fs::write(root.join("node.properties"), format!("log.dirs=data\n{lines}")).unwrap();
+    lines
+}
+
+fn migrate(to: &str) -> [&str; 6] {
+    ["migrate-in-place", "node.properties", "--cluster-id", CLUSTER, "--to", to]
+}
+
+#[test]
+fn a_single_controller_migrates_there_and_back_with_its_topics() {
+    let root = directory();
+    let root = root.path();
+    let lines = kafka_controller(root, "");
+    let doctor = yakt(root, &["doctor", "node.properties"]).output().unwrap();
+    let findings = String::from_utf8_lossy(&doctor.stdout);
+    assert!(findings.contains("holds the log of an Apache Kafka controller"), "{findings}");
+    assert!(!doctor.status.success());
+
+    let run = |to| printed(yakt(root, &migrate(to)).output().unwrap());
+    assert!(run("yakt").contains("is migrated to YAKt. Its old files are in"));
+    assert!(run("yakt").contains("is migrated to YAKt already"));
+    let node = Node::of(Path::new(YAKT), root, "warn", &lines);
+    node.wait_until_ready();
+    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":77}}"#;
+    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    create_topic(&node, "under-yakt");
+    node.wait_for("/v1/topics", "under-yakt");
+    let in_use = yakt(root, &migrate("kafka")).output().unwrap();
+    assert!(!in_use.status.success(), "{in_use:?}");
+    node.kill();
+
+    assert!(run("kafka").contains("is migrated to Apache Kafka. Its old files are in"));
+    assert!(!root.join("data/raft").exists());
+    assert!(run("yakt").contains("is migrated to YAKt. Its old files are in"));
+    let node = Node::of(Path::new(YAKT), root, "warn", &lines);
+    node.wait_for("/v1/topics", "under-yakt");
+    assert_eq!(fs::read_dir(root.join("data/replaced")).unwrap().count(), 3);
+}
+
+#[test]
+fn nothing_is_sealed_while_a_voter_is_silent() {
+    let root = directory();
+    let root = root.path();
+    let silent = TcpListener::bind("127.0.36.2:0").unwrap().local_addr().unwrap();
+    kafka_controller(root, &format!(",3001@{silent}"));
+    let mut process = yakt(root, &migrate("yakt")).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let waiting = lines.find(|line| line.starts_with("Waiting"));
+    process.kill().unwrap();
+    process.wait().unwrap();
+    assert!(waiting.unwrap().starts_with("Waiting: controller 3001 does not answer"));
+    assert!(printed(yakt(root, &migrate("kafka")).output().unwrap()).contains("already"));
+    assert!(!root.join("data/migration").exists());
+    assert_eq!(fs::read_dir(root.join("data/__cluster_metadata-0")).unwrap().count(), 1);
+
+    fs::create_dir(root.join("data/migration")).unwrap();
+    fs::write(root.join("data/migration/to-yakt"), "").unwrap();
+    let sealed = "data is in a migration to YAKt that cannot be undone: finish it with yakt migrate-in-place --to yakt";
+    refused(root, &migrate("kafka"), sealed);
+    refused(root, &["run", "node.properties"], sealed);
+}
