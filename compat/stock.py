@@ -56,7 +56,7 @@ def say(what):
     print(what, flush=True)
 
 
-def until(what, condition, seconds=PATIENCE_SECONDS):
+def until(what, condition, seconds=PATIENCE_SECONDS, pause=0.05):
     """Asks until the answer is true, and gives it back."""
     deadline = time.monotonic() + seconds
     while True:
@@ -65,7 +65,7 @@ def until(what, condition, seconds=PATIENCE_SECONDS):
             return answer
         if time.monotonic() > deadline:
             raise SystemExit(f"in {seconds} s it did not come true that {what}")
-        time.sleep(0.05)
+        time.sleep(pause)
 
 
 class Server:

@@ -1,6 +1,8 @@
 import java.io.BufferedReader;
 import java.io.FileInputStream;
 import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
@@ -22,7 +24,10 @@ import org.apache.kafka.server.config.AbstractKafkaConfig;
  * <p>The argument is a file with the client's properties. Each line of standard input is a command, and has a line as answer:
  *
  * <pre>
+ * connect          reads the file, and makes a new client: "done"
  * leader           the id of the leader
+ * voters           their ids, such as [1, 2, 3]
+ * remove ID        what kafka-metadata-quorum remove-controller does: "done"
  * may-restart ID   "yes", or "no" and how many of the others follow
  * compare ID FILE  the keys whose values are not those of this file, which the operator would restart the node for
  * set KEY VALUE    sets a cluster-wide dynamic key: "done"
@@ -37,19 +42,28 @@ public final class StrimziOperator {
     }
 
     public static void main(String[] arguments) throws Exception {
-        Properties properties = properties(arguments[0]);
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
-        try (Admin admin = Admin.create(properties)) {
-            for (String line = lines.readLine(); line != null; line = lines.readLine()) {
-                String[] words = line.split(" ");
-                System.out.println(answer(admin, words));
+        // Answers alone go there.
+        PrintStream answers = System.out;
+        System.setOut(System.err);
+        Admin admin = null;
+        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+            if (line.equals("connect")) {
+                if (admin != null) {
+                    admin.close(Duration.ZERO);
+                }
+                admin = Admin.create(properties(arguments[0]));
             }
+            answers.println(answer(admin, line.split(" ")));
         }
     }
 
     private static String answer(Admin admin, String[] words) throws Exception {
         try {
             return switch (words[0]) {
+                case "connect" -> "done";
+                case "voters" -> quorum(admin).voters().stream().map(it -> it.replicaId()).sorted().toList().toString();
+                case "remove" -> remove(admin, Integer.parseInt(words[1]));
                 case "leader" -> "" + quorum(admin).leaderId();
                 case "may-restart" -> mayRestart(quorum(admin), Integer.parseInt(words[1]));
                 case "compare" -> compare(admin, words[1], properties(words[2]));
@@ -71,6 +85,15 @@ public final class StrimziOperator {
 
     private static QuorumInfo quorum(Admin admin) throws Exception {
         return admin.describeMetadataQuorum().quorumInfo().get();
+    }
+
+    private static String remove(Admin admin, int id) throws Exception {
+        for (QuorumInfo.ReplicaState voter : quorum(admin).voters()) {
+            if (voter.replicaId() == id) {
+                admin.removeRaftVoter(id, voter.replicaDirectoryId()).all().get();
+            }
+        }
+        return "done";
     }
 
     /** A majority of all voters must be caught up without this one; of two, the other one. */

@@ -1,4 +1,4 @@
-# Strimzi's Kafka image, with YAKt in pods that are controllers alone. docs/kubernetes.md says how to use it.
+# Strimzi's Kafka image, with YAKt in pods that are controllers alone. docs/strimzi.md says how to use it.
 #
 #   docker build packaging/strimzi --build-context yakt=target/package \
 #     --build-arg BASE=quay.io/strimzi/kafka:1.2.0-kafka-4.3.1 --tag REGISTRY/kafka:1.2.0-kafka-4.3.1-yakt

@@ -3,8 +3,9 @@
 set -e
 
 home=${KAFKA_HOME:-/opt/kafka}
-if ! grep -qx 'process\.roles=controller' /tmp/strimzi.properties; then
-  exec "$home/strimzi_kafka_liveness.sh" "$@"
-fi
-
-exec "$home/yakt_health.sh" /healthz
+case $(cat /tmp/yakt.state 2>/dev/null) in
+  running) exec "$home/yakt_health.sh" /healthz ;;
+  # It waits for the other controllers, for as long as that takes.
+  migrating) exit 0 ;;
+  *) exec "$home/strimzi_kafka_liveness.sh" "$@" ;;
+esac

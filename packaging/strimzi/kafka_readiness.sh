@@ -4,8 +4,8 @@
 set -e
 
 home=${KAFKA_HOME:-/opt/kafka}
-if ! grep -qx 'process\.roles=controller' /tmp/strimzi.properties; then
-  exec "$home/strimzi_kafka_readiness.sh" "$@"
-fi
-
-exec "$home/yakt_health.sh" /readyz
+case $(cat /tmp/yakt.state 2>/dev/null) in
+  running) exec "$home/yakt_health.sh" /readyz ;;
+  migrating) exit 1 ;;
+  *) exec "$home/strimzi_kafka_readiness.sh" "$@" ;;
+esac
