@@ -150,7 +150,8 @@ def main() -> None:
         cluster.roll(lose_volumes=True)
         records.after("restart of all controllers with empty volumes")
         scale(cluster, records)
-        replace_authority(cluster, records)
+        if "short" not in sys.argv:
+            replace_authority(cluster, records)
     elif sys.argv[1] == "migration":
         records = start_with_clients(cluster, cluster.stock)
         migration.to_yakt(cluster, records)
