@@ -1,7 +1,6 @@
 """The account of a cluster's records: a producer and a consumer that never pause, and a new topic after each step."""
 
 import glob
-import itertools
 
 import clients
 from confluent_kafka.admin import NewTopic
@@ -17,8 +16,9 @@ class Records:
         self.account = clients.Account(servers, "account")
 
     def create(self, topic: str) -> None:
-        admin, attempts = clients.admin(self.servers), itertools.count()
-        until(f"{topic} is created", lambda: clients.is_created(admin, NewTopic(topic, 2, 1), next(attempts) > 0))
+        # A broker forwards the request again if the active controller changes, so the topic may exist at the first attempt.
+        admin = clients.admin(self.servers)
+        until(f"{topic} is created", lambda: clients.is_created(admin, NewTopic(topic, 2, 1), again=True))
         until(f"{topic} has leaders", lambda: len(clients.leaders(admin, topic)) == 2)
 
     def after(self, step: str) -> None:
