@@ -219,15 +219,8 @@ fn holders(plan: &RestorePlan) -> Vec<String> {
             true => " Before you start it, run `yakt strays` on its host.",
             false => "",
         };
-        let copy = match holder.is_far_behind {
-            true => {
-                " First copy its log directories: it has missed many metadata records, and may delete the records of \
-                 these topics while it reads them."
-            }
-            false => "",
-        };
         format!(
-            "Broker {} may still have records of {}: restored partitions have no leader until it starts.{copy}{before}",
+            "Broker {} may still have records of {}: restored partitions have no leader until it starts.{before}",
             broker.0,
             topics.join(", ")
         )

@@ -19,6 +19,7 @@ use super::metadata_log::MetadataLog;
 use super::observers::Observers;
 use super::snapshot_file::Snapshot;
 use crate::ids::{DivergedBroker, Epoch, Offset, ReplicaState};
+use crate::records::batch::Batch;
 use crate::refusal;
 use crate::time_and_random::{Clock, Ticks};
 
@@ -76,13 +77,24 @@ impl FetchServer {
                 FetchDecision::Close => return None,
                 FetchDecision::AwaitNewLeader(wait_ms) => (None, wait_ms),
                 FetchDecision::Answer(answer) => return Some(answer),
-                FetchDecision::Records { response, offset, bytes_max } => {
-                    let records = read(&now.log, offset, bytes_max).await;
-                    let records = records.inspect_err(report).ok()?;
-                    return Some(fetch::with_records(response, records));
+                FetchDecision::Records {
+                    mut response,
+                    offset,
+                    bytes_max,
+                    defers_high_watermark,
+                } => {
+                    let batches = read(&now.log, offset, bytes_max).await;
+                    let batches = batches.inspect_err(report).ok()?;
+                    let is_last =
+                        batches.last().is_some_and(|it| it.next_offset() == now.log.end());
+                    if defers_high_watermark && !is_last {
+                        response = fetch::without_high_watermark(response);
+                    }
+                    return Some(fetch::with_records(response, metadata_log::join(&batches)));
                 }
                 FetchDecision::Park(answer, wait_ms)
                 | FetchDecision::Hold(answer, wait_ms)
+                | FetchDecision::AwaitSnapshot(answer, wait_ms, _)
                 | FetchDecision::Ahead(answer, wait_ms, _) => (Some(answer), wait_ms),
             };
             if !self.wait(&mut published, began.plus_ms(wait_ms)).await? {
@@ -106,6 +118,7 @@ impl FetchServer {
         asked.fetched_before = self.observers.has_fetched(epoch, replica);
         let diverged_brokers = self.observers.diverged_brokers();
         asked.trust = diverged_brokers.status(replica);
+        asked.awaited_snapshot_end = published.awaited_snapshots.end_for(replica.0, asked.now);
         let verdict = fetch::decide(request, published, &asked);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else { return verdict };
@@ -114,6 +127,9 @@ impl FetchServer {
                 let times = (asked.now, self.clock.now());
                 let end = published.log.end();
                 self.observers.fetched(epoch, replica, partition.fetch_offset, end, times);
+            }
+            FetchDecision::AwaitSnapshot(_, _, end) => {
+                published.awaited_snapshots.add(replica.0, *end, asked.now);
             }
             FetchDecision::Ahead(_, _, parting) => {
                 let diverged_broker = DivergedBroker {
@@ -181,6 +197,7 @@ impl FetchServer {
             fetch_timeout_ms: self.fetch_timeout_ms,
             fetched_before: false,
             trust: fetch::DivergenceStatus::NotDiverged,
+            awaited_snapshot_end: None,
         }
     }
 
@@ -202,16 +219,15 @@ impl FetchServer {
     }
 }
 
-/// Reads whole batches as contiguous bytes, on a blocking thread only if they are not in memory.
-async fn read(tail: &MetadataLog, offset: Offset, bytes_max: usize) -> anyhow::Result<Bytes> {
+/// Reads whole batches, on a blocking thread only if they are not in memory.
+async fn read(tail: &MetadataLog, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
     let batches = if tail.is_in_memory(offset) {
         tail.slice(offset, bytes_max)
     } else {
         let tail = tail.clone();
         tokio::task::spawn_blocking(move || tail.slice(offset, bytes_max)).await?
     };
-    let batches = batches.with_context(|| format!("reading the log at offset {offset}"))?;
-    Ok(metadata_log::join(&batches))
+    batches.with_context(|| format!("reading the log at offset {offset}"))
 }
 
 async fn read_piece(

@@ -10,6 +10,8 @@
 //! watermark. From a high watermark a broker would conclude that topics are deleted, and would mark their replicas as
 //! stray. The replica is remembered in `diverged_brokers.rs`.
 //!
+//! A broker that is behind skips the states in which it would delete records: see `broker_catch_up.rs`.
+//!
 //! The decision is a pure function of the request and the published state. `delayed_fetch.rs` waits and asks again.
 
 use bytes::Bytes;
@@ -22,6 +24,7 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::PublishedState;
+use super::broker_catch_up;
 use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
@@ -58,6 +61,8 @@ pub struct FetchContext<'a> {
     pub fetched_before: bool,
     /// Whether the replica is diverged.
     pub trust: DivergenceStatus,
+    /// The end of the snapshot that the replica waits for: see [`FetchDecision::AwaitSnapshot`].
+    pub awaited_snapshot_end: Option<Offset>,
 }
 
 /// Whether a replica is known as diverged.
@@ -85,6 +90,9 @@ pub enum FetchDecision {
         offset: Offset,
         /// The limit for the records in bytes.
         bytes_max: usize,
+        /// Whether the response may have a high watermark only if its records reach it: see
+        /// [`without_high_watermark`].
+        defers_high_watermark: bool,
     },
     /// A valid fetch at the end of the log: wait this many milliseconds (possibly 0) for new records, then
     /// respond.
@@ -92,6 +100,9 @@ pub enum FetchDecision {
     /// There is nothing new, or nothing that may be sent yet: wait this many milliseconds for a change, then
     /// respond.
     Hold(FetchResponse, i64),
+    /// The broker needs a snapshot that ends at this offset or later, and there is none yet: have one taken, and
+    /// continue as with `Hold`.
+    AwaitSnapshot(FetchResponse, i64, Offset),
     /// The replica's log holds records that this log does not. Since it only ever received committed records,
     /// this quorum has lost them. The broker must neither end its process nor truncate: wait, send an empty
     /// response and log an error.
@@ -163,7 +174,15 @@ pub fn decide(
             end_of_common_log(partition, published),
         );
     }
-    match position(published, partition.fetch_offset, partition.last_fetched_epoch) {
+    let offset = partition.fetch_offset;
+    let is_broker = published.image.broker(asker).is_some();
+    match position(published, offset, partition.last_fetched_epoch) {
+        Position::Snapshot(_) if is_broker => {
+            current_snapshot(asker, asked.awaited_snapshot_end, answer, wait_ms)
+        }
+        Position::Snapshot(_) if asker.0 < 0 && continues_in_history(partition, published) => {
+            valid(request, partition, answer, wait_ms)
+        }
         Position::Snapshot(id) => FetchDecision::Answer(answer.snapshot(id)),
         Position::Diverging(end) if may_truncate(partition, end, asked) => {
             FetchDecision::Answer(answer.diverging(end))
@@ -177,7 +196,44 @@ pub fn decide(
         {
             FetchDecision::AwaitNewLeader(wait_ms)
         }
+        Position::Valid
+            if is_broker
+                && offset < published.log.end()
+                && broker_catch_up::has_missed_restoration(&published.image, asker, offset) =>
+        {
+            // A snapshot that is not beyond its log ends the process of a broker.
+            let awaited = asked.awaited_snapshot_end.filter(|end| *end > offset);
+            current_snapshot(asker, awaited, answer, wait_ms)
+        }
         Position::Valid => valid(request, partition, answer, wait_ms),
+    }
+}
+
+/// Whether the history before the log start offset continues this log. Only consumers get it: `yakt restore` needs the
+/// records since a backup to find the brokers that were offline at a deletion.
+fn continues_in_history(partition: &FetchPartition, published: &PublishedState) -> bool {
+    let (log, offset) = (&published.log, partition.fetch_offset);
+    offset > 0
+        && log.history().is_some_and(|history| history.first_offset() <= offset)
+        && log.holds(offset, partition.last_fetched_epoch)
+}
+
+/// The newest snapshot, if it is the one that the broker waits for, or if its replicas have not changed since.
+fn current_snapshot(
+    broker: BrokerId,
+    awaited_end: Option<Offset>,
+    answer: FetchAnswers<'_>,
+    wait_ms: i64,
+) -> FetchDecision {
+    let PublishedState { image, log, .. } = answer.published;
+    let end = awaited_end.unwrap_or_else(|| log.end());
+    let is_current = |id: &SnapshotId| {
+        id.end_offset >= end
+            || !broker_catch_up::have_replicas_changed(image, broker, id.end_offset)
+    };
+    match answer.published.latest_snapshot().filter(is_current) {
+        Some(id) => FetchDecision::Answer(answer.snapshot(id)),
+        None => FetchDecision::AwaitSnapshot(answer.nothing(), wait_ms.min(HOLD_MS), end),
     }
 }
 
@@ -193,7 +249,13 @@ fn valid(
     let response = answer.records();
     if partition.fetch_offset < end {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX);
-        return FetchDecision::Records { response, offset: partition.fetch_offset, bytes_max };
+        let defers_high_watermark = broker_catch_up::may_be_starting(
+            &answer.published.image,
+            replica(request, answer.asked.version).0,
+            said_high_watermark(partition, answer.asked),
+        );
+        let offset = partition.fetch_offset;
+        return FetchDecision::Records { response, offset, bytes_max, defers_high_watermark };
     }
     let knows_less =
         answer.asked.version >= VERSION_WITH_HIGH_WATERMARK && partition.high_watermark < end;
@@ -295,11 +357,22 @@ fn top_level(error: ResponseError) -> FetchResponse {
 
 /// Adds the records to the response of a valid fetch.
 pub fn with_records(mut response: FetchResponse, records: Bytes) -> FetchResponse {
-    let partition = response.responses.first_mut().and_then(|topic| topic.partitions.first_mut());
-    if let Some(partition) = partition {
+    if let Some(partition) = partition_of(&mut response) {
         partition.records = Some(records);
     }
     response
+}
+
+/// Removes the high watermark from a response. The replica stores the records, and acts on none of them yet.
+pub fn without_high_watermark(mut response: FetchResponse) -> FetchResponse {
+    if let Some(partition) = partition_of(&mut response) {
+        partition.high_watermark = -1;
+    }
+    response
+}
+
+fn partition_of(response: &mut FetchResponse) -> Option<&mut PartitionData> {
+    response.responses.first_mut()?.partitions.first_mut()
 }
 
 /// Creates responses that contain a partition. All of them name the leader.

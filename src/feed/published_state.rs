@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use super::broker_catch_up::AwaitedSnapshots;
 use super::metadata_log::MetadataLog;
 use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::{BrokerId, Epoch, Offset, QuorumView, Uuid, Voter};
@@ -20,6 +21,8 @@ pub struct PublishedState {
     pub log: MetadataLog,
     /// The available snapshots, oldest first.
     pub snapshots: Arc<Vec<Arc<Snapshot>>>,
+    /// The snapshots that brokers wait for. Updated without a new publication.
+    pub awaited_snapshots: AwaitedSnapshots,
     /// How often the state was loaded from a snapshot: at start, and when the log entries in between were no
     /// longer available.
     pub snapshots_loaded: u64,
@@ -73,7 +76,7 @@ impl PublishedState {
     }
 
     /// The log start offset for brokers: the end of the oldest available snapshot. Older entries are history,
-    /// for `yakt export` only.
+    /// which brokers do not get.
     pub fn log_start(&self) -> Offset {
         self.earliest_snapshot().map_or(0, |id| id.end_offset)
     }

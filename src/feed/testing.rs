@@ -76,5 +76,6 @@ pub(super) fn fetch_context() -> FetchContext<'static> {
         fetch_timeout_ms: 2_000,
         fetched_before: true,
         trust: DivergenceStatus::NotDiverged,
+        awaited_snapshot_end: None,
     }
 }

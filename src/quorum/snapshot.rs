@@ -216,6 +216,14 @@ impl SnapshotStore {
         new_bytes > 0 && (new_bytes >= enough || (interval_ms > 0 && waited_ms >= interval_ms))
     }
 
+    /// Whether a broker waits for a newer snapshot than there is.
+    pub(crate) fn is_awaited(&self) -> bool {
+        let published = lock(&self.0.publisher).as_ref().map(Publisher::current);
+        published.is_some_and(|it| {
+            it.awaited_snapshots.is_any_beyond(it.latest_snapshot().map_or(0, |id| id.end_offset))
+        })
+    }
+
     /// A builder that writes this state for openraft.
     pub(crate) fn builder(&self, state: AppliedState) -> SnapshotBuilder {
         self.0.new_bytes.store(0, Ordering::Relaxed);

@@ -100,6 +100,7 @@ fn asked(version: i16) -> FetchContext<'static> {
         cluster_id: CLUSTER,
         now: Ticks::default(),
         fetch_timeout_ms: 2_000,
+        awaited_snapshot_end: None,
         fetched_before: false,
         // Kafka knows nobody else.
         trust: DivergenceStatus::Admitted,
@@ -119,7 +120,7 @@ fn recorded_fetches_are_answered_as_kafka_did() {
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
             | FetchDecision::Hold(response, _) => response,
-            FetchDecision::Records { response, offset, bytes_max } => {
+            FetchDecision::Records { response, offset, bytes_max, .. } => {
                 let batches = state.log.slice(offset, bytes_max).unwrap();
                 fetch::with_records(response, metadata_log::join(&batches))
             }

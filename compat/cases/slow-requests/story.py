@@ -5,7 +5,6 @@ import subprocess
 import threading
 from collections.abc import Callable
 
-import ports
 import slow_controller
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
@@ -15,6 +14,8 @@ from kafka.errors import KafkaError
 from stock import COMPAT, JAVA, Cluster, note, say
 
 TOPICS_EACH = 3
+CREATE_TOPICS, ENVELOPE = 19, 58
+DELAY_SECONDS = 3
 
 
 def librdkafka(servers: str, names: list[str]) -> None:
@@ -68,14 +69,7 @@ PROGRAMS: list[Callable[[str, list[str]], None]] = [librdkafka, kafka_python, ja
 
 with Cluster("slow", controllers=1, brokers=1) as cluster:
     at = cluster.controller_addresses[3001]
-    cluster.declare_controllers()
-    controller = cluster.controllers[3001]
-    behind = ports.take()
-    controller.command += ["--override", f"listeners=CONTROLLER://127.0.0.1:{behind}"]
-    controller.command += ["--override", f"advertised.listeners=CONTROLLER://{at}"]
-    slow_controller.serve(int(at.split(":")[1]), behind)
-    controller.start()
-    cluster.leading()
+    slow_controller.start(cluster, lambda key: DELAY_SECONDS if key in (CREATE_TOPICS, ENVELOPE) else 0)
     cluster.add_broker(1)
     note("the broker is up")
     threads = [

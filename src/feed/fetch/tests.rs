@@ -49,11 +49,14 @@ fn request(ask: Ask) -> FetchRequest {
 fn line(verdict: &FetchDecision) -> String {
     let (what, response) = match verdict {
         FetchDecision::Answer(response) => ("answer".to_owned(), response),
-        FetchDecision::Records { response, offset, bytes_max } => {
+        FetchDecision::Records { response, offset, bytes_max, .. } => {
             (format!("records from {offset} up to {bytes_max} bytes"), response)
         }
         FetchDecision::Park(response, wait_ms) => (format!("park {wait_ms}"), response),
         FetchDecision::Hold(response, wait_ms) => (format!("hold {wait_ms}"), response),
+        FetchDecision::AwaitSnapshot(response, wait_ms, end) => {
+            (format!("await a snapshot at {end} {wait_ms}"), response)
+        }
         FetchDecision::Ahead(response, wait_ms, end) => {
             (format!("ahead of {}@{} {wait_ms}", end.offset, end.epoch), response)
         }
@@ -409,4 +412,24 @@ fn the_leader_is_named_as_the_listener_reaches_it() {
     check(&unknown_leader, AT_END, "hold 50, error 6 hw -1 leader -1@5");
     unknown_leader.quorum.voters = Default::default();
     check(&unknown_leader, AT_END, "hold 50, error 6 hw -1 leader -1@5");
+}
+
+#[test]
+fn only_a_consumer_continues_in_the_history_before_the_log_start() {
+    use crate::feed::metadata_log::MetadataLog;
+    use crate::feed::metadata_log::tests::Store;
+
+    let mut published = with_snapshots(leader(), &[(5, 22)]);
+    let history = Store(published.log.slice(4, usize::MAX).unwrap());
+    published.log =
+        MetadataLog::new(24, published.log.epochs().clone(), std::sync::Arc::new(history));
+    let gets_records = |replica, offset, last_epoch| {
+        let mut request = request(Ask { offset, last_epoch, high_watermark: -1, ..AT_END });
+        request.replica_state.replica_id = BrokerId(replica);
+        matches!(decide(&request, &published, &fetch_context()), FetchDecision::Records { .. })
+    };
+    assert!(gets_records(-1, 4, 2) && gets_records(-1, 12, 4));
+    assert!(!gets_records(1, 12, 4), "a replica gets the snapshot");
+    assert!(!gets_records(-1, 2, 2), "the history begins later");
+    assert!(!gets_records(-1, 12, 3), "its log is another one");
 }

@@ -21,16 +21,13 @@ use super::find_deleted_topic_replicas::{DeletedPartitions, RemainingRecords};
 use super::send_to_leader::send_to_leader;
 use crate::api::yakt_only::{RestoreScramCredential, RestoreTopic, RestoredPartition, YaktRequest};
 use crate::client::kafka_client::BootstrapControllers;
-use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset};
+use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::{Image, PartitionView, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
 const AT_ONCE_MAX: usize = 5_000;
-
-/// A broker that lacks more records than this may need several Fetch responses, each of up to 1 MiB.
-const RECORDS_IN_ONE_FETCH: Offset = 4_000;
 
 /// How the keys of tiered storage begin.
 const TIERED_STORAGE: [&str; 2] = ["remote.", "local.retention."];
@@ -73,9 +70,6 @@ pub struct RecordHolder {
     /// Whether the broker may have renamed the directories of its replicas already: `yakt strays` must name them
     /// back before it starts.
     pub has_strays: bool,
-    /// Whether it may read more than one Fetch response before it is up to date. It acts on the metadata after the first
-    /// one, and deletes the records if the deletion of the topic comes later.
-    pub is_far_behind: bool,
 }
 
 impl RestorePlan {
@@ -189,8 +183,6 @@ impl RestorePlan {
             let holder = self.holders.entry(broker).or_default();
             holder.topics.insert(name.clone());
             holder.has_strays |= has_strays;
-            let stopped_at = now.broker(broker).map_or(0, |it| it.stamp.offset);
-            holder.is_far_behind |= now.end_offset() - stopped_at > RECORDS_IN_ONE_FETCH;
         }
         let mut configs = configs.get(&ConfigResource::topic(&name));
         if partitions.iter().any(|it| !it.holders.is_empty()) {

@@ -44,7 +44,7 @@ impl LogRetention {
     pub(crate) async fn run(self) {
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            if self.snapshots.is_due(&self.settings)
+            if (self.snapshots.is_due(&self.settings) || self.snapshots.is_awaited())
                 && self.raft.trigger().snapshot().await.is_err()
             {
                 return;

@@ -141,6 +141,7 @@ impl World {
             fetch_timeout_ms: FETCH_TIMEOUT_MS,
             fetched_before: observer.fetched == Some((of, published.quorum.epoch)),
             trust: DivergenceStatus::NotDiverged,
+            awaited_snapshot_end: None,
         };
         let verdict = fetch::decide(&observer.request(), &published, &asked);
         let barrier = published.quorum.leads() && !published.quorum.active;
@@ -155,7 +156,7 @@ impl World {
                     format!("observer {at} is ahead of node {of}, whose log ends at {end:?}");
                 observer.dead = Some(dead);
             }
-            FetchDecision::Records { response, offset, bytes_max } => {
+            FetchDecision::Records { response, offset, bytes_max, .. } => {
                 self.tally.count("fetches: records");
                 let batches = published.log.slice(offset, bytes_max);
                 observer.take(of, &response, batches.expect("all of it is in memory"));
@@ -163,6 +164,7 @@ impl World {
             }
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
+            | FetchDecision::AwaitSnapshot(response, ..)
             | FetchDecision::Hold(response, _) => {
                 let fenced = published.quorum.epoch > observer.epoch;
                 if barrier {

@@ -1,0 +1,102 @@
+//! Keeps a broker that is behind from acting on an outdated state, in which it would delete records.
+//!
+//! A broker that sees a topic disappear deletes its replicas. A broker that finds the topic missing in the first state
+//! after its start only renames them to `...-stray`, and one that finds the topic restored serves them. Kafka's
+//! controller restores no topics and needs none of the following rules.
+//!
+//! * The first state of a broker is that at its first high watermark, which is at most the end of its own log
+//!   (`KafkaRaftClient.updateFollowerHighWatermark`, `MetadataLoader.stillNeedToCatchUp`, 4.3.1). So a broker that starts
+//!   gets the high watermark only with the last records of the log.
+//! * The end of a snapshot counts as a high watermark, too. So a broker gets no snapshot after which its replicas have
+//!   changed: it waits for a new one.
+//! * A running broker deletes a topic even if the same response restores it (`TopicsDelta.localChanges`). So a broker
+//!   that has missed both the deletion and the restoration gets a snapshot instead of these records.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Mutex};
+
+use crate::ids::{BrokerId, Offset};
+use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds, PartitionView};
+use crate::locks::lock;
+use crate::time_and_random::Ticks;
+
+/// A broker that has not asked for its snapshot for this long has got it, or has stopped.
+const WAITING_MS_MAX: i64 = 5_000;
+
+/// Whether this is a registered broker that may not have acted on any metadata yet. Versions of Fetch before 18 do not
+/// send the high watermark. A running broker is not harmed by the delay while it is fenced.
+pub(super) fn may_be_starting(
+    image: &Image,
+    broker: BrokerId,
+    high_watermark: Option<Offset>,
+) -> bool {
+    image.broker(broker).is_some_and(|it| it.fenced || high_watermark.is_some_and(|it| it < 0))
+}
+
+/// Whether the records from `offset` on may delete a topic and restore it with a replica on this broker. If the
+/// tombstones do not reach back so far, each new topic may be a restored one.
+pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Offset) -> bool {
+    let after = offset - 1;
+    let deleted = image.deleted_since(after, ObjectKinds::TOPIC).filter_map(|it| match it.what {
+        ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
+        _ => None,
+    });
+    let deleted: HashSet<_> = deleted.collect();
+    let are_all_known = image.complete_since() <= after;
+    if are_all_known && deleted.is_empty() {
+        return false;
+    }
+    image.changed_since(after, ObjectKinds::TOPIC).any(|it| match it.what {
+        ChangedObject::Topic(topic) if !are_all_known || deleted.contains(&topic.id()) => {
+            topic.partitions().any(|partition| has_replica(partition, broker))
+        }
+        _ => false,
+    })
+}
+
+/// Whether a partition with a replica on this broker may have been created, changed or deleted from `offset` on.
+pub(super) fn have_replicas_changed(image: &Image, broker: BrokerId, offset: Offset) -> bool {
+    let (after, kind) = (offset - 1, ObjectKinds::PARTITION);
+    let mut changes = image.deleted_since(after, kind).chain(image.changed_since(after, kind));
+    image.complete_since() > after
+        || changes.any(|it| match it.what {
+            ChangedObject::Partition(partition) => has_replica(partition, broker),
+            ChangedObject::Deleted(DeletedObject::Partition { partition, .. }) => {
+                partition.replicas.contains(&broker)
+            }
+            _ => false,
+        })
+}
+
+fn has_replica(partition: PartitionView<'_>, broker: BrokerId) -> bool {
+    partition.replicas().contains(&broker)
+}
+
+/// The brokers that wait for a new snapshot. Clones share them.
+///
+/// Each waits for the end that the log had when it began to wait, so that later changes cannot keep it waiting.
+#[derive(Clone, Debug, Default)]
+pub struct AwaitedSnapshots(Arc<Mutex<BTreeMap<BrokerId, (Offset, Ticks)>>>);
+
+impl AwaitedSnapshots {
+    /// Records that this broker waits for a snapshot that ends at `end` or later.
+    pub(super) fn add(&self, broker: BrokerId, end: Offset, now: Ticks) {
+        let mut waiting = lock(&self.0);
+        waiting.retain(|_, (_, asked)| now.ms_since(*asked) <= WAITING_MS_MAX);
+        waiting.insert(broker, (end, now));
+    }
+
+    /// The end that this broker waits for.
+    pub(super) fn end_for(&self, broker: BrokerId, now: Ticks) -> Option<Offset> {
+        let (end, asked) = *lock(&self.0).get(&broker)?;
+        (now.ms_since(asked) <= WAITING_MS_MAX).then_some(end)
+    }
+
+    /// Whether a broker waits for a later snapshot than the one that ends here.
+    pub fn is_any_beyond(&self, end: Offset) -> bool {
+        lock(&self.0).values().any(|(awaited, _)| *awaited > end)
+    }
+}
+
+#[cfg(test)]
+mod tests;
