@@ -18,6 +18,8 @@ const LEAF: usize = 26;
 const FAN: usize = 32;
 const PER_NODE: usize = LEAF * FAN;
 const PER_ROOT: usize = PER_NODE * FAN;
+/// Most rows that can be added, removed ones included.
+const POSITIONS_MAX: u32 = u32::MAX;
 
 /// A row of a [`PersistentVector`].
 pub(super) trait VectorRow: Clone {
@@ -42,7 +44,7 @@ struct Leaf<T> {
 type VectorNode<T> = Branch<Leaf<T>>;
 type Root<T> = Branch<VectorNode<T>>;
 
-/// A persistent vector of rows, at most `u32::MAX` of them. Clone is O(1).
+/// A persistent vector of rows, at most [`POSITIONS_MAX`] of them. Clone is O(1).
 #[derive(Clone)]
 pub(super) struct PersistentVector<T> {
     root: Arc<Vec<Option<Arc<Root<T>>>>>,
@@ -86,6 +88,11 @@ impl<T: VectorRow> PersistentVector<T> {
     /// Adds a row and returns its position.
     pub(super) fn push(&mut self, row: T) -> u32 {
         let slot = self.len;
+        // A position that wrapped around would name another row. A start assigns all positions anew.
+        assert!(
+            slot < POSITIONS_MAX,
+            "{POSITIONS_MAX} rows were added since this node started: restart it"
+        );
         let at = slot as usize;
         let stamp = row.stamp();
         let roots = Arc::make_mut(&mut self.root);
@@ -231,6 +238,12 @@ mod tests {
         for from in [1, 26, 832, 26_623, 26_624, 53_250, n - 1, n, u32::MAX] {
             assert!(rows.from(from).map(|(slot, _)| slot).eq(from..n), "from {from}");
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "rows were added since this node started")]
+    fn positions_do_not_wrap_around() {
+        PersistentVector { len: POSITIONS_MAX, ..filled(1) }.push(Cell(1, 1));
     }
 
     #[test]

@@ -124,7 +124,9 @@ impl BatchBuilder {
         }
         let crc = crc32c::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default());
         put_at(&mut self.bytes, CRC_AT, crc.to_be_bytes());
-        Ok(Batch(self.bytes.freeze()))
+        // Caches count a batch by its length. After an undo the buffer can be many times as large.
+        let is_oversized = self.bytes.capacity() > 2 * self.bytes.len();
+        Ok(Batch(if is_oversized { self.bytes.to_vec().into() } else { self.bytes.freeze() }))
     }
 
     /// Appends a control record; errors as [`BatchBuilder::push`].

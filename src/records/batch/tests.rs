@@ -160,3 +160,15 @@ proptest! {
         let _ = batch.raw_records().count();
     }
 }
+
+#[test]
+fn a_batch_holds_no_memory_of_records_that_were_undone() {
+    let mut builder = BatchBuilder::new(0, 1, 0);
+    let record = Record::from(NoOpRecord {});
+    builder.push(&record, 30).unwrap();
+    let mark = builder.mark();
+    (0..10_000).for_each(|_| builder.push(&record, 30).unwrap());
+    builder.undo(mark);
+    let bytes = builder.finish().unwrap().0.try_into_mut().unwrap();
+    assert!(bytes.capacity() <= 2 * bytes.len(), "{} bytes", bytes.capacity());
+}
