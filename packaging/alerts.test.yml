@@ -82,6 +82,19 @@ tests:
             exp_annotations:
               summary: "2 brokers are ahead of the controllers and cannot register: have the controllers lost their disks?"
 
+  - name: a small disk is nearly full when less than a tenth of it is free
+    interval: 1m
+    input_series:
+      - { series: 'yakt_disk_size_bytes{job="a", instance="1"}', values: "1000000000x30" }
+      - { series: 'yakt_disk_free_bytes{job="a", instance="1"}', values: "900000000x10 90000000x19" }
+    alert_rule_test:
+      - { alertname: KafkaControllerDiskIsNearlyFull, eval_time: 9m, exp_alerts: [] }
+      - alertname: KafkaControllerDiskIsNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: "1" }
+            exp_annotations: { summary: "1 has 90MB of disk left, and stops when the disk is full" }
+
   - name: the leader dies, and another is elected at once
     interval: 1m
     input_series:

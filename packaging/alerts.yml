@@ -89,7 +89,8 @@ groups:
         annotations:
           summary: "Replaced Kafka controllers are active again, and brokers may register with them: stop them"
       - alert: KafkaControllerDiskIsNearlyFull
-        expr: yakt_disk_free_bytes < 1073741824
+        # As the problem low_disk_space, but for each controller.
+        expr: yakt_disk_free_bytes < 1073741824 unless yakt_disk_free_bytes >= yakt_disk_size_bytes / 10
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -15,6 +15,7 @@ import tarfile
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 import image
@@ -86,6 +87,19 @@ def the_package(folder, system, first, second):
     assert status == 1, said
     holds("a file of root's", said, "yakt may not write /var/lib/yakt/.lock: chown -R yakt /var/lib/yakt")
     system.must("rm", "/var/lib/yakt/.lock")
+
+    # The service starts although root has run the node, and however often it has failed.
+    by_root = system.start(folder / "root.log", "/usr/bin/yakt", "run", configuration)
+    wait("root's node", lambda: yakt("status", "--config", configuration), is_well)
+    stop(by_root)
+    unit = (system.root / "usr/lib/systemd/system/yakt.service").read_text()
+    system.must(*re.search(r"(?m)^ExecStartPre=-\+(.*)", unit)[1].split())
+    holds("the unit", unit, "\nStartLimitIntervalSec=0\n")
+
+    packaged = (system.root / configuration[1:]).read_text()
+    (system.root / configuration[1:]).write_text(packaged + "log.dirs=/var/tmp/yakt\n")
+    holds("the sandbox", yakt("doctor", configuration)[1], "/var/tmp/yakt is in /var/tmp, which the systemd service cannot see")
+    (system.root / configuration[1:]).write_text(packaged)
 
     node = run_it("first")
     cluster = lambda: re.search("Cluster +(.*)", yakt("status", "--config", configuration)[1])[1]
@@ -183,6 +197,38 @@ def a_full_disk(folder, first):
     assert status != 0, said
     holds("a full disk", said, "No space left on device")
     assert not (system.root / "usr/bin/yakt").exists(), "nothing is half there"
+
+
+def a_full_data_disk(folder: Path, program: Path) -> None:
+    """A nearly full disk is a problem of the cluster. On a full one the node says what to do, and starts once there is room."""
+    disk = folder / "small"
+    disk.mkdir()
+    mount("-t", "tmpfs", "-o", "size=200m", "tmpfs", disk)
+    file = folder / "small.properties"
+    file.write_text((HERE / "controller.properties").read_text() + f"log.dirs={disk}/data\n")
+
+    def runs_until(is_there: Callable[[tuple[int, str]], bool]) -> None:
+        node = start(folder / "small.log", program, "run", file)
+        wait("the node on a small disk", lambda: run(program, "status", "127.0.0.1:9093"), is_there)
+        stop(node)
+
+    runs_until(is_well)
+    must("fallocate", "--length", shutil.disk_usage(disk).free - 10_000_000, disk / "most")
+    runs_until(lambda answer: answer[0] == 2 and "1 controller is short of disk space" in answer[1])
+    must("fallocate", "--length", shutil.disk_usage(disk).free, disk / "rest")
+    for command in ["run", "doctor"]:
+        status, said = run(program, command, file)
+        assert status == 1, said
+        holds(f"yakt {command} on a full disk", said, "is full: 0 KiB are left. Make room on it")
+    must("rm", disk / "most", disk / "rest")
+    runs_until(is_well)
+
+
+def a_linked_program(folder: Path) -> None:
+    """A program that needs this machine's C library would not start in the image."""
+    status, said = run(sys.executable, HERE / "make.py", "--to", folder / "linked", "--binary", "/bin/true")
+    assert status != 0 and not list((folder / "linked").iterdir()), said
+    holds("a linked program", said, "needs the C library of the machine")
 
 
 def unpacked(image, folder):
@@ -348,6 +394,8 @@ def inside(asked):
     tests += [lambda: the_image(folder, container), lambda: names_that_come_late(folder, program)]
     tests += [lambda: what_prometheus_says(folder, program)]
     names = ["the same bytes", "the package", "a full disk", "the image", "names that come late", "Prometheus"]
+    tests += [lambda: a_full_data_disk(folder, program), lambda: a_linked_program(folder)]
+    names += ["a full data disk", "a linked program"]
     if not asked.quick:
         tests += [lambda: as_a_service(folder, before, package)]
         names += ["the service"]

@@ -8,7 +8,7 @@ use crate::node::{self, Finding, Severity};
 /// Prints the findings, errors first. The exit status is 1 if there are errors.
 pub(super) fn doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
     let settings = load(file.path(), &[])?;
-    let (text, works) = format_findings(wait_for(node::examine(&settings))?);
+    let (text, works) = format_findings(wait_for(node::examine(&settings, file.path()))?);
     print_line(&text)?;
     Ok(if works { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

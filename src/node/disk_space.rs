@@ -30,6 +30,12 @@ pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The free bytes on the disk of this directory, if it is nearly full.
+pub(super) fn free_if_low(directory: &Path) -> Option<u64> {
+    let DiskSpace { free, size } = DiskSpace::of(directory)?;
+    (free < low_disk_bytes(Some(size))).then_some(free)
+}
+
 /// Runs until the node stops. Warns once when space is low, and again each time it has halved.
 pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
     let mut told = None;

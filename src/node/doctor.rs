@@ -1,17 +1,19 @@
 //! What will not work under a configuration, found before it does not: by looks alone, at this machine and at the
 //! other controllers. Nothing is written, and a node that runs is not disturbed.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Access, access, statfs, statvfs};
+use rustix::fs::{Access, access, statfs};
 use rustix::process::{Resource, geteuid, getrlimit};
 use tokio::net::lookup_host;
 
 use super::super::client::kafka_client;
 use super::super::client::kafka_client::KafkaClient;
 use super::certificate_reload::{TOLD_BEFORE_MS, warning};
+use super::disk_space;
 use super::remote::status;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{check_owner, directories, files_and_locks, kafka_start_guard};
@@ -20,11 +22,14 @@ use crate::quorum::Quorum;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
+use crate::settings::tls::StoreLocation;
 use crate::sockets::BoundPort;
 use crate::time_and_random::{Clock, SystemClock};
 
-/// With less than this a disk is full soon: the history that is kept by default alone may take as much.
-const FREE_BYTES_MIN: u64 = 1 << 30;
+/// The file with which the systemd unit of the package starts the node.
+const SERVICE_FILE: &str = "/etc/yakt/controller.properties";
+/// The unit has directories of its own in place of these (`PrivateTmp`).
+const HIDDEN_FROM_SERVICE: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Connections of a few hundred brokers and clients, and the store's own files.
 const OPEN_FILES_MIN: u64 = 10_000;
 /// Clocks that differ by more make logs hard to compare, and certificates and tokens expire early or late.
@@ -83,13 +88,16 @@ impl Findings {
     }
 }
 
-/// Looks at everything that a node with these settings needs.
-pub async fn examine(settings: &Settings) -> Vec<Finding> {
+/// Looks at everything that a node with these settings needs. They are from this file.
+pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     let mut found = Findings::default();
     let formatted = MetaProperties::read(&settings.metadata_log_dir).ok().flatten();
     configuration(&mut found, settings, formatted.is_some());
     for directory in directories(settings) {
         examine_directory(&mut found, settings, &directory);
+    }
+    if file.and_then(|it| std::path::absolute(it).ok()).is_some_and(|it| it == *SERVICE_FILE) {
+        hidden_from_service(&mut found, settings);
     }
     let worker = files_and_locks::lock_owner(&settings.metadata_log_dir);
     ports(&mut found, settings, worker).await;
@@ -159,19 +167,40 @@ fn examine_directory(found: &mut Findings, settings: &Settings, directory: &Path
     {
         found.add_error(ABOUT, error.to_string());
     }
-    if let Ok(disk) = statvfs(&there) {
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free < FREE_BYTES_MIN {
-            let free = free >> 20;
-            found.add_warning(
-                ABOUT,
-                format!("{shown} has {free} MiB left; the node stops when the disk is full"),
-            );
-        }
+    if let Err(error) = disk_space::check(&there) {
+        found.add_error(ABOUT, error.to_string());
+    } else if let Some(free) = disk_space::free_if_low(&there) {
+        let free = free >> 20;
+        found.add_warning(
+            ABOUT,
+            format!("{shown} has {free} MiB left; the node stops when the disk is full"),
+        );
     }
     let kind = statfs(&there).map_or(0, |it| it.f_type as u64);
     if let Some((_, what)) = PASSING.iter().find(|(number, _)| *number == kind) {
         found.add_warning(ABOUT, format!("{shown} is in {what}"));
+    }
+}
+
+/// Certificates and data directories that this process sees, and the service does not.
+fn hidden_from_service(found: &mut Findings, settings: &Settings) {
+    let tls = settings.listener_security.values().filter_map(|it| it.tls.as_ref());
+    let stores = tls.chain(&settings.yakt_http_tls).flat_map(|it| [&it.key_store, &it.trust_store]);
+    let files = stores.flatten().filter_map(|store| match &store.content {
+        StoreLocation::File(path) => Some(path.clone()),
+        StoreLocation::Text(_) => None,
+    });
+    for path in files.chain(directories(settings)).collect::<BTreeSet<_>>() {
+        if let Some(hidden) = HIDDEN_FROM_SERVICE.iter().find(|it| path.starts_with(it)) {
+            let shown = path.display();
+            found.add_warning(
+                "service",
+                format!(
+                    "{shown} is in {hidden}, which the systemd service cannot see: keep certificates in /etc/yakt, and \
+                     data in /var/lib/yakt"
+                ),
+            );
+        }
     }
 }
 
