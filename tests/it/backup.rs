@@ -57,8 +57,7 @@ fn delete_topic(node: &Node, name: &str) {
 
 /// What the node tells of a topic.
 fn topic(node: &Node, name: &str) -> Value {
-    let answer = node.get(&format!("/v1/topics/{name}"));
-    serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
+    node.json(&format!("/v1/topics/{name}"))
 }
 
 #[track_caller]

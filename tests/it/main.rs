@@ -8,6 +8,7 @@ mod cli;
 mod decisions;
 mod fetches;
 mod golden;
+mod health;
 mod hostile;
 mod http;
 mod licenses;

@@ -148,6 +148,11 @@ impl Node {
         answer
     }
 
+    /// The JSON that is there.
+    pub(super) fn json(&self, path: &str) -> serde_json::Value {
+        serde_json::from_str(self.get(path).split_once("\r\n\r\n").unwrap().1).unwrap()
+    }
+
     pub(super) fn http(&self, method: &str, path: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         let length = body.len();
@@ -180,6 +185,21 @@ impl Drop for Node {
         self.process.kill().ok(); // it may have ended
         self.process.wait().ok();
     }
+}
+
+/// The lines of the files of the static voters 1 to 3, each with a free port, and the addresses of all.
+pub(super) fn three_voters() -> ([String; 3], [String; 3]) {
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", crate::ports::take()));
+    let voters = (1..).zip(&addresses).map(|(id, at)| format!("{id}@{at}"));
+    let voters = voters.collect::<Vec<_>>().join(",");
+    let lines = std::array::from_fn(|nth| {
+        let (id, at) = (nth + 1, &addresses[nth]);
+        format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{at}\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
+        )
+    });
+    (lines, addresses)
 }
 
 /// A request with the header of flexible versions.

@@ -31,7 +31,7 @@ fn exported(root: &Path, to: &str) -> Vec<Batch> {
 }
 
 /// The lines of a quorum of one at a port that stays.
-fn alone() -> String {
+pub(crate) fn alone() -> String {
     let at = format!("127.0.0.1:{}", ports::take());
     format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{at}\n\
@@ -153,6 +153,7 @@ fn controllers_that_lead_again_after_they_were_given_up_are_named() {
     let told =
         |what| node.wait_for("/metrics", &format!("\nyakt_earlier_controllers_lead {what}\n"));
     told(1);
+    crate::health::all_interfaces_report(&node, &["old_controllers_active"]);
     old.stop();
     told(0);
     // From its second start on it is in a later epoch than ours.

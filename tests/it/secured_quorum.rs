@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 
-use super::ports;
-use super::process::{Node, YAKT};
+use super::process::{Node, YAKT, three_voters};
 
 /// Whose certificates there are.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,15 +33,11 @@ impl Quorum {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let ca = directory.path().join("ca");
         fs::write(&ca, params.self_signed(&key).unwrap().pem()).unwrap();
-        let ports = [(); 3].map(|()| ports::take());
-        let voters = (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-        let voters = voters.collect::<Vec<_>>().join(",");
-        let lines = (1..).zip(ports).map(|(id, port)| {
+        let lines = (1..).zip(three_voters().0).map(|(id, lines)| {
             let own = directory.path().join(id.to_string()).join("own");
             fs::create_dir(directory.path().join(id.to_string())).unwrap();
             format!(
-                "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://127.0.0.1:{port}\ncontroller.quorum.voters={voters}\n\
-                 listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required\n\
+                "{lines}listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required\n\
                  ssl.keystore.type=PEM\nssl.keystore.location={}\nssl.truststore.type=PEM\nssl.truststore.location={}\n\
                  authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                  super.users=User:CN=admin\n",
@@ -128,6 +123,15 @@ fn stays_a_quorum(kind: Certificates) {
         let log = node.stop();
         assert!(!log.contains("may not act as a broker or a controller"), "{log}");
     }
+}
+
+#[test]
+fn a_command_without_tls_is_told_that_the_listener_uses_it() {
+    let quorum = Quorum::new(Certificates::Shared);
+    let node = quorum.start(Path::new(YAKT), 0);
+    let output = super::cli::yakt(&quorum.place(0), &["status", node.kafka()]).output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(said.contains("the listener uses TLS; name a file with security.protocol"), "{said}");
 }
 
 #[test]

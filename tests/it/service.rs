@@ -102,6 +102,20 @@ fn the_doctor_names_what_will_not_work() {
 }
 
 #[test]
+fn the_doctor_refuses_two_listeners_on_one_port() {
+    let directory = directory();
+    let text = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:9093\n\
+                controller.quorum.voters=1@127.0.0.1:9093\nyakt.http.listeners=http://0.0.0.0:9093\n";
+    std::fs::write(directory.path().join("node.properties"), text).expect("written");
+    refused(
+        directory.path(),
+        &["doctor", "node.properties"],
+        "yakt.http.listeners=http://0.0.0.0:9093: CONTROLLER://127.0.0.1:9093 in listeners has the same port; give \
+         each one of its own",
+    );
+}
+
+#[test]
 fn the_service_manager_hears_how_the_node_is() {
     let directory = directory();
     let here = directory.path();

@@ -1,7 +1,9 @@
 //! A node goes on with what Apache's controllers have on their disks, or says why it cannot.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use bytes::Bytes;
 use kafka_protocol::messages::VoteRequest;
@@ -10,7 +12,7 @@ use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::ControlRecord;
 
 use crate::cli::{directory, printed, refused, yakt};
-use crate::process::{CLUSTER, Node, framed};
+use crate::process::{CLUSTER, Node, YAKT, framed, three_voters};
 
 const LOG: &str = "00000000000000000000.log";
 const LATER: &str = "00000000000000004553.log";
@@ -149,6 +151,83 @@ fn a_check_fails_wherever_the_migration_does() {
     let meta = "version=1\ncluster.id=other\nnode.id=9000\n";
     fs::write(root.path().join("data/meta.properties"), meta).unwrap();
     check("", "", "data belongs to cluster other, but the cluster id given is c");
+}
+
+#[test]
+fn a_single_controller_cannot_be_followed() {
+    let (old, root) = (directory(), directory());
+    let node = Node::of(Path::new(YAKT), old.path(), "info", &crate::recover::alone());
+    node.wait_until_ready();
+    settings(root.path());
+    let follow = ["take-over", "-c", "node.properties", "--follow", node.kafka(), "--check"];
+    let expected = "--follow needs three or more controllers, not 1: stop them, and name their directories with --from";
+    refused(root.path(), &follow, expected);
+    refused(root.path(), &follow[..5], expected);
+}
+
+/// YAKt nodes stand for Apache's controllers here; `compat/run take-over-live` has the real ones.
+#[test]
+fn two_of_three_controllers_are_followed_by_one_process_and_new_nodes_join() {
+    let (lines, addresses) = three_voters();
+    let run = |root: &Path, lines: &str| Node::of(Path::new(YAKT), root, "info", lines);
+    let roots = [directory(), directory()];
+    let formatted = |nth: usize| {
+        // Without its follower the leader answers for a minute.
+        let lines = format!("{}controller.quorum.fetch.timeout.ms=40000\n", lines[nth]);
+        let root = roots[nth].path();
+        fs::write(root.join("node.properties"), format!("{lines}log.dirs=data\n")).unwrap();
+        printed(yakt(root, &["format", "-t", CLUSTER, "-c", "node.properties"]).output().unwrap());
+        run(root, &lines)
+    };
+    let mut old = vec![formatted(0), formatted(1)];
+    old.iter().for_each(Node::wait_until_ready);
+    let leader = old[0].json("/v1/quorum")["leader"].as_u64().unwrap() as usize;
+
+    let servers = addresses.join(",");
+    let dynamic = |nth: usize| {
+        let (id, at) = (11 + nth, &addresses[nth]);
+        format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{at}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.bootstrap.servers={servers}\ncontroller.quorum.auto.join.enable=true\n"
+        )
+    };
+    let roots = [directory(), directory()];
+    let root = roots[0].path();
+    fs::write(root.join("node.properties"), dynamic(0) + "log.dirs=data\n").unwrap();
+    let follow = ["take-over", "-c", "node.properties", "--follow", &servers];
+    let checked = printed(yakt(root, &follow).arg("--check").output().unwrap());
+    assert!(
+        checked.contains(&format!("controller 3 at {} does not run", addresses[2])),
+        "{checked}"
+    );
+
+    let mut first = KilledOnDrop(yakt(root, &follow).stdout(Stdio::piped()).spawn().unwrap());
+    let mut said = BufReader::new(first.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(said.any(|line| line.starts_with("Stop all controllers except the leader")));
+    let second = yakt(root, &follow).output().unwrap();
+    let refusal = format!("is in use by process {}", first.0.id());
+    assert!(String::from_utf8_lossy(&second.stderr).contains(&refusal), "{second:?}");
+    assert!(second.stdout.is_empty() && !second.status.success(), "{second:?}");
+    old.remove(2 - leader).kill();
+    let next = said.next().unwrap();
+    assert!(next.ends_with(&format!("Stop controller {leader} now.")), "{next}");
+    old.remove(0).kill();
+    assert!(said.any(|line| line.contains("now has all metadata for node 11")));
+    assert!(first.0.wait().unwrap().success());
+
+    let first = run(root, &dynamic(0));
+    first.wait_until_ready();
+    let _second = run(roots[1].path(), &dynamic(1));
+    first.wait_for("/metrics", "\nkafka_server_raft_metrics_number_of_voters 2\n");
+}
+
+struct KilledOnDrop(std::process::Child);
+
+impl Drop for KilledOnDrop {
+    fn drop(&mut self) {
+        self.0.kill().ok(); // it may have ended
+        self.0.wait().ok();
+    }
 }
 
 #[test]
