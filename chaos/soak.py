@@ -1,0 +1,180 @@
+"""Controllers under constant creation and deletion of topics, and the resources that they take: run by scripts/soak."""
+
+import argparse
+import itertools
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"))
+
+import frames
+import observer
+import ports
+import topic_requests
+
+YAKT = os.environ["YAKT"]
+FOLDER = Path("target/soak") / str(os.getpid())
+BROKERS, PARTITIONS, NAMES, TOPICS_AT_ONCE = 3, 24, 40, 4
+REPORTS = 20
+MB = 1_000_000
+HISTORY_BYTES_DEFAULT = 1 << 30
+# The limits of "Sizing" in docs/install.md.
+MEMORY_MB_MAX = 256
+OPEN_FILES_MAX = 200
+THREADS_MAX = 40 + (os.cpu_count() or 1)
+
+
+class Usage(NamedTuple):
+    memory_mb: int
+    disk_mb: int
+    open_files: int
+    threads: int
+
+
+class Node:
+    def __init__(self, id: int, addresses: dict[int, str], overrides: list[str]) -> None:
+        self.id, self.address, self.directory = id, addresses[id], FOLDER / str(id)
+        file = FOLDER / f"{id}.properties"
+        voters = ",".join(f"{id}@{at}" for id, at in addresses.items())
+        lines = [
+            "process.roles=controller",
+            f"node.id={id}",
+            f"controller.quorum.voters={voters}",
+            "controller.listener.names=CONTROLLER",
+            f"listeners=CONTROLLER://{self.address}",
+            f"log.dirs={self.directory}",
+            f"yakt.http.listeners=http://127.0.0.1:{ports.take()}",
+            "yakt.log=warn",
+        ]
+        file.write_text("\n".join([*lines, *overrides, ""]))
+        with open(FOLDER / f"{id}.log", "w") as log:
+            self.process = subprocess.Popen([YAKT, "run", file, "--cluster-id", "soak"], stdout=log, stderr=log)
+
+    def usage(self) -> Usage:
+        if self.process.poll() is not None:
+            raise SystemExit(f"node {self.id} has ended, see {FOLDER}/{self.id}.log")
+        process = Path(f"/proc/{self.process.pid}")
+        status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+        # It complains of files that are deleted while it counts.
+        disk = subprocess.run(["du", "-sk", self.directory], check=False, capture_output=True, text=True).stdout
+        memory_mb, disk_mb = (int(it.split()[0]) * 1024 // MB for it in (status["VmRSS"], disk))
+        return Usage(memory_mb, disk_mb, len(os.listdir(process / "fd")), int(status["Threads"]))
+
+
+def leader_of(nodes: list[Node]) -> Node:
+    deadline = time.monotonic() + frames.PATIENCE_SECONDS
+    while time.monotonic() < deadline:
+        for node in nodes:
+            quorum = observer.describe_quorum(node.address)
+            if quorum and quorum[0] == node.id:
+                return node
+        time.sleep(0.1)
+    raise SystemExit(f"no controller leads, see {FOLDER}")
+
+
+def keep_registered(address: str) -> None:
+    """Registers brokers that only send heartbeats, from a thread."""
+    brokers = [frames.Broker(address, 101 + nth, "127.0.0.1:1") for nth in range(BROKERS)]
+    for broker in brokers:
+        assert broker.register() == 0
+        broker.unfence()
+
+    def beat() -> None:
+        try:
+            for broker in itertools.cycle(brokers):
+                broker.heartbeat()
+                time.sleep(0.3)
+        except OSError:
+            return  # The nodes have stopped.
+
+    threading.Thread(target=beat, daemon=True).start()
+
+
+def changes(connection: frames.Connection) -> Iterator[int]:
+    """Creates, alters and deletes topics without end; the error code of each request."""
+    for nth in itertools.count():
+        name = f"soak-{nth % NAMES}"
+        yield topic_requests.create(connection, name, PARTITIONS, BROKERS)
+        yield topic_requests.set_config(connection, name, "retention.ms", str(60_000 + nth))
+        if nth >= TOPICS_AT_ONCE - 1:
+            yield frames.delete_topic(connection, f"soak-{(nth - TOPICS_AT_ONCE + 1) % NAMES}")
+
+
+def soak(nodes: list[Node], seconds: float, rate: int) -> tuple[Usage, int]:
+    """Prints the highest usage of each node in each interval. Gives back the highest of all, and the failed changes."""
+    leader = leader_of(nodes)
+    keep_registered(leader.address)
+    load = changes(frames.Connection(leader.address))
+    print(f"node {leader.id} leads; a column for each node, with its highest value since the line above")
+    print(row("minute", "changes", ["memory, MB", "disk, MB", "open files", "threads"]))
+    begin, done, failed, all_usages = time.monotonic(), 0, 0, []
+    for report in range(1, REPORTS + 1):
+        samples: list[list[Usage]] = []
+        end = begin + seconds * report / REPORTS
+        while not samples or time.monotonic() < end:
+            next_sample = min(end, time.monotonic() + 2)
+            while (now := time.monotonic()) < next_sample:
+                time.sleep(max(0, begin + done / rate - now))
+                failed += next(load) != 0
+                done += 1
+            samples.append([node.usage() for node in nodes])
+        usages = [highest(of_node) for of_node in zip(*samples, strict=True)]
+        columns = [" ".join(f"{value:4}" for value in values) for values in zip(*usages, strict=True)]
+        print(row(f"{(time.monotonic() - begin) / 60:.1f}", str(done), columns), flush=True)
+        all_usages += usages
+    return highest(tuple(all_usages)), failed
+
+
+def highest(usages: tuple[Usage, ...]) -> Usage:
+    return Usage(*map(max, zip(*usages, strict=True)))
+
+
+def row(minute: str, count: str, columns: list[str]) -> str:
+    return f"{minute:>7} {count:>9} | " + " | ".join(f"{it:>14}" for it in columns)
+
+
+def disk_mb_max(overrides: list[str]) -> float:
+    keys = dict(it.split("=", 1) for it in overrides)
+    history = int(keys.get("yakt.history.retention.bytes", HISTORY_BYTES_DEFAULT))
+    return float("inf") if history < 0 else (2.5 * history + 128 * MB) // MB
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/soak")
+    parser.add_argument("--minutes", type=float, default=60)
+    parser.add_argument("--nodes", type=int, choices=(1, 3, 5), default=3)
+    parser.add_argument("--rate", type=int, default=200)
+    parser.add_argument("--override", action="append", default=[])
+    args = parser.parse_args()
+    if args.minutes <= 0 or args.rate <= 0 or not all("=" in it for it in args.override):
+        parser.error("--minutes and --rate must be above 0, and --override must be KEY=VALUE")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by a signal"))
+    FOLDER.mkdir(parents=True)
+    addresses = {id: f"127.0.0.1:{ports.take()}" for id in range(1, args.nodes + 1)}
+    nodes: list[Node] = []
+    try:
+        nodes.extend(Node(id, addresses, args.override) for id in addresses)
+        most, failed = soak(nodes, args.minutes * 60, args.rate)
+    finally:
+        for node in nodes:
+            node.process.kill()
+            node.process.wait()
+    limits = (MEMORY_MB_MAX, disk_mb_max(args.override), OPEN_FILES_MAX, THREADS_MAX)
+    found = zip(Usage._fields, most, limits, strict=True)
+    problems = [f"{name} reached {value}; the limit is {limit}" for name, value, limit in found if value > limit]
+    problems += [f"{failed} changes failed"] if failed else []
+    if problems:
+        raise SystemExit("\n".join([*problems, f"logs and data are in {FOLDER}"]))
+    print("within the limits: {} MB of memory, {} MB of disk, {} open files, {} threads".format(*most))
+    shutil.rmtree(FOLDER)
+
+
+main()
