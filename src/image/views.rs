@@ -147,7 +147,15 @@ impl<'a> PartitionView<'a> {
     }
     /// Whether replicas are out of sync that no reassignment adds (`Partition.isUnderReplicated`, 4.3.1).
     pub fn is_under_replicated(self) -> bool {
-        self.isr().len() < self.replicas().len().saturating_sub(self.adding().len())
+        self.isr_count() < self.replica_count().saturating_sub(self.adding().len())
+    }
+    /// Number of replicas. Faster than unpacking the list.
+    pub fn replica_count(self) -> usize {
+        self.wide.map_or_else(|| self.row.replica_numbers().len(), |wide| wide.replicas.len())
+    }
+    /// Number of in-sync replicas. Faster than unpacking the list.
+    pub fn isr_count(self) -> usize {
+        self.wide.map_or_else(|| self.row.isr.iter().count(), |wide| wide.isr.len())
     }
     /// Whether a reassignment is in progress.
     pub fn is_reassigning(self) -> bool {

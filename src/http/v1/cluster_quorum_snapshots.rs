@@ -194,6 +194,10 @@ pub(crate) struct ClusterJson {
     leaderless_partitions: usize,
     /// Partitions with replicas that are not in sync; what a reassignment adds does not count.
     under_replicated_partitions: usize,
+    /// Partitions with a reassignment in progress.
+    reassigning_partitions: usize,
+    /// Partitions that their preferred replica does not lead, with those that are offline.
+    not_preferred_partitions: usize,
     /// Finalized features, by name.
     features: Vec<FeatureJson>,
 }
@@ -225,6 +229,8 @@ pub(crate) async fn cluster(
         partitions: counts.partitions,
         leaderless_partitions: counts.leaderless,
         under_replicated_partitions: counts.under_replicated,
+        reassigning_partitions: image.reassigning().count(),
+        not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
     };
     JsonReply::at_end(image, answer)

@@ -1,6 +1,7 @@
 //! `/v1/brokers`, `/v1/acls` and `/v1/users`: registered brokers, ACLs, and users with passwords.
 
 use axum::extract::{Query, State};
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,7 +12,8 @@ use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::openapi::Parameter;
 use crate::http::response::{HttpError, JsonReply};
-use crate::image::BrokerRegistration;
+use crate::ids::BrokerId;
+use crate::image::{BrokerRegistration, Image};
 use crate::records::AccessControlEntryRecord;
 use crate::rules::acls::{ALL_USERS, AclFilter, ReadableAcl, names};
 
@@ -103,12 +105,32 @@ pub(crate) async fn brokers(
         format!("{} {state} {rack} {}", it.id.0, hosts.join(" "))
     };
     let (page, next) = asked.page(image.brokers(), usize::MAX, words)?;
+    let out_of_sync = count_out_of_sync(image);
     let brokers = page.into_iter();
     let brokers = brokers.map(|it| {
         let life = image.incarnation(it.incarnation_id);
-        BrokerJson::new(image, it, life).with_counts(image, it)
+        BrokerJson::new(image, it, life).with_counts(
+            image,
+            it,
+            out_of_sync.get(&it.id).copied().unwrap_or(0),
+        )
     });
     Ok(JsonReply::at_end(image, BrokersJson { brokers: brokers.collect(), next }))
+}
+
+/// The number of replicas that are not in sync, by broker. Reads all partitions if any has such a replica.
+fn count_out_of_sync(image: &Image) -> FxHashMap<BrokerId, usize> {
+    let mut counts = FxHashMap::default();
+    if image.counts().under_replicated == 0 && image.reassigning().next().is_none() {
+        return counts;
+    }
+    for partition in image.partitions().filter(|it| it.isr_count() < it.replica_count()) {
+        let isr = partition.isr();
+        for broker in partition.replicas().iter().filter(|it| !isr.contains(it)) {
+            *counts.entry(*broker).or_default() += 1;
+        }
+    }
+    counts
 }
 
 /// An access control entry, by the names that Kafka's tools have for its parts.

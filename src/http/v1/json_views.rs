@@ -118,6 +118,9 @@ pub(crate) struct BrokerJson {
     /// How many partitions it leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader_count: Option<usize>,
+    /// How many of its replicas are not in sync, with those that a reassignment adds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    out_of_sync_count: Option<usize>,
     /// When its registration changed last, milliseconds since 1970: for a fenced broker, when it was fenced.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_at: Option<i64>,
@@ -125,10 +128,16 @@ pub(crate) struct BrokerJson {
 
 impl BrokerJson {
     /// The same with the numbers of its replicas and leaders.
-    pub(crate) fn with_counts(self, image: &Image, it: &BrokerRegistration) -> Self {
+    pub(crate) fn with_counts(
+        self,
+        image: &Image,
+        it: &BrokerRegistration,
+        out_of_sync: usize,
+    ) -> Self {
         Self {
             replica_count: Some(image.replica_count(it.id)),
             leader_count: Some(image.leader_count(it.id)),
+            out_of_sync_count: Some(out_of_sync),
             changed_at: Some(it.stamp.time),
             ..self
         }
@@ -162,6 +171,7 @@ impl BrokerJson {
             cordoned_log_dirs: it.cordoned_log_dirs.iter().flatten().copied().map(id).collect(),
             replica_count: None,
             leader_count: None,
+            out_of_sync_count: None,
             changed_at: None,
         }
     }

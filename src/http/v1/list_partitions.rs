@@ -209,16 +209,19 @@ impl PartitionFilter {
             None => (None, Some(image.topics())),
         };
         for topic in one.into_iter().chain(all.into_iter().flatten()) {
-            let name = topic.name();
-            let mut facts = None;
+            if !is_seen(topic.name()) {
+                continue;
+            }
+            // A topic outside of the page counts as a whole.
+            let end = found.total + topic.partition_count();
+            let is_outside = end <= self.from || found.next.is_some();
+            if is_outside && self.condition.is_none() && self.broker.is_none() {
+                found.total = end;
+                continue;
+            }
+            let min_isr = min_isr(topic.name());
             for partition in topic.partitions().filter(|it| self.is_on_broker(*it)) {
-                let (is_seen, min_isr) =
-                    *facts.get_or_insert_with(|| (is_seen(name), min_isr(name)));
-                if !is_seen {
-                    break;
-                }
-                let conditions = PartitionConditions::of(partition, min_isr, &racks);
-                if self.condition.is_some_and(|it| !conditions.has(it)) {
+                if self.condition.is_some_and(|it| !it.holds(partition, min_isr, &racks)) {
                     continue;
                 }
                 found.total += 1;
@@ -226,6 +229,7 @@ impl PartitionFilter {
                     continue;
                 }
                 if found.partitions.len() < self.limit {
+                    let conditions = PartitionConditions::of(partition, min_isr, &racks);
                     found.partitions.push(ListedPartitionJson::new(partition, conditions));
                 } else if found.next.is_none() {
                     found.next = Some(found.total - 1);

@@ -244,7 +244,7 @@ impl TopicFilter {
                     let own = image.config(&ConfigResource::topic(name));
                     own.is_some_and(|own| key == "*" || own.get(key).is_some()) && has_configs(name)
                 })
-                && self.condition.is_none_or(|it| lister.conditions(*topic).has(it))
+                && self.condition.is_none_or(|it| lister.has(*topic, it))
         };
         let mut found = match self.condition.is_some_and(|it| it.is_nowhere(image)) {
             true => Vec::new(),
@@ -302,7 +302,7 @@ fn sort_by_key<'a, K: Ord>(
 struct TopicLister<'a> {
     image: &'a Image,
     layers: ConfigLayers<'a>,
-    racks: BrokerRacks<'a>,
+    racks: BrokerRacks,
 }
 
 impl<'a> TopicLister<'a> {
@@ -322,6 +322,12 @@ impl<'a> TopicLister<'a> {
 
     fn number(&self, topic: &str, key: &str) -> Option<i64> {
         self.text(topic, key)?.trim().parse().ok()
+    }
+
+    /// Whether any partition of the topic is in this condition.
+    fn has(&self, topic: TopicView<'_>, condition: PartitionCondition) -> bool {
+        let min_isr = self.min_isr(topic.name());
+        topic.partitions().any(|it| condition.holds(it, min_isr, &self.racks))
     }
 
     fn conditions(&self, topic: TopicView<'_>) -> ConditionCounts {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashMap;
+
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionView};
 
@@ -59,6 +61,29 @@ impl PartitionCondition {
         TABLE.iter().find(|(_, known)| *known == name).map(|(condition, _)| *condition)
     }
 
+    /// Whether this partition is in this condition. `min_isr`: min.insync.replicas of the topic.
+    #[inline]
+    pub(crate) fn holds(
+        self,
+        partition: PartitionView<'_>,
+        min_isr: i32,
+        racks: &BrokerRacks,
+    ) -> bool {
+        // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
+        let min_isr =
+            || usize::try_from(min_isr).unwrap_or_default().min(partition.replica_count());
+        match self {
+            Self::Offline => partition.leader().is_none(),
+            Self::UnderMinIsr => partition.isr_count() < min_isr() && partition.leader().is_some(),
+            Self::UnderReplicated => partition.is_under_replicated(),
+            Self::Reassigning => partition.is_reassigning(),
+            Self::OneRack => racks.is_in_one(partition),
+            Self::AtMinIsr => partition.isr_count() == min_isr(),
+            Self::NotPreferred => partition.leader() != partition.preferred_leader(),
+            Self::UncleanElection => partition.recovering(),
+        }
+    }
+
     /// Whether the counters of the image rule out that any partition is in this condition.
     pub(crate) fn is_nowhere(self, image: &Image) -> bool {
         let counts = image.counts();
@@ -78,29 +103,10 @@ pub(crate) struct PartitionConditions(u8);
 
 impl PartitionConditions {
     /// `min_isr`: min.insync.replicas of the topic.
-    pub(crate) fn of(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks<'_>) -> Self {
-        let (replicas, in_sync) = (partition.replicas(), partition.isr().len());
-        let leader = partition.leader();
-        // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
-        let min_isr = usize::try_from(min_isr).unwrap_or_default().min(replicas.len());
-        let wanted = replicas.len().saturating_sub(partition.adding().len());
-        let is_in = |condition| match condition {
-            PartitionCondition::Offline => leader.is_none(),
-            PartitionCondition::UnderMinIsr => leader.is_some() && in_sync < min_isr,
-            PartitionCondition::UnderReplicated => in_sync < wanted,
-            PartitionCondition::Reassigning => partition.is_reassigning(),
-            PartitionCondition::OneRack => racks.is_in_one(&replicas),
-            PartitionCondition::AtMinIsr => in_sync == min_isr,
-            PartitionCondition::NotPreferred => leader != replicas.first().copied(),
-            PartitionCondition::UncleanElection => partition.recovering(),
-        };
+    pub(crate) fn of(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
+        let is_in = |condition: PartitionCondition| condition.holds(partition, min_isr, racks);
         let bits = TABLE.iter().enumerate();
         Self(bits.fold(0, |all, (bit, (condition, _))| all | u8::from(is_in(*condition)) << bit))
-    }
-
-    /// Whether this condition is among them.
-    pub(crate) fn has(self, condition: PartitionCondition) -> bool {
-        self.places().any(|place| TABLE[place].0 == condition)
     }
 
     /// Their names, the worst first.
@@ -123,11 +129,6 @@ impl ConditionCounts {
         conditions.places().for_each(|place| self.0[place] += 1);
     }
 
-    /// Whether any partition is in this condition.
-    pub(crate) fn has(&self, condition: PartitionCondition) -> bool {
-        TABLE.iter().zip(self.0).any(|((it, _), count)| *it == condition && count > 0)
-    }
-
     /// Those that are not zero, by name.
     pub(crate) fn by_name(&self) -> BTreeMap<&'static str, usize> {
         let named = NAMES.into_iter().zip(self.0);
@@ -135,25 +136,27 @@ impl ConditionCounts {
     }
 }
 
-/// The racks of the brokers, if there are several.
-pub(crate) struct BrokerRacks<'a>(BTreeMap<BrokerId, &'a str>);
+/// A number for the rack of each broker, if there are several racks.
+pub(crate) struct BrokerRacks(FxHashMap<BrokerId, usize>);
 
-impl<'a> BrokerRacks<'a> {
-    pub(crate) fn of(image: &'a Image) -> Self {
-        let racks = image.brokers().filter_map(|it| Some((it.id, it.rack.as_deref()?)));
-        let racks: BTreeMap<_, _> = racks.collect();
-        let mut named = racks.values();
-        let first = named.next();
-        if named.all(|rack| Some(rack) == first) { Self(BTreeMap::new()) } else { Self(racks) }
+impl BrokerRacks {
+    pub(crate) fn of(image: &Image) -> Self {
+        let mut numbers = BTreeMap::new();
+        let racks = image.brokers().filter_map(|it| {
+            let next = numbers.len();
+            Some((it.id, *numbers.entry(it.rack.as_deref()?).or_insert(next)))
+        });
+        let racks = racks.collect();
+        Self(if numbers.len() > 1 { racks } else { FxHashMap::default() })
     }
 
-    fn is_in_one(&self, replicas: &[BrokerId]) -> bool {
-        let [first, others @ ..] = replicas else { return false };
-        if self.0.is_empty() || others.is_empty() {
+    fn is_in_one(&self, partition: PartitionView<'_>) -> bool {
+        if self.0.is_empty() {
             return false;
         }
+        let [first, others @ ..] = &*partition.replicas() else { return false };
         let first = self.0.get(first);
-        first.is_some() && others.iter().all(|it| self.0.get(it) == first)
+        first.is_some() && !others.is_empty() && others.iter().all(|it| self.0.get(it) == first)
     }
 }
 

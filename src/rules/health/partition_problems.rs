@@ -34,13 +34,24 @@ impl PartitionProblems {
             return found;
         }
         let layers = ConfigLayers::of(view);
+        // The partitions of a topic mostly follow each other.
+        let mut last: Option<(&str, i32)> = None;
+        let mut min_isr = |topic| {
+            let known = last.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
+                let own = overrides(view.image, &ConfigResource::topic(topic));
+                (topic, layers.min_insync_replicas(&own))
+            });
+            last.insert(known).1
+        };
         for partition in view.image.partitions() {
             if partition.leader().is_none() {
                 found.offline.add(partition);
             }
             if partition.is_under_replicated() {
                 found.under_replicated.add(partition);
-                if partition.leader().is_some() && is_under_min_isr(view, &layers, partition) {
+                if partition.leader().is_some()
+                    && is_under_min_isr(partition, min_isr(partition.topic_name()))
+                {
                     found.under_min_isr.add(partition);
                 }
             }
@@ -50,15 +61,9 @@ impl PartitionProblems {
 }
 
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
-fn is_under_min_isr(
-    view: &ReadContext<'_>,
-    layers: &ConfigLayers<'_>,
-    partition: PartitionView<'_>,
-) -> bool {
-    let topic = ConfigResource::topic(partition.topic_name());
-    let wanted = layers.min_insync_replicas(&overrides(view.image, &topic));
-    let wanted = usize::try_from(wanted).unwrap_or(0).min(partition.replicas().len());
-    partition.isr().len() < wanted
+fn is_under_min_isr(partition: PartitionView<'_>, wanted: i32) -> bool {
+    let wanted = usize::try_from(wanted).unwrap_or(0).min(partition.replica_count());
+    partition.isr_count() < wanted
 }
 
 impl NamedPartitions {

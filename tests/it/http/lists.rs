@@ -91,6 +91,10 @@ async fn a_broker_that_is_down_takes_partitions_offline() {
     let brokers = client.get("/v1/brokers").await.json();
     let third = &brokers["brokers"][2];
     assert_eq!((&third["replica_count"], &third["leader_count"]), (&json!(3), &json!(1)));
+    let out_of_sync = [0, 1, 2].map(|at| &brokers["brokers"][at]["out_of_sync_count"]);
+    assert_eq!(out_of_sync, [0, 0, 1]);
+    let cluster = client.get("/v1/cluster").await.json();
+    assert_eq!([&cluster["not_preferred_partitions"], &cluster["reassigning_partitions"]], [1, 0]);
     let before = third["changed_at"].as_i64().expect("a time");
     let down = json!({"name": "RegistrationChangeBrokerRecord", "fields":
         {"brokerId": third["incarnation_id"], "brokerStatus": "FENCED"}});
