@@ -164,3 +164,15 @@ impl ChangeGroup {
 pub fn many(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_are_named_in_order() {
+        let mut group = ChangeGroup::new("partition.move", "orders");
+        [2, 0, 1].into_iter().for_each(|it| group.add_partition(it, "replicas 1,2".to_owned()));
+        assert_eq!(group.into_description().text, "orders-{0,1,2}: replicas 1,2");
+    }
+}

@@ -6,8 +6,10 @@ pub mod resource_keys;
 mod state_diff;
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::sync::OnceLock;
 
+use rustc_hash::FxHashMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -63,8 +65,13 @@ pub struct ChangeDescription {
 impl ChangeDescription {
     /// Whether it is a routine change, which is shown only on request.
     pub fn is_routine(&self) -> bool {
-        CHATTER.contains(&self.action)
+        is_routine(self.action)
     }
+}
+
+/// Whether changes with this action are shown only on request.
+pub fn is_routine(action: &str) -> bool {
+    CHATTER.contains(&action)
 }
 
 /// Deleted objects by id.
@@ -151,13 +158,16 @@ struct ChangeDescriber<'a> {
     since: Offset,
     groups: Vec<ChangeGroup>,
     places: BTreeMap<(&'static str, String), usize>,
+    /// The same by topic id, which saves the search for the name for each of a million partitions.
+    topic_places: FxHashMap<(&'static str, TopicId), usize>,
     /// Topics that these records create.
     new: BTreeMap<TopicId, String>,
 }
 
 impl<'a> ChangeDescriber<'a> {
     fn new(names: &'a ResourceNames) -> Self {
-        Self { names, since: 0, groups: Vec::new(), places: BTreeMap::new(), new: BTreeMap::new() }
+        let (groups, places, topic_places, new) = Default::default();
+        Self { names, since: 0, groups, places, topic_places, new }
     }
 
     fn into_descriptions(self) -> Vec<ChangeDescription> {
@@ -165,12 +175,18 @@ impl<'a> ChangeDescriber<'a> {
     }
 
     fn group(&mut self, action: &'static str, key: &str) -> &mut ChangeGroup {
+        let place = self.place(action, key);
+        &mut self.groups[place]
+    }
+
+    /// The index of a group, which is added if it is new.
+    fn place(&mut self, action: &'static str, key: &str) -> usize {
         let end = self.groups.len();
         let place = *self.places.entry((action, key.to_owned())).or_insert(end);
         if place == end {
             self.groups.push(ChangeGroup::new(action, key));
         }
-        &mut self.groups[place]
+        place
     }
 
     fn set_text(&mut self, action: &'static str, key: &str, text: String) {
@@ -179,15 +195,20 @@ impl<'a> ChangeDescriber<'a> {
 
     /// The group for a change of a topic or of its partitions.
     fn topic_group(&mut self, action: &'static str, topic: TopicId) -> &mut ChangeGroup {
+        if let Some(place) = self.topic_places.get(&(action, topic)) {
+            return &mut self.groups[*place];
+        }
         let new = self.new.get(&topic).cloned();
         let name = new.unwrap_or_else(|| self.names.topic(topic));
+        let place = self.place(action, &name);
+        self.topic_places.insert((action, topic), place);
         self.topic_group_by_name(action, &name)
     }
 
     /// The same by the topic's name.
     fn topic_group_by_name(&mut self, action: &'static str, topic: &str) -> &mut ChangeGroup {
         let group = self.group(action, topic);
-        group.topic = Some(topic.to_owned());
+        group.topic.get_or_insert_with(|| topic.to_owned());
         group
     }
 
@@ -407,7 +428,13 @@ fn leader(broker: i32, is_unclean: bool) -> String {
 }
 
 fn numbers(brokers: &[BrokerId]) -> String {
-    brokers.iter().map(|it| it.0.to_string()).collect::<Vec<_>>().join(",")
+    let mut text = String::new();
+    for broker in brokers {
+        let comma = if text.is_empty() { "" } else { "," };
+        // A string takes any text.
+        let _ = write!(text, "{comma}{}", broker.0);
+    }
+    text
 }
 
 #[cfg(test)]

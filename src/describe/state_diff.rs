@@ -24,15 +24,22 @@ use crate::rules::config_keys::is_secret;
 /// and voters, nodes, topics by name, configurations, quotas, ACLs.
 pub fn diff_states(from: &Image, to: &Image) -> Vec<ChangeDescription> {
     let (from, to) = (from.visible(), to.visible());
-    difference(from, to, &all_places(from, to))
+    difference(from, to, &all_places(from, to), &|_| true)
 }
 
 /// The same for two states of one log, in either order. The time that this takes grows with the number of
-/// changed partitions, not of all partitions.
-pub fn diff_states_of_one_log(from: &Image, to: &Image) -> Vec<ChangeDescription> {
+/// changed partitions, not of all partitions. Changes of partitions whose action is not wanted may be left out.
+pub fn diff_states_of_one_log(
+    from: &Image,
+    to: &Image,
+    is_wanted: ActionTest<'_>,
+) -> Vec<ChangeDescription> {
     let (from, to) = (from.visible(), to.visible());
-    difference(from, to, &changed_places(from, to))
+    difference(from, to, &changed_places(from, to), is_wanted)
 }
+
+/// Says whether changes with this action are wanted.
+type ActionTest<'a> = &'a dyn Fn(&str) -> bool;
 
 /// Topics that may differ, sorted by name, with those of their partitions that may.
 type ChangedPartitions<'a> = BTreeMap<(&'a str, TopicId), BTreeSet<PartitionIndex>>;
@@ -74,12 +81,17 @@ fn changed_places<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
     places
 }
 
-fn difference(from: &Image, to: &Image, places: &ChangedPartitions<'_>) -> Vec<ChangeDescription> {
+fn difference(
+    from: &Image,
+    to: &Image,
+    places: &ChangedPartitions<'_>,
+    is_wanted: ActionTest<'_>,
+) -> Vec<ChangeDescription> {
     let names = ResourceNames::new(to.clone());
     let mut told = ChangeDescriber::new(&names);
     told.features_between(from, to);
     told.nodes_between(from, to);
-    told.topics_between(from, to, places);
+    told.topics_between(from, to, places, is_wanted);
     told.configs_between(from, to);
     told.quotas_between(from, to);
     told.rights_between(from, to);
@@ -162,7 +174,13 @@ impl ChangeDescriber<'_> {
         }
     }
 
-    fn topics_between(&mut self, from: &Image, to: &Image, places: &ChangedPartitions<'_>) {
+    fn topics_between(
+        &mut self,
+        from: &Image,
+        to: &Image,
+        places: &ChangedPartitions<'_>,
+        is_wanted: ActionTest<'_>,
+    ) {
         let gone = places.keys().filter(|(_, id)| to.topic(*id).is_none());
         for gone in gone.filter_map(|(_, id)| from.topic(*id)) {
             let group = self.topic_group_by_name("topic.delete", gone.name());
@@ -173,6 +191,8 @@ impl ChangeDescriber<'_> {
             }
         }
         let (mut was, mut is) = (Partition::default(), Partition::default());
+        // A broker that goes down changes the ISR and the leader of very many partitions.
+        let (has_leaders, has_isr) = (is_wanted("partition.leader"), is_wanted("partition.isr"));
         for ((name, id), partitions) in places {
             let Some(now) = to.topic(*id) else { continue };
             let Some(before) = from.topic(*id) else {
@@ -184,6 +204,12 @@ impl ChangeDescriber<'_> {
                     (Some(before), Some(now)) => {
                         before.copy_to(&mut was);
                         now.copy_to(&mut is);
+                        if !has_leaders {
+                            was.leader = is.leader;
+                        }
+                        if !has_isr {
+                            was.isr.clone_from(&is.isr);
+                        }
                         self.partition_between(name, &mut was, &mut is);
                     }
                     (None, _) => self

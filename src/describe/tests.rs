@@ -130,7 +130,7 @@ fn check_between(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
 fn check_moments(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
     check_between(from, to, expected);
     assert_eq!(
-        diff_states_of_one_log(from, to),
+        diff_states_of_one_log(from, to, &|_| true),
         diff_states(from, to),
         "stamps leave out what is the same"
     );

@@ -1,15 +1,19 @@
 //! The web console: static files in the binary, which use `/v1` like any other client.
 //!
-//! There is no build step, no inline script or style, and nothing from other sites. So the reviewed code is
-//! the code that runs.
+//! There is no build step, no inline script or style, and nothing from other sites. At the first request the node joins
+//! the scripts ([`console_script`]) and compresses the files. The page names each file with its hash, so browsers keep
+//! it until a node of another release serves the page.
 
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use std::sync::LazyLock;
+
+use axum::extract::{Path, RawQuery, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use miniz_oxide::deflate::compress_to_vec_zlib;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::HttpContext;
 use super::response::HttpError;
+use super::{HttpContext, console_script};
 
 const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -18,15 +22,20 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+const PAGE: &str = "index.html";
+/// zlib's default.
+const COMPRESSION_LEVEL: u8 = 6;
+
+/// A source file.
 struct Asset {
     name: &'static str,
     kind: &'static str,
-    bytes: &'static [u8],
+    text: &'static str,
 }
 
 macro_rules! assets {
     ($($name:literal $kind:expr,)*) => {
-        &[$(Asset { name: $name, kind: $kind, bytes: include_bytes!(concat!("console/", $name)) },)*]
+        &[$(Asset { name: $name, kind: $kind, text: include_str!(concat!("console/", $name)) },)*]
     };
 }
 
@@ -59,40 +68,87 @@ const ASSETS: &[Asset] = assets! {
     "vendor/preact.js" SCRIPT,
 };
 
+/// A file as browsers get it.
+struct ServedFile {
+    name: &'static str,
+    kind: &'static str,
+    text: String,
+    deflated: Vec<u8>,
+    hash: String,
+}
+
+impl ServedFile {
+    fn new(name: &'static str, kind: &'static str, text: String) -> Self {
+        let deflated = compress_to_vec_zlib(text.as_bytes(), COMPRESSION_LEVEL);
+        let hash = format!("{:016x}", xxh3_64(text.as_bytes()));
+        Self { name, kind, text, deflated, hash }
+    }
+}
+
+static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
+    let scripts = ASSETS.iter().filter(|it| it.kind == SCRIPT);
+    let scripts: Vec<_> = scripts.map(|it| (it.name, it.text)).collect();
+    let script = console_script::join("main.js", &scripts).expect("a test joins the same text");
+    let others = ASSETS.iter().filter(|it| ![SCRIPT, HTML].contains(&it.kind));
+    let others = others.map(|it| ServedFile::new(it.name, it.kind, it.text.to_owned()));
+    let mut files: Vec<_> = others.chain([ServedFile::new("main.js", SCRIPT, script)]).collect();
+    let page =
+        files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
+            page.replace(&format!("/console/{name}"), &format!("/console/{name}?{hash}"))
+        });
+    files.push(ServedFile::new(PAGE, HTML, page));
+    files
+});
+
 /// `GET /`.
 pub(super) async fn page(State(context): State<HttpContext>, headers: HeaderMap) -> Response {
-    serve(&context, "index.html", &headers)
+    serve(&context, PAGE, None, &headers)
 }
 
 /// `GET /console/…`.
 pub(super) async fn asset(
     State(context): State<HttpContext>,
     Path(name): Path<String>,
+    RawQuery(hash): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    serve(&context, &name, &headers)
+    serve(&context, &name, hash.as_deref(), &headers)
 }
 
-fn serve(context: &HttpContext, name: &str, headers: &HeaderMap) -> Response {
-    let found = ASSETS.iter().find(|asset| asset.name == name);
-    let Some(asset) = found.filter(|_| context.settings.yakt_http_console) else {
+fn serve(context: &HttpContext, name: &str, hash: Option<&str>, headers: &HeaderMap) -> Response {
+    let is_on = context.settings.yakt_http_console;
+    let Some(file) = is_on.then(|| FILES.iter().find(|file| file.name == name)).flatten() else {
         return HttpError::not_found("There is no such page.").into_response();
     };
-    // After an upgrade of the node, browsers must not use old scripts.
-    let tag = format!("\"{:016x}\"", xxh3_64(asset.bytes));
-    let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known == tag.as_str());
-    let about: [(HeaderName, &str); 6] = [
-        (header::CONTENT_TYPE, asset.kind),
+    // Behind a load balancer, the page may have come from a node of another release.
+    let is_lasting = hash == Some(&file.hash);
+    let tag = format!("W/\"{}\"", file.hash);
+    let about: [(HeaderName, &str); 7] = [
+        (header::CONTENT_TYPE, file.kind),
         (header::ETAG, &tag),
-        (header::CACHE_CONTROL, "no-cache"),
+        (
+            header::CACHE_CONTROL,
+            if is_lasting { "max-age=31536000, immutable" } else { "no-cache" },
+        ),
+        (header::VARY, "accept-encoding"),
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
     ];
-    if is_known {
-        return (StatusCode::NOT_MODIFIED, about).into_response();
+    if headers.get(header::IF_NONE_MATCH).is_some_and(|known| known == tag.as_str()) {
+        (StatusCode::NOT_MODIFIED, about).into_response()
+    } else if accepts_deflate(headers) {
+        let encoding = [(header::CONTENT_ENCODING, HeaderValue::from_static("deflate"))];
+        (about, encoding, file.deflated.as_slice()).into_response()
+    } else {
+        (about, file.text.as_str()).into_response()
     }
-    (about, asset.bytes).into_response()
+}
+
+/// Browsers name it without a weight. Other clients get the plain text.
+fn accepts_deflate(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|it| it.to_str().ok());
+    accepted.is_some_and(|all| all.split(',').any(|it| it.trim() == "deflate"))
 }
 
 #[cfg(test)]
@@ -103,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// Each script is served, and so are all its imports.
+    /// Each file is in the binary, and each script is imported.
     #[test]
     fn nothing_is_missing_or_left_over() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console");
@@ -119,17 +175,14 @@ mod tests {
         }
         let served: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
         assert_eq!(served, there);
-        let page = std::str::from_utf8(ASSETS[0].bytes).expect("text");
+        let text = |name| &FILES.iter().find(|file| file.name == name).expect("it is served").text;
         for asset in ASSETS.iter().filter(|asset| asset.kind == SCRIPT) {
-            // The page names all scripts. Otherwise a browser would find each of them only through the one
-            // that imports it.
-            assert!(page.contains(&format!("=\"/console/{}\"", asset.name)), "{}", asset.name);
-            let text = std::str::from_utf8(asset.bytes).expect("text");
-            let own = if asset.name.starts_with("vendor/") { "vendor/" } else { "" };
-            let imports = text.split(['"', '\'']).filter_map(|part| part.strip_prefix("./"));
-            for import in imports.filter(|import| import.ends_with(".js")) {
-                assert!(served.contains(&format!("{own}{import}")), "{}: {import}", asset.name);
-            }
+            let definition = format!("modules[{:?}] = ", asset.name);
+            assert!(text("main.js").contains(&definition), "{}", asset.name);
+        }
+        // The page names the joined script and no single module.
+        for link in text(PAGE).split('"').filter_map(|it| it.strip_prefix("/console/")) {
+            assert!(FILES.iter().any(|it| link == format!("{}?{}", it.name, it.hash)), "{link}");
         }
     }
 }

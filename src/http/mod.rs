@@ -13,6 +13,7 @@ mod v1;
 mod history;
 mod legacy;
 mod console;
+mod console_script;
 mod context;
 mod health;
 mod extractors;
@@ -346,6 +347,7 @@ fn with_routes(
         .layer(Extension(history::watch_stream::SharedLogReader::default()))
         .layer(Extension(history::state_at::PastStates::default()))
         .layer(Extension(history::work_queue::ListQueue::default()))
+        .layer(Extension(history::log_index::LogIndex::default()))
         .layer(Extension(history::change_histogram::TimelineCounter::default()))
         .layer(Extension(Arc::clone(&context.settings)))
         .layer(Extension(Arc::new(metrics_page::Rates::default())))

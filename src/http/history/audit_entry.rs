@@ -1,16 +1,20 @@
 //! What the log says about one request, or about one piece of the controller's own work.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::diff::MomentJson;
+use super::event_summary::PartitionEffects;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::ChangeDescription;
-use crate::ids::Stamp;
+use crate::ids::{Millis, Stamp};
 
 /// Maximum number of changes to describe in an entry.
 const CHANGES_MAX: usize = 20;
+/// Longest time between two batches of one event.
+const EVENT_GAP_MAX_MS: Millis = 2_000;
+/// An entry with fewer records is an event of its own.
+const SLICE_RECORDS_MIN: u32 = 100;
 
 /// Records that one request, or one piece of the controller's own work, wrote together.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -33,20 +37,48 @@ pub(crate) struct EntryJson {
     pub(crate) because: Option<&'static str>,
     /// The event in one line, if it changed many partitions.
     #[schema(required = true)]
-    pub(crate) summary: Option<String>,
+    summary: Option<String>,
     /// How many records.
     records: u32,
     /// What they did.
     pub(crate) changes: Vec<ChangeDescription>,
     /// How many more things were changed.
     more: usize,
+    /// With `fold`, if the event took several batches: where and when the first one was written. `offset`, `time` and
+    /// `records` are those of the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    began: Option<MomentJson>,
+    /// `None`: the entry gets no summary.
+    #[serde(skip)]
+    effects: Option<PartitionEffects>,
 }
 
 impl EntryJson {
-    /// The kinds of objects that it changed: the first word of each action.
-    pub(crate) fn kinds(&self) -> BTreeSet<&'static str> {
-        let kind = |change: &ChangeDescription| change.action.split('.').next().unwrap_or_default();
-        self.changes.iter().map(kind).collect()
+    /// Whether a batch of this time may belong to the same event, and come before this entry.
+    pub(super) fn may_begin_at(&self, time: Millis) -> bool {
+        let began = self.began.map_or(self.time, |it| it.time);
+        let is_event = |it: &ChangeDescription| it.action.starts_with("broker.") || is_election(it);
+        self.effects.is_some()
+            && began - time <= EVENT_GAP_MAX_MS
+            && self.changes.iter().all(is_event)
+    }
+
+    /// Takes in the entry before this one, if that is a part of the same event: the controller changes the partitions
+    /// of a broker in several batches, and the broker in the last one. Returns any other entry.
+    pub(super) fn fold(&mut self, older: Self) -> Option<Self> {
+        let is_part = self.may_begin_at(older.time)
+            && older.records >= SLICE_RECORDS_MIN
+            && older.changes.iter().all(is_election)
+            && (&older.principal, &older.client_id, &older.api, older.because)
+                == (&self.principal, &self.client_id, &self.api, self.because);
+        let Some(effects) = self.effects.as_mut().filter(|_| is_part) else { return Some(older) };
+        effects.add(older.effects.unwrap_or_default());
+        self.changes.extend(older.changes);
+        self.summary = effects.summary(&self.changes);
+        self.more += older.more + self.changes.len().saturating_sub(CHANGES_MAX);
+        self.changes.truncate(CHANGES_MAX);
+        self.began = Some(Stamp { offset: older.offset, time: older.time }.into());
+        None
     }
 
     pub(crate) fn new(
@@ -55,7 +87,9 @@ impl EntryJson {
         records: u32,
         origin: &RecordOrigin,
         mut changes: Vec<ChangeDescription>,
+        effects: Option<PartitionEffects>,
     ) -> Self {
+        let summary = effects.as_ref().and_then(|it| it.summary(&changes));
         let because = match origin.source {
             ChangeSource::BackgroundTask(task) => Some(reason(task)),
             _ => None,
@@ -76,12 +110,19 @@ impl EntryJson {
             host: said(&origin.host),
             api: api(origin.source),
             because,
-            summary: None,
+            summary,
             records,
             changes,
             more,
+            began: None,
+            effects,
         }
     }
+}
+
+/// Whether it is one of the changes that follow when a broker goes down or comes back.
+fn is_election(change: &ChangeDescription) -> bool {
+    ["partition.leader", "partition.isr", "partition.elr"].contains(&change.action)
 }
 
 /// The name of the API; `None` for the controller's own work.

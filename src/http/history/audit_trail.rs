@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
 use super::offset_or_time::OffsetOrTime;
 use super::previous_values::PreviousValues;
 use super::state_at::{PastStates, parse_offset_or_time_parameter};
@@ -24,10 +25,8 @@ use crate::refusal;
 const ENTRIES: usize = 100;
 /// Maximum number of entries in a response. Those of one batch stay together, even beyond it.
 const ENTRIES_MAX: usize = 1_000;
-/// The log is searched in parts of about this many bytes.
-const SPAN_BYTES: u64 = 1024 * 1024;
-/// Maximum number of parts to search for a response, which then says where to continue.
-const SPANS_MAX: usize = 64;
+/// Bytes at the end of the log that are searched without the index.
+const NEWEST_BYTES: u64 = 64 * 1024;
 
 /// The parameters, besides those of the filter.
 pub(crate) const PARAMETERS: &[Parameter] = &[
@@ -48,6 +47,12 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         kind: "boolean",
     },
     Parameter {
+        name: "fold",
+        about: "true: one entry for an event that took several batches, like the fencing of a broker with many \
+                partitions. Only with the newest first.",
+        kind: "boolean",
+    },
+    Parameter {
         name: "limit",
         about: "Approximate maximum number of entries.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 1000}"#,
@@ -61,6 +66,7 @@ pub(crate) struct AuditQuery {
     order: Option<String>,
     limit: Option<String>,
     before: Option<String>,
+    fold: Option<String>,
     #[serde(flatten)]
     filter: ChangeFilter,
 }
@@ -80,22 +86,25 @@ struct AuditRange {
     to: Offset,
     limit: usize,
     is_rising: bool,
+    folds: bool,
 }
 
 /// `GET /v1/audit`.
 pub(crate) async fn audit(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
+    Extension(index): Extension<LogIndex>,
     _: KnownHost,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<JsonReply<AuditJson>, HttpError> {
-    let AuditQuery { from, to, order, limit, before, filter } = asked;
+    let AuditQuery { from, to, order, limit, before, fold, filter } = asked;
     filter.check()?;
-    let has_before = match before.as_deref() {
-        None | Some("false") => false,
-        Some("true") => true,
-        Some(_) => return Err(HttpError::bad("before must be true or false.")),
+    let flag = |name: &str, text: Option<String>| match text.as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(HttpError::bad(format!("{name} must be true or false."))),
     };
+    let (has_before, folds) = (flag("before", before)?, flag("fold", fold)?);
     let now = context.clock.now();
     let read = |name, text: Option<String>| {
         text.map(|text| parse_offset_or_time_parameter(name, &text, now)).transpose()
@@ -106,6 +115,9 @@ pub(crate) async fn audit(
         Some("asc") => true,
         Some(_) => return Err(HttpError::bad("order must be asc or desc.")),
     };
+    if folds && is_rising {
+        return Err(HttpError::bad("fold works only with order=desc."));
+    }
     let limit = match limit.as_deref().map(str::parse) {
         None => ENTRIES,
         Some(Ok(limit)) if (1..=ENTRIES_MAX).contains(&limit) => limit,
@@ -117,7 +129,8 @@ pub(crate) async fn audit(
     let look = move || {
         let from = log.offset_of(from.unwrap_or_else(|| OffsetOrTime::Offset(log.first())))?;
         let to = log.offset_of(to.unwrap_or_else(|| OffsetOrTime::Offset(log.end())))?;
-        let found = look_through(&log, AuditRange { from, to, limit, is_rising }, &filter);
+        let found =
+            look_through(&log, &index, AuditRange { from, to, limit, is_rising, folds }, &filter);
         anyhow::Ok((found?, log))
     };
     let answer = tokio::task::spawn_blocking(look).await.map_err(anyhow::Error::from).flatten();
@@ -141,39 +154,66 @@ pub(crate) async fn audit(
 
 fn look_through(
     log: &CommittedLog,
+    index: &LogIndex,
     span: AuditRange,
     filter: &ChangeFilter,
 ) -> anyhow::Result<AuditJson> {
-    let AuditRange { mut from, mut to, limit, is_rising } = span;
-    let (mut entries, oldest) = (Vec::new(), log.first());
-    for _ in 0..SPANS_MAX {
-        if from >= to {
-            break;
-        }
-        let mut batches = if is_rising {
+    let AuditRange { mut from, mut to, limit, is_rising, folds } = span;
+    let (mut entries, oldest) = (Vec::<EntryJson>::new(), log.first());
+    let (mut budget, newest) = (ReadBudget::default(), to);
+    'search: while from < to && budget.is_left() {
+        let batches = if is_rising {
+            if let Some(part) = index.known_part(log, from).filter(|it| !it.may_match(filter)) {
+                from = part.to;
+                continue;
+            }
             log.read_on(from, to)?
         } else {
-            log.read(log.back(to, SPAN_BYTES).max(from), to)?
+            // Most requests end in the newest entries, and need not wait for the index. Nor does an open event.
+            let begun = if to == newest {
+                log.back(to, NEWEST_BYTES)
+            } else if entries.len() >= limit {
+                log.back(to, PART_BYTES)
+            } else {
+                let part = index.part_before(log, to, &mut budget)?;
+                if !part.may_match(filter) {
+                    to = part.from;
+                    continue;
+                }
+                part.from
+            };
+            log.read(begun.max(from), to)?.into_iter().rev().collect()
         };
-        if !is_rising {
-            batches.reverse();
+        if batches.is_empty() {
+            break;
         }
-        let Some(last) = batches.last() else { break };
-        let end = if is_rising { last.batch.next_offset() } else { last.batch.base_offset() };
+        budget.spend_search();
         for logged in &batches {
+            let is_full = entries.len() >= limit;
+            let is_open = |last: &EntryJson| folds && last.may_begin_at(logged.batch.time());
+            if is_full && !entries.last().is_some_and(is_open) {
+                break 'search;
+            }
             let mut found = log.entries(logged, filter)?;
             if !is_rising {
                 found.reverse();
             }
-            entries.extend(found);
-            if entries.len() >= limit {
-                let next =
-                    if is_rising { logged.batch.next_offset() } else { logged.batch.base_offset() };
-                let is_more = if is_rising { next < to } else { next > from };
-                return Ok(AuditJson { entries, next: is_more.then_some(next), oldest });
+            for (nth, entry) in found.into_iter().enumerate() {
+                let rest = match entries.last_mut().filter(|_| folds) {
+                    Some(newer) => newer.fold(entry),
+                    None => Some(entry),
+                };
+                if rest.is_some() && is_full && nth == 0 {
+                    break 'search;
+                }
+                entries.extend(rest);
+            }
+            if is_rising {
+                from = logged.batch.next_offset()
+            } else {
+                to = logged.batch.base_offset()
             }
         }
-        if is_rising { from = end } else { to = end }
     }
     let next = (from < to).then_some(if is_rising { from } else { to });
     Ok(AuditJson { entries, next, oldest })

@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::audit_entry::{EntryJson, api};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
-use crate::describe::ChangeDescription;
+use crate::describe::{ChangeDescription, is_routine};
 use crate::http::openapi::Parameter;
 use crate::http::response::HttpError;
 
@@ -93,6 +93,11 @@ impl ChangeFilter {
         self.what.takes(change)
     }
 
+    /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.
+    pub(crate) fn may_take(&self, action: &str, topics: &[Box<str>]) -> bool {
+        self.what.takes_action(action) && topics.iter().any(|it| is_meant(&self.what.topic, it))
+    }
+
     /// Whether only changes of certain topics or resources match.
     pub(crate) fn is_about_one(&self) -> bool {
         self.what.topic.is_some() || self.what.key.is_some()
@@ -126,17 +131,21 @@ impl ActionFilter {
     }
 
     fn takes(&self, change: &ChangeDescription) -> bool {
-        let is_wanted = match &self.action {
-            // `topic` selects all actions on topics.
-            Some(actions) => actions.split(',').map(str::trim).any(|action| {
-                let rest = change.action.strip_prefix(action);
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            }),
-            None => !change.is_routine() || self.chatter.as_deref() == Some("true"),
-        };
-        is_wanted
+        self.takes_action(change.action)
             && is_meant(&self.key, &change.key)
             && is_meant(&self.topic, change.topic.as_deref().unwrap_or_default())
+    }
+
+    /// Whether changes with this action may match.
+    pub(crate) fn takes_action(&self, action: &str) -> bool {
+        match &self.action {
+            // `topic` selects all actions on topics.
+            Some(wanted) => wanted.split(',').map(str::trim).any(|wanted| {
+                let rest = action.strip_prefix(wanted);
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            }),
+            None => !is_routine(action) || self.chatter.as_deref() == Some("true"),
+        }
     }
 }
 

@@ -1,7 +1,5 @@
 //! `GET /v1/timeline`: the number of changes over time.
 
-mod change_counts;
-
 use std::collections::BTreeMap;
 
 use axum::Extension;
@@ -11,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
 use super::offset_or_time::OffsetOrTime;
 use super::state_at::parse_offset_or_time_parameter;
 use super::work_queue::WorkQueue;
@@ -19,7 +18,6 @@ use crate::http::extractors::{CheckedExtractor, KnownHost};
 use crate::http::openapi::{MOMENT, Parameter};
 use crate::http::response::{HttpError, JsonReply, end_of};
 use crate::ids::{Millis, Offset};
-use change_counts::{ChangeCounts, PIECES_MAX};
 
 /// Default number of slots.
 const SLOTS: i64 = 240;
@@ -78,7 +76,7 @@ struct SlotJson {
 
 /// Counts the changes in the log. It has its own queue, so that requests for past states do not wait for it.
 #[derive(Clone, Default)]
-pub(crate) struct TimelineCounter(WorkQueue, ChangeCounts);
+pub(crate) struct TimelineCounter(WorkQueue);
 
 struct TimelineRange {
     from: Millis,
@@ -89,7 +87,8 @@ struct TimelineRange {
 /// `GET /v1/timeline`.
 pub(crate) async fn timeline(
     State(context): State<HttpContext>,
-    Extension(TimelineCounter(turns, counts)): Extension<TimelineCounter>,
+    Extension(TimelineCounter(turns)): Extension<TimelineCounter>,
+    Extension(index): Extension<LogIndex>,
     _: KnownHost,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
@@ -116,7 +115,7 @@ pub(crate) async fn timeline(
         };
         let to = to.map_or(Ok(clock), time)?;
         let from = from.map_or(Ok(to - SPAN_MS), time)?;
-        count(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &counts)
+        count(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &index)
     };
     Ok(JsonReply { body: turns.run(count).await?, at })
 }
@@ -126,19 +125,28 @@ fn count(
     log: &CommittedLog,
     span: &TimelineRange,
     filter: &ChangeFilter,
-    known: &ChangeCounts,
+    index: &LogIndex,
 ) -> anyhow::Result<TimelineJson> {
     let TimelineRange { from, to, slots } = *span;
     let slot_ms = ((to - from) / slots).max(1);
     let first: Offset = log.offset_of(OffsetOrTime::Time(from))?;
     let mut at = log.offset_of(OffsetOrTime::Time(to))?;
     let mut counts: BTreeMap<Millis, BTreeMap<&'static str, u32>> = BTreeMap::new();
-    for _ in 0..PIECES_MAX {
-        if at <= first {
-            break;
+    let mut budget = ReadBudget::default();
+    while at > first && budget.is_left() {
+        let part = index.part_before(log, at, &mut budget)?;
+        let begun = part.from.max(first);
+        let mut filtered = ChangeCounts::default();
+        let is_filtered = *filter != ChangeFilter::default();
+        if is_filtered && part.may_match(filter) {
+            budget.spend_search();
+            for logged in log.read(begun, at)? {
+                let entries = log.entries(&logged, filter)?;
+                entries.iter().for_each(|it| filtered.add(it.time, it.changes.iter()));
+            }
         }
-        let (begun, counted) = known.before(log, at, first, filter)?;
-        for (time, kind, count) in &*counted {
+        let counted = if is_filtered { &filtered } else { &part.counts };
+        for (time, kind, count) in counted.iter().filter(|(time, ..)| (from..to).contains(time)) {
             let slot = from + (time - from) / slot_ms * slot_ms;
             *counts.entry(slot).or_default().entry(kind).or_default() += count;
         }

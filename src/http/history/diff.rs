@@ -58,13 +58,13 @@ pub(crate) struct DiffJson {
     more: usize,
 }
 
-/// Which state it is.
+/// A position in the log.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 pub(crate) struct MomentJson {
-    /// Its end offset.
+    /// An offset; of a state, its end offset.
     offset: i64,
-    /// The log time of the last change in it, milliseconds since 1970.
-    time: i64,
+    /// Log time, milliseconds since 1970; of a state, that of its last change.
+    pub(super) time: i64,
 }
 
 impl From<Stamp> for MomentJson {
@@ -98,7 +98,8 @@ pub(crate) async fn diff(
     };
     let at = end_of(&to);
     let compare = move || {
-        let mut changes = describe::diff_states_of_one_log(&from, &to);
+        let mut changes =
+            describe::diff_states_of_one_log(&from, &to, &|action| what.takes_action(action));
         changes.retain(|change| what.finds(change));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);

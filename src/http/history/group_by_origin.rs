@@ -8,12 +8,13 @@ use serde_json::Value;
 use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
-use super::event_summary::summary;
+use super::event_summary::PartitionEffects;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe;
-use crate::describe::ResourceNames;
+use crate::describe::{ChangeDescription, ResourceNames};
 use crate::feed::record_origin::LoggedBatch;
-use crate::ids::Stamp;
+use crate::ids::{Offset, Stamp};
+use crate::records::Record;
 
 impl CommittedLog {
     /// The entries of a batch that match the filter, in the order of the log.
@@ -31,20 +32,62 @@ fn entries(
     names: &ResourceNames,
     filter: &ChangeFilter,
 ) -> Result<Vec<EntryJson>> {
+    let mut entries = Vec::new();
+    let is_wanted = |origin: &RecordOrigin| filter.is_by(origin);
+    describe_by_origin(
+        logged,
+        names,
+        is_wanted,
+        |OriginChanges { offset, count, origin, records, mut changes }| {
+            changes.retain(|change| filter.takes(change));
+            if !changes.is_empty() {
+                let stamp = Stamp { offset, time: logged.batch.time() };
+                let effects = (!filter.is_about_one()).then(|| PartitionEffects::of(records));
+                entries.push(EntryJson::new(
+                    stamp,
+                    logged.batch.epoch(),
+                    count,
+                    origin,
+                    changes,
+                    effects,
+                ));
+            }
+        },
+    )?;
+    entries.retain(|entry| filter.finds(entry));
+    Ok(entries)
+}
+
+/// The consecutive records of one origin.
+pub(super) struct OriginChanges<'a> {
+    offset: Offset,
+    /// Number of records, with control records.
+    count: u32,
+    records: &'a [Record],
+    pub(super) origin: &'a RecordOrigin,
+    pub(super) changes: Vec<ChangeDescription>,
+}
+
+/// Describes the records of each wanted origin of a batch.
+pub(super) fn describe_by_origin(
+    logged: &LoggedBatch,
+    names: &ResourceNames,
+    is_wanted: impl Fn(&RecordOrigin) -> bool,
+    mut take: impl FnMut(OriginChanges<'_>),
+) -> Result<()> {
     let LoggedBatch { batch, origins, .. } = logged;
-    if !origins.iter().any(|(_, origin)| filter.is_by(origin)) {
-        return Ok(Vec::new());
+    if !origins.iter().any(|(_, origin)| is_wanted(origin)) {
+        return Ok(());
     }
     let (records, control) = (batch.decode()?, batch.decode_control()?);
     let mut rest = &*records;
     let mut offset = batch.base_offset();
-    let mut entries = Vec::new();
     for (count, origin) in origins {
         let own = rest.get(..*count as usize).unwrap_or(rest);
         rest = rest.get(own.len()..).unwrap_or_default();
         let first = offset;
         offset += i64::from(*count);
-        if !filter.is_by(origin) {
+        if !is_wanted(origin) {
             continue;
         }
         let mut changes = describe::describe_control_records(&control);
@@ -52,17 +95,9 @@ fn entries(
         // the first of them.
         let is_changed = matches!(origin.source, ChangeSource::Http);
         changes.extend(describe::describe_records(if is_changed { first } else { 0 }, own, names));
-        changes.retain(|change| filter.takes(change));
-        if !changes.is_empty() {
-            let stamp = Stamp { offset: first, time: batch.time() };
-            let summary = if filter.is_about_one() { None } else { summary(&changes, own) };
-            let mut entry = EntryJson::new(stamp, batch.epoch(), *count, origin, changes);
-            entry.summary = summary;
-            entries.push(entry);
-        }
+        take(OriginChanges { offset: first, count: *count, records: own, origin, changes });
     }
-    entries.retain(|entry| filter.finds(entry));
-    Ok(entries)
+    Ok(())
 }
 
 /// The entries of a batch, in the format of `/v1/audit`. Apache's logs do not have origins.

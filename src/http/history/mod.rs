@@ -6,6 +6,7 @@ pub(super) mod change_filter;
 pub(super) mod committed_log;
 pub(super) mod diff;
 mod event_summary;
+pub(super) mod log_index;
 mod previous_values;
 pub(super) mod group_by_origin;
 pub(super) mod offset_or_time;

@@ -128,6 +128,45 @@ async fn a_broker_that_dies_is_one_event() {
     drop(node);
 }
 
+/// The controller fences a broker with many partitions in several batches.
+#[tokio::test]
+async fn an_event_of_several_batches_is_folded() {
+    let (node, client) = Node::with_client().await;
+    let mut broker = json!(null);
+    for id in [1, 2] {
+        let fields = json!({"brokerId": id, "brokerHost": "h", "brokerPort": 9092});
+        let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
+        broker = client.post("/register_broker", &body).await.json()["internalUUID"].clone();
+    }
+    for name in ["a", "b", "c"] {
+        node.write(requests::create_topic(name, 2_000, 1), 7).await;
+    }
+    let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
+    let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();
+    assert_eq!(client.post("/register_broker_change", &body).await.status, 200);
+    let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
+
+    let slices = get("action=partition").await["entries"].as_array().expect("entries").clone();
+    assert!(slices.len() >= 3, "{slices:?}");
+    let folded = get("fold=true&limit=1").await;
+    let [event] = &**folded["entries"].as_array().expect("entries") else { panic!("{folded}") };
+    assert_eq!(event["summary"], "broker 2 is down (fenced): 3000 partitions offline");
+    assert_eq!(event["began"]["offset"], slices[slices.len() - 1]["offset"]);
+    // The next page begins before the whole event.
+    let older = get(&format!("fold=true&limit=1&to={}", folded["next"])).await;
+    assert_eq!(texts(&older), ["created c: 2000 partitions, 1 replica each"]);
+    assert_eq!(
+        texts(&get("topic=a&action=topic").await),
+        ["created a: 2000 partitions, 1 replica each"]
+    );
+    let diff = format!("/v1/diff?from={}&action=partition.leader", event["began"]["offset"]);
+    let diff = client.get(&diff).await.json();
+    assert_eq!(diff["changes"][2]["text"], "c (1000 partitions) offline: no leader", "{diff}");
+    for bad in ["fold=yes", "fold=true&order=asc"] {
+        assert_eq!(client.get(&format!("/v1/audit?{bad}")).await.status, 400, "{bad}");
+    }
+}
+
 /// Events as they come.
 struct Events(Lines<BufReader<TcpStream>>);
 

@@ -222,11 +222,32 @@ async fn pages_of_other_sites_may_read_nothing_into_it() {
     assert_eq!(raw(address, "GET", "/v1/snapshots/x", &[], "").await.status, 404);
 }
 
+#[tokio::test]
+async fn browsers_keep_the_files_that_the_page_names() {
+    let node = Node::start().await;
+    let get = async |path: &str, headers: &[(&str, &str)]| {
+        raw(node.address(), "GET", path, headers, "").await
+    };
+    let page = get("/", &[]).await;
+    assert_eq!(page.header("cache-control"), Some("no-cache"));
+    let known = [("If-None-Match", page.header("etag").expect("a tag"))];
+    assert_eq!(get("/", &known).await.status, 304);
+    let script =
+        page.body.split('"').find(|it| it.starts_with("/console/main.js")).expect("a link");
+    let plain = get(script, &[("Accept-Encoding", "gzip, deflate;q=0")]).await;
+    assert_eq!(plain.header("cache-control"), Some("max-age=31536000, immutable"));
+    assert_eq!(plain.header("content-encoding"), None);
+    let small = get(script, &[("Accept-Encoding", "gzip, deflate, br")]).await;
+    assert_eq!(small.header("content-encoding"), Some("deflate"));
+    let of_other_release = get("/console/main.js?0123", &[]).await;
+    assert_eq!(of_other_release.header("cache-control"), Some("no-cache"));
+}
+
 /// A page whose site's name was made to lead here asks without an `Origin`: its browser takes it for this node's.
 #[tokio::test]
 async fn no_route_is_read_by_a_page_under_a_name_of_its_own() {
     let (node, client) = Node::with_client().await;
-    let mut paths = vec!["/".to_owned(), "/console/base.js".to_owned()];
+    let mut paths = vec!["/".to_owned(), "/console/main.js".to_owned()];
     paths.extend(client.reading_routes());
     assert!(paths.len() > 20, "{paths:?}");
     for path in paths {

@@ -1,0 +1,136 @@
+//! Joins the modules of the web console into one script. A browser opens six connections and spends milliseconds on
+//! each request, so two dozen files would take longer than all the rest of the first screen.
+//!
+//! Each module becomes a function that returns its exports; no other text changes. Imports and exports must begin a
+//! line, or be the list of a minified library. Imports must not form a cycle.
+
+use std::fmt::Write;
+
+use anyhow::{Context, Result, ensure};
+use regex::{Captures, Regex};
+
+/// Longest chain of imports. A cycle exceeds it.
+const DEPTH_MAX: usize = 32;
+
+/// The module `main` with all that it imports. `modules`: the name and the text of each file.
+pub(super) fn join(main: &str, modules: &[(&str, &str)]) -> Result<String> {
+    let mut script = ConsoleScript {
+        modules,
+        import: Regex::new(r#"(?m)^import\s*(?:\{([^}]*)\}|(\w+))\s*from\s*"\./([^"]+)";"#)?,
+        declaration: Regex::new(r"(?m)^export ((?:const|class|function|async function) (\w+))")?,
+        list: Regex::new(r"\bexport\{([^}]*)\};")?,
+        joined: Vec::new(),
+        text: "const modules = {};\n".to_owned(),
+    };
+    script.add(main, 0)?;
+    Ok(script.text)
+}
+
+struct ConsoleScript<'a> {
+    modules: &'a [(&'a str, &'a str)],
+    import: Regex,
+    declaration: Regex,
+    list: Regex,
+    /// The names of the modules in `text`.
+    joined: Vec<String>,
+    text: String,
+}
+
+impl ConsoleScript<'_> {
+    /// Appends a module behind those that it imports.
+    fn add(&mut self, name: &str, depth: usize) -> Result<()> {
+        if self.joined.iter().any(|it| it == name) {
+            return Ok(());
+        }
+        ensure!(depth < DEPTH_MAX, "the imports of {name} form a cycle");
+        let found = self.modules.iter().find(|(known, _)| *known == name);
+        let (_, text) = found.with_context(|| format!("the console has no module {name}"))?;
+        let folder = name.rfind('/').map_or("", |end| &name[..=end]);
+        let (mut imports, mut exports) = (Vec::new(), Vec::new());
+        let text = self.import.replace_all(text, |it: &Captures<'_>| {
+            let names = it.get(1).map(|names| names.as_str().replace(" as ", ": "));
+            let names = names.unwrap_or_else(|| format!("default: {}", &it[2]));
+            let from = format!("{folder}{}", &it[3]);
+            let line = format!("const {{{names}}} = modules[{from:?}];");
+            imports.push(from);
+            line
+        });
+        let text = self.declaration.replace_all(&text, |it: &Captures<'_>| {
+            exports.push(it[2].to_owned());
+            it[1].to_owned()
+        });
+        let text = self.list.replace(&text, |it: &Captures<'_>| {
+            let pairs = it[1].split(',').filter_map(|pair| pair.split_once(" as "));
+            exports.extend(pairs.map(|(own, public)| format!("{public}: {own}")));
+            ""
+        });
+        let text = match text.split_once("export default ") {
+            Some((before, value)) => {
+                exports.push("default: exported".to_owned());
+                format!("{before}const exported = {value}")
+            }
+            None => text.into_owned(),
+        };
+        let is_left = |line: &&str| line.starts_with("import ") || line.starts_with("export ");
+        let left = text.lines().find(is_left);
+        ensure!(left.is_none(), "{name}: this form is not supported: {left:?}");
+        for import in imports {
+            self.add(&import, depth + 1)?;
+        }
+        let exports = exports.join(", ");
+        writeln!(
+            self.text,
+            "modules[{name:?}] = (function () {{\n{text}\nreturn {{ {exports} }};\n}})();"
+        )?;
+        self.joined.push(name.to_owned());
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn a_module_follows_its_imports() {
+        let main = "import { a, b as c } from \"./lib/a.js\";\nimport d from \"./lib/d.js\";\nexport const e = a;";
+        let modules = [
+            ("main.js", main),
+            ("lib/a.js", r#"import{x as n}from"./d.js";var t,r;export{t as a,r as b};"#),
+            ("lib/d.js", "var t;export default function(){}"),
+        ];
+        expect![[r#"
+            const modules = {};
+            modules["lib/d.js"] = (function () {
+            var t;const exported = function(){}
+            return { default: exported };
+            })();
+            modules["lib/a.js"] = (function () {
+            const {x: n} = modules["lib/d.js"];var t,r;
+            return { a: t, b: r };
+            })();
+            modules["main.js"] = (function () {
+            const { a, b: c } = modules["lib/a.js"];
+            const {default: d} = modules["lib/d.js"];
+            const e = a;
+            return { e };
+            })();
+        "#]]
+        .assert_eq(&join("main.js", &modules).unwrap());
+    }
+
+    #[test]
+    fn other_forms_are_refused() {
+        for (text, error) in [
+            ("import { a } from \"./main.js\";", "form a cycle"),
+            ("import { a } from \"./other.js\";", "no module other.js"),
+            ("import * as a from \"./main.js\";", "not supported"),
+            ("export let a = 1;", "not supported"),
+        ] {
+            let found = join("main.js", &[("main.js", text)]).unwrap_err().to_string();
+            assert!(found.contains(error), "{text}: {found}");
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! What each part of the log contains: origins, actions, topics, and the number of changes. A search skips the parts
+//! that cannot match, such as those with a million new partitions or a day of no-op records. A part is indexed when a
+//! request first needs it, and never changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Context, Result};
+
+use super::change_filter::ChangeFilter;
+use super::committed_log::CommittedLog;
+use super::group_by_origin::{OriginChanges, describe_by_origin};
+use crate::controller::RecordOrigin;
+use crate::describe::ChangeDescription;
+use crate::ids::{Millis, Offset};
+use crate::locks::lock;
+
+/// Approximate size of a part.
+pub(super) const PART_BYTES: u64 = 1024 * 1024;
+/// Most parts that one request indexes.
+const INDEXED_MAX: usize = 256;
+/// Most parts that one request searches.
+const SEARCHED_MAX: usize = 128;
+/// Most memory of the index, approximately. The oldest parts are removed first.
+const INDEX_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Most origins that a part names. With more, it may match any origin.
+const ORIGINS_MAX: usize = 32;
+
+/// How much of the log one request has read. At the limits it ends, and says where to continue.
+#[derive(Default)]
+pub(super) struct ReadBudget {
+    indexed: usize,
+    searched: usize,
+}
+
+impl ReadBudget {
+    pub(super) fn is_left(&self) -> bool {
+        self.indexed < INDEXED_MAX && self.searched < SEARCHED_MAX
+    }
+
+    pub(super) fn spend_search(&mut self) {
+        self.searched += 1;
+    }
+}
+
+/// The indexed parts by their first offset. They do not overlap. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct LogIndex(Arc<Mutex<BTreeMap<Offset, Arc<LogPart>>>>);
+
+/// Whole batches of the log.
+pub(super) struct LogPart {
+    pub(super) from: Offset,
+    pub(super) to: Offset,
+    /// Its entries without a filter.
+    pub(super) counts: ChangeCounts,
+    origins: Vec<RecordOrigin>,
+    /// The topics of each action. An empty name stands for changes of other resources.
+    topics: BTreeMap<&'static str, Vec<Box<str>>>,
+    memory_bytes: usize,
+}
+
+/// Numbers of entries by time and by kind of object, which is the first word of an action.
+#[derive(Default)]
+pub(super) struct ChangeCounts(BTreeMap<(Millis, &'static str), u32>);
+
+impl ChangeCounts {
+    /// Counts an entry with these changes.
+    pub(super) fn add<'a>(
+        &mut self,
+        time: Millis,
+        changes: impl Iterator<Item = &'a ChangeDescription>,
+    ) {
+        let kinds: BTreeSet<_> = changes.filter_map(|it| it.action.split('.').next()).collect();
+        kinds.into_iter().for_each(|kind| *self.0.entry((time, kind)).or_default() += 1);
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, &'static str, u32)> {
+        self.0.iter().map(|((time, kind), count)| (*time, *kind, *count))
+    }
+}
+
+impl LogIndex {
+    /// The part with this offset, if it is indexed.
+    pub(super) fn known_part(&self, log: &CommittedLog, offset: Offset) -> Option<Arc<LogPart>> {
+        let parts = lock(&self.0);
+        let (_, part) = parts.range(..=offset).next_back()?;
+        (part.from >= log.first() && offset < part.to).then(|| Arc::clone(part))
+    }
+
+    /// The part with the last record before `to`. Blocks, also while another request indexes a part: that is mostly the
+    /// same one.
+    pub(super) fn part_before(
+        &self,
+        log: &CommittedLog,
+        to: Offset,
+        budget: &mut ReadBudget,
+    ) -> Result<Arc<LogPart>> {
+        let mut parts = lock(&self.0);
+        *parts = parts.split_off(&log.first());
+        let below = parts.range(..to).next_back().map(|(_, part)| part);
+        if let Some(part) = below.filter(|part| part.to >= to) {
+            return Ok(Arc::clone(part));
+        }
+        let (whole, gap_from) =
+            (log.back(to, PART_BYTES), below.map_or_else(|| log.first(), |it| it.to));
+        let part = Arc::new(LogPart::read(log, whole.max(gap_from), to)?);
+        budget.indexed += 1;
+        // The short end of the log is read again next time. Otherwise each request would add a part.
+        if whole > gap_from || parts.contains_key(&part.to) {
+            parts.insert(part.from, Arc::clone(&part));
+            let mut bytes: usize = parts.values().map(|it| it.memory_bytes).sum();
+            while bytes > INDEX_BYTES_MAX
+                && let Some((_, oldest)) = parts.pop_first()
+            {
+                bytes -= oldest.memory_bytes;
+            }
+        }
+        Ok(part)
+    }
+}
+
+impl LogPart {
+    fn read(log: &CommittedLog, from: Offset, to: Offset) -> Result<Self> {
+        let batches = log.read(from, to)?;
+        let ends = batches.first().zip(batches.last());
+        let (first, last) =
+            ends.with_context(|| format!("the log has no batch at offset {from}"))?;
+        let (mut counts, mut origins) = (ChangeCounts::default(), Vec::new());
+        let mut topics: BTreeMap<_, BTreeSet<Box<str>>> = BTreeMap::new();
+        let all = ChangeFilter::default();
+        for logged in &batches {
+            let add = |OriginChanges { origin, changes, .. }: OriginChanges<'_>| {
+                counts.add(logged.batch.time(), changes.iter().filter(|it| all.takes(it)));
+                if origins.len() <= ORIGINS_MAX && !origins.contains(origin) {
+                    origins.push(origin.clone());
+                }
+                for change in changes {
+                    let topic = change.topic.unwrap_or_default();
+                    topics.entry(change.action).or_default().insert(topic.into());
+                }
+            };
+            describe_by_origin(logged, &log.names, |origin| all.is_by(origin), add)?;
+        }
+        /// What a count, a name or an origin takes beside its text.
+        const ITEM_BYTES: usize = 48;
+        let names = topics.values().flatten().map(|name| name.len());
+        let callers =
+            origins.iter().map(|it| it.principal.len() + it.client_id.len() + it.host.len());
+        let texts: usize = names.chain(callers).map(|bytes| bytes + ITEM_BYTES).sum();
+        Ok(Self {
+            from: first.batch.base_offset(),
+            to: last.batch.next_offset(),
+            memory_bytes: size_of::<Self>() + texts + counts.0.len() * ITEM_BYTES,
+            counts,
+            origins,
+            topics: topics
+                .into_iter()
+                .map(|(action, names)| (action, Vec::from_iter(names)))
+                .collect(),
+        })
+    }
+
+    /// False if it has no entry for this filter.
+    pub(super) fn may_match(&self, filter: &ChangeFilter) -> bool {
+        (self.origins.len() > ORIGINS_MAX || self.origins.iter().any(|it| filter.is_by(it)))
+            && self.topics.iter().any(|(action, topics)| filter.may_take(action, topics))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::feed::PublishedState;
+    use crate::feed::metadata_log::MetadataLog;
+    use crate::feed::metadata_log::tests::Store;
+    use crate::records::ConfigRecord;
+    use crate::records::batch::Batch;
+
+    /// A log with this many batches. Each changes the configuration of the topic `tOFFSET`, and a part has about thirty of them.
+    fn log(batches: Offset) -> CommittedLog {
+        let value = "a".repeat(30_000);
+        let batch = |offset: Offset| {
+            let (resource_name, name) = (format!("t{offset}"), "b".to_owned());
+            let value = Some(value.clone());
+            let record = ConfigRecord { resource_type: 2, resource_name, name, value };
+            Batch::build(offset, 1, offset, 30, &[record.into()]).unwrap()
+        };
+        let store = Store((0..batches).map(batch).collect());
+        CommittedLog::of(&PublishedState {
+            log: MetadataLog::new(batches, [], Arc::new(store)),
+            ..PublishedState::default()
+        })
+        .unwrap_or_else(|_| panic!("it has a log"))
+    }
+
+    /// The parts from the end of the log to its beginning, and how many of them had to be read.
+    fn parts(index: &LogIndex, log: &CommittedLog, mut to: Offset) -> (Vec<Arc<LogPart>>, usize) {
+        let (mut found, mut budget) = (Vec::new(), ReadBudget::default());
+        while to > 0 {
+            let part = index.part_before(log, to, &mut budget).unwrap();
+            assert!((part.from..part.to).contains(&(to - 1)));
+            to = part.from;
+            found.push(part);
+        }
+        (found, budget.indexed)
+    }
+
+    #[test]
+    fn each_batch_is_in_one_part_and_is_read_once() {
+        let index = LogIndex::default();
+        for (end, to) in
+            [(20, 20), (45, 45), (46, 46), (170, 100), (170, 170), (171, 171), (220, 220)]
+        {
+            let (found, _) = parts(&index, &log(end), to);
+            let counts = found.iter().flat_map(|it| it.counts.iter());
+            // The time of a batch is its offset.
+            let sum: u32 = counts.filter(|(time, ..)| *time < to).map(|(.., count)| count).sum();
+            assert_eq!(i64::from(sum), to, "up to {to} of {end}");
+        }
+        let (found, read) = parts(&index, &log(221), 221);
+        assert!(found.len() > 5 && read == 1, "{read} of {} parts were read", found.len());
+    }
+
+    #[test]
+    fn a_part_matches_only_what_it_contains() {
+        let (found, _) = parts(&LogIndex::default(), &log(100), 100);
+        for (query, expected) in [
+            (serde_json::json!({}), found.len()),
+            (serde_json::json!({"topic": "t50"}), 1),
+            (serde_json::json!({"topic": "*T50*", "action": "broker,config"}), 1),
+            (serde_json::json!({"topic": "t50", "action": "topic"}), 0),
+            (serde_json::json!({"principal": "User:alice"}), 0),
+        ] {
+            let filter: ChangeFilter = serde_json::from_value(query.clone()).unwrap();
+            assert_eq!(
+                found.iter().filter(|it| it.may_match(&filter)).count(),
+                expected,
+                "{query}"
+            );
+        }
+    }
+}
