@@ -1,8 +1,8 @@
 // Who may do what: ACLs by principal and by topic, users with passwords, and quotas.
 
 import { filter } from "./address.js";
-import { many, setting } from "./format.js";
-import { Answer, Chips, Csv, Field, State, sorted, Table, TopicLink } from "./parts.js";
+import { setting } from "./format.js";
+import { Answer, Chips, Field, PagedTable, SECTION_ROWS, State, sorted, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 const VIEWS = /** @type {const} */ ([
@@ -15,7 +15,7 @@ const VIEWS = /** @type {const} */ ([
 function resource(it) {
   const kind = it.resource.toLowerCase().replaceAll("_", " ");
   if (it.resource === "CLUSTER") return kind;
-  if (it.pattern === "PREFIXED") return `${kind}s with prefix ${it.name}`;
+  if (it.pattern === "PREFIXED") return html`${kind}s with prefix <code>${it.name}</code>`;
   if (it.name === "*") return `all ${kind}s`;
   return html`${kind} ${it.resource === "TOPIC" ? html`<${TopicLink} name=${it.name} />` : it.name}`;
 }
@@ -43,30 +43,36 @@ const ACL_COLUMNS = [
   { label: "Host", cell: (it) => (it.host === "*" ? "any" : it.host) },
 ];
 
+/** The node lists all ACLs in the order of their random ids. */
+const BY_PRINCIPAL = new URLSearchParams({ sort: "principal" });
+
 /**
  * The ACLs that match, denials first.
- * @param {{ query: Record<string, string>, none: string }} props
+ * @param {{ query: Record<string, string>, none: string, isSection?: boolean }} props  isSection: of another screen
  */
-export function AclTable({ query, none }) {
-  const { query: filters, at } = useAddress();
+export function AclTable({ query, none, isSection = false }) {
   const asked = new URLSearchParams(query);
   const read = useRead(`/v1/acls?${asked}`);
+  // Other filters hide entries that may grant access.
+  const isWhole = !asked.has("q") && !asked.has("principal");
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ it) => {
       const isSuper = query.principal !== undefined && it.super_users.includes(query.principal);
       return html`
-      ${!it.authorizer && html`<p class="note">These controllers have no authorizer (authorizer.class.name), so everybody may do everything with them.</p>`}
+      ${!it.authorizer && html`<p class="note">These controllers have no authorizer (authorizer.class.name), so they allow every request.</p>`}
       ${isSuper && html`<p class="band">${query.principal} is a super user: it may do everything.</p>`}
       ${
         it.acls.length === 0
-          ? html`<p class="none">${none}${it.authorizer && (it.everyone_if_no_acl ? " allow.everyone.if.no.acl.found allows everybody." : " Only super users have access.")}</p>`
-          : html`<${Table} label="ACLs" columns=${ACL_COLUMNS} rows=${sorted(it.acls, ACL_COLUMNS, filters)} keyOf=${(/** @type {any} */ acl) => acl.id} />`
+          ? html`<p class="none">${none}${it.authorizer && isWhole && (it.everyone_if_no_acl ? " allow.everyone.if.no.acl.found allows all users." : " Only super users have access.")}</p>`
+          : html`<${PagedTable} label="ACLs" columns=${ACL_COLUMNS} rows=${asked.size === 0 ? sorted(it.acls, ACL_COLUMNS, BY_PRINCIPAL) : it.acls} keyOf=${(/** @type {any} */ acl) => acl.id}
+              what="ACL" csv=${`/v1/acls?${asked}`} ...${isSection ? { size: SECTION_ROWS, name: "acls" } : {}}><${More} list=${it} /><//>`
       }
-      <p class="pages">${many(it.acls.length, "ACL")}${it.next !== null && " on this page; narrow the filters to see others"}
-        ${it.super_users.length > 0 && html`<span class="note">Super users: ${it.super_users.join(", ")}</span>`}
-        <${Csv} path=${`/v1/acls?${asked}`} at=${at} /></p>`;
+      ${it.super_users.length > 0 && html`<p class="note">Super users: ${it.super_users.join(", ")}</p>`}`;
     }}<//>`;
 }
+
+/** @param {{ list: { next: number | null } }} props */
+const More = ({ list }) => list.next !== null && html`<span class="note">There are more: narrow the filters.</span>`;
 
 export function Access() {
   const { query } = useAddress();
@@ -92,13 +98,14 @@ function Acls() {
       <${Field} name="topic" label="Who may use this topic?" hint="orders" />
       <${Field} name="q" label="Any word" />
     </form>
-    <${AclTable} query=${asked} none="No ACLs match." />`;
+    <${AclTable} query=${asked} none=${Object.keys(asked).length === 0 ? "There are no ACLs." : "No ACLs match."} />`;
 }
 
 function Users() {
-  const { query, at } = useAddress();
+  const { query } = useAddress();
   const words = query.get("q") ?? "";
-  const read = useRead(`/v1/users?q=${encodeURIComponent(words)}`);
+  const route = `/v1/users?q=${encodeURIComponent(words)}`;
+  const read = useRead(route);
   /** @type {import("./parts.js").Column[]} */
   const columns = [
     {
@@ -116,15 +123,15 @@ function Users() {
     <${Answer} read=${read}>${(/** @type {any} */ it) =>
       it.users.length === 0
         ? html`<p class="none">${words === "" ? "No user has a SCRAM password." : "No users match."}</p>`
-        : html`<${Table} label="Users with SCRAM passwords" columns=${columns} rows=${sorted(it.users, columns, query)}
-            keyOf=${(/** @type {any} */ user) => `${user.user} ${user.mechanism}`} />
-          <p class="pages">${many(it.users.length, "SCRAM password")}<${Csv} path="/v1/users" at=${at} /></p>`}<//>`;
+        : html`<${PagedTable} label="Users with SCRAM passwords" columns=${columns} rows=${it.users} what="SCRAM password"
+            keyOf=${(/** @type {any} */ user) => `${user.user} ${user.mechanism}`} csv=${route}><${More} list=${it} /><//>`}<//>`;
 }
 
 function Quotas() {
-  const { query, at } = useAddress();
+  const { query } = useAddress();
   const words = query.get("q") ?? "";
-  const read = useRead(`/v1/quotas?q=${encodeURIComponent(words)}`);
+  const route = `/v1/quotas?q=${encodeURIComponent(words)}`;
+  const read = useRead(route);
   const entity = (/** @type {any} */ it) =>
     Object.entries(it.entity)
       .map(([kind, name]) => (name === null ? `every other ${kind}` : `${kind} ${name}`))
@@ -145,6 +152,6 @@ function Quotas() {
     <${Answer} read=${read}>${(/** @type {any} */ it) =>
       it.quotas.length === 0
         ? html`<p class="none">${words === "" ? "No quotas are set." : "No quotas match."}</p>`
-        : html`<${Table} label="Quotas" columns=${columns} rows=${sorted(it.quotas, columns, query)} keyOf=${entity} />
-          <p class="pages">${many(it.quotas.length, "entity").replace("entitys", "entities")}<${Csv} path="/v1/quotas" at=${at} /></p>`}<//>`;
+        : html`<${PagedTable} label="Quotas" columns=${columns} rows=${it.quotas} keyOf=${entity} what="entity"
+            csv=${route}><${More} list=${it} /><//>`}<//>`;
 }

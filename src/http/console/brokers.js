@@ -28,13 +28,18 @@ function BrokerState({ broker }) {
 
 /**
  * A number, and how far it is from the average of the brokers that are up.
+ * @param {any} broker
  * @param {number} count
  * @param {number} average
  */
-function share(count, average) {
-  const off = average > 0 ? Math.round((count / average - 1) * 100) : 0;
-  return html`${number(count)}${Math.abs(off) >= 5 && html` <span class="note">${off > 0 ? "+" : "−"}${Math.abs(off)}%</span>`}`;
+function share(broker, count, average) {
+  const off = average > 0 && !broker.fenced ? Math.round((count / average - 1) * 100) : 0;
+  return html`${number(count)} <span class="note skew">${Math.abs(off) >= 5 && `${off > 0 ? "+" : "−"}${Math.abs(off)}%`}</span>`;
 }
+
+/** @param {any} broker */
+const outOfSync = ({ id, out_of_sync_count: count }) =>
+  count === 0 ? "0" : html`<a href=${link("brokers", String(id), { role: "out_of_sync" })}>${number(count)}</a>`;
 
 export function Brokers() {
   const { query } = useAddress();
@@ -74,14 +79,21 @@ export function Brokers() {
           sort: "leaders",
           value: (row) => row.leader_count,
           isNumber: true,
-          cell: (row) => share(row.leader_count, leaders),
+          cell: (row) => share(row, row.leader_count, leaders),
         },
         {
           label: "Replicas",
           sort: "replicas",
           value: (row) => row.replica_count,
           isNumber: true,
-          cell: (row) => share(row.replica_count, replicas),
+          cell: (row) => share(row, row.replica_count, replicas),
+        },
+        {
+          label: "Out of sync",
+          sort: "out_of_sync",
+          value: (row) => row.out_of_sync_count,
+          isNumber: true,
+          cell: (row) => outOfSync(row),
         },
         { label: "Address", cell: addresses },
         { label: "Log directories", isNumber: true, isWide: true, cell: (row) => row.log_dirs.length },
@@ -119,6 +131,7 @@ export function Broker({ id }) {
           <div><dt>Rack</dt><dd>${it.rack ?? "–"}</dd></div>
           <div><dt>Leaders</dt><dd>${number(it.leader_count)}</dd></div>
           <div><dt>Replicas</dt><dd>${number(it.replica_count)}</dd></div>
+          <div><dt>Out of sync</dt><dd>${outOfSync(it)}</dd></div>
           ${it.endpoints.map((/** @type {any} */ at) => html`<div key=${at.name}><dt>${at.name}</dt><dd>${at.host}:${at.port} ${at.security_protocol !== at.name && at.security_protocol}</dd></div>`)}
           <div><dt>Log directories</dt><dd>${it.log_dirs.length}</dd></div>
           <div><dt>Broker epoch</dt><dd>${it.epoch}</dd></div>

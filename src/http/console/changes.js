@@ -2,11 +2,15 @@
 
 import { filter, go, iso, link } from "./address.js";
 import { Changes, ChangeText, Summary, useAudit } from "./changes_list.js";
-import { exactly, number, parseTime, tool, who } from "./format.js";
+import { exactly, noTime, number, parseTime, tool, who } from "./format.js";
 import { Answer, Chips, Csv, Field } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 const ENTRIES = 200;
+/** The most that the node returns at a time. */
+const CSV_ENTRIES = 1000;
+/** So many differences of one change are shown. */
+const DIFFERENCES = 200;
 
 /** Kinds of changes, by the actions that belong to them. */
 const KINDS = /** @type {const} */ ([
@@ -60,8 +64,9 @@ export function AllChanges() {
   const older = query.get("before");
   const list = `/v1/audit?${asked}`;
   const part = new URLSearchParams(asked);
+  part.set("limit", String(ENTRIES));
   if (older) part.set("to", older);
-  const read = useAudit(`/v1/audit?limit=${ENTRIES}&${part}`);
+  const read = useAudit(part);
   return html`
     <h1>Changes</h1>
     <${Chips} name="action" label="Kind of change" choices=${KINDS} />
@@ -75,13 +80,13 @@ export function AllChanges() {
       <label class="tick"><input type="checkbox" checked=${query.get("chatter") === "true"}
         onChange=${(/** @type {any} */ event) => filter({ chatter: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
-    ${wrong !== "" && html`<p class="band" role="alert">${wrong} is no time: write 10:00, yesterday, -2h or 2026-12-21 10:00.</p>`}
+    ${wrong !== "" && html`<p class="band" role="alert">${noTime(wrong)}</p>`}
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
-      <${Changes} entries=${it.entries} none=${it.next === null ? "No changes match these filters." : "No matching changes in this part of the log."} />
+      <${Changes} entries=${it.entries} isOfBrokers=${asked.get("action") === "broker"} none=${it.next === null ? "No changes match these filters." : "No matching changes in this part of the log."} />
       <p class="pages">
         ${older && html`<button type="button" onClick=${() => filter({ before: "" })}>Newest changes</button>`}
         ${it.next !== null && html`<button type="button" onClick=${() => showOlder(it.next)}>Older changes</button>`}
-        <${Csv} path=${`${list}${asked.size > 0 ? "&" : ""}limit=1000`} />
+        <${Csv} path=${`${list}${asked.size > 0 ? "&" : ""}limit=${CSV_ENTRIES}`} limit=${it.next === null && !older ? null : CSV_ENTRIES} />
       </p>
     `}<//>`;
 }
@@ -99,25 +104,30 @@ function showOlder(next) {
 export function OneChange({ offset }) {
   const first = Number(offset);
   const isNumber = Number.isSafeInteger(first) && first >= 0;
-  const found = useRead(isNumber ? `/v1/audit?from=${first}&to=${first + 1}&order=asc&limit=1&chatter=true` : null);
+  const found = useRead(isNumber ? `/v1/audit?to=${first + 1}&fold=true&limit=1&chatter=true` : null, true);
   const entry = found.data?.entries.find((/** @type {any} */ it) => it.offset === first);
-  const difference = useRead(entry ? `/v1/diff?from=${first}&to=${first + entry.records}&chatter=true` : null);
+  const began = entry?.began ?? entry;
+  const range = entry && `from=${began.offset}&to=${first + entry.records}`;
+  // The ISR changes of a large event would hide its other effects.
+  const difference = useRead(entry ? `/v1/diff?${range}&chatter=${began === entry}&limit=${DIFFERENCES}` : null, true);
   if (!isNumber || (found.data !== null && entry === undefined)) {
     return html`<h1>Change ${offset}</h1><p class="band" role="alert">There is no change at this offset. <a href=${link("changes")}>All changes</a></p>`;
   }
+  const last = first + entry?.records - 1;
   return html`
     <h1>Change ${offset}</h1>
     <${Answer} read=${found}>${() => html`
-      <p class="sentence">${entry.summary === null ? html`<${ChangeText} change=${entry.changes[0]} />` : html`<${Summary} text=${entry.summary} change=${entry.changes[0]} />`}</p>
+      <p class="sentence">${entry.summary === null ? html`<${ChangeText} change=${entry.changes[0]} />` : html`<${Summary} text=${entry.summary} changes=${entry.changes} />`}</p>
       <dl class="facts">
         <div><dt>Time</dt><dd>${exactly(entry.time)}</dd></div>
         <div><dt>By</dt><dd>${who(entry)}</dd></div>
         <div><dt>Client</dt><dd>${tool(entry) || "–"}</dd></div>
         <div><dt>${entry.because === null ? "API" : "Reason"}</dt><dd>${entry.because ?? entry.api ?? "–"}</dd></div>
-        <div><dt>Records</dt><dd>${number(entry.records)}, epoch ${entry.epoch}</dd></div>
+        <div><dt>Offsets</dt><dd>${began.offset}${began.offset < last && `–${last}`}</dd></div>
+        <div><dt>Epoch</dt><dd>${entry.epoch}</dd></div>
       </dl>
-      <p><button type="button" onClick=${() => go({ at: entry.time - 1, hash: link("") })}>Show the state before</button>
-        ${" "}<button type="button" onClick=${() => go({ at: entry.time, hash: link("") })}>Show the state after</button></p>
+      <p class="pages"><button type="button" onClick=${() => go({ at: began.time - 1, hash: link("") })}>Show the state before</button>
+        <button type="button" onClick=${() => go({ at: entry.time, hash: link("") })}>Show the state after</button></p>
       <h2>Before and after</h2>
       <${Answer} read=${difference}>${(/** @type {any} */ it) => html`<${Differences} changes=${it.changes} more=${it.more} />`}<//>
     `}<//>`;

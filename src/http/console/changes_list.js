@@ -1,13 +1,15 @@
 // Changes, one line for each event, with who made them.
 
 import { link } from "./address.js";
-import { exactly, setting, tool, when, who } from "./format.js";
+import { exactly, number, setting, tool, when, who } from "./format.js";
 import { BrokerLink, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
 import { useState } from "./vendor/hooks.js";
 
 /** So many things that one request did are shown at first. */
 const FEW = 3;
+/** What the node says where the log has no reason for a change of the controller. */
+const NO_REASON = "periodic task of the controller";
 
 /**
  * @typedef {object} Change
@@ -30,6 +32,7 @@ const FEW = 3;
  * @property {string | null} because
  * @property {string | null} summary
  * @property {number} records
+ * @property {{ offset: number, time: number }} [began]  the first batch, if the event took several
  * @property {Change[]} changes
  * @property {number} more
  */
@@ -38,22 +41,29 @@ const FEW = 3;
 const hasValues = (change) => /^(config|quota)\./.test(change.action);
 
 /**
- * Reads a part of the audit trail. Old values take longer, so they are added when they are there.
- * @param {string} path
+ * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are
+ * there. They never change, so they are requested once.
+ * @param {URLSearchParams} query
  */
-export function useAudit(path) {
-  const plain = useRead(path);
+export function useAudit(query) {
+  const plain = useRead(`/v1/audit?fold=true&${query}`);
   const entries = /** @type {Entry[]} */ (plain.data?.entries ?? []);
-  const wants = !plain.isOld && entries.some((entry) => entry.changes.some(hasValues));
-  const full = useRead(wants ? `${path}${path.includes("?") ? "&" : "?"}before=true` : null);
-  if (!wants || full.data === null || full.isOld) return plain;
-  /** @type {Map<number, Entry>} */
-  const known = new Map(full.data.entries.map((/** @type {Entry} */ entry) => [entry.offset, entry]));
-  return { ...plain, data: { ...plain.data, entries: entries.map((entry) => known.get(entry.offset) ?? entry) } };
+  const offsets = entries.filter((entry) => entry.changes.some(hasValues)).map((entry) => entry.offset);
+  const range = { from: String(Math.min(...offsets)), to: String(Math.max(...offsets) + 1) };
+  const withValues = new URLSearchParams({ ...Object.fromEntries(query), ...range, fold: "true", before: "true" });
+  const full = useRead(offsets.length > 0 && !plain.isOld ? `/v1/audit?${withValues}` : null, true);
+  if (plain.data === null || full.data === null) return plain;
+  const id = (/** @type {Entry} */ entry) => `${entry.offset} ${entry.changes.map((it) => it.key)}`;
+  /** @type {Map<string, Entry>} */
+  const known = new Map(full.data.entries.map((/** @type {Entry} */ entry) => [id(entry), entry]));
+  return { ...plain, data: { ...plain.data, entries: entries.map((entry) => known.get(id(entry)) ?? entry) } };
 }
 
-/** @param {{ entries: Entry[], none: string }} props */
-export function Changes({ entries, none }) {
+/**
+ * @param {{ entries: Entry[], none: string, isOfBrokers?: boolean }} props  isOfBrokers: the entries lack the batches that
+ *   change partitions alone, so the numbers in a summary would be too small
+ */
+export function Changes({ entries, none, isOfBrokers = false }) {
   if (entries.length === 0) return html`<p class="none">${none}</p>`;
   return html`
     <ol class="changes">
@@ -62,9 +72,9 @@ export function Changes({ entries, none }) {
         <li key=${entry.offset}>
           <a class="time" href=${link("changes", String(entry.offset))} title=${`${exactly(entry.time)}: show the state before and after`}>
             <time datetime=${new Date(entry.time).toISOString()}>${when(entry.time)}</time></a>
+          <span class="what"><${What} entry=${isOfBrokers ? { ...entry, summary: null } : entry} /></span>
           <span class="who">${who(entry)}</span>
           <span class="tool">${tool(entry)}</span>
-          <span class="what"><${What} entry=${entry} /></span>
         </li>`,
       )}
     </ol>`;
@@ -80,21 +90,22 @@ function What({ entry }) {
   const few = summary === null ? FEW : 0;
   const shown = isOpen ? changes : changes.slice(0, few);
   const rest = changes.length - shown.length + entry.more;
-  const label = summary === null ? `and ${rest} more` : "show all";
+  const label = summary === null ? `and ${number(rest)} more` : "details";
   return html`
-    ${summary !== null && html`<${Summary} text=${summary} change=${changes[0]} />`}${summary !== null && isOpen && ": "}
-    ${shown.map((change, at) => html`${at > 0 && "; "}<${ChangeText} change=${change} />`)}
-    ${entry.because !== null && html` <span class="why">(${entry.because})</span>`}
+    ${summary !== null && html`<${Summary} text=${summary} changes=${changes} />`}
+    ${shown.map((change, at) => html`${(at > 0 || summary !== null) && html`<br />`}<${ChangeText} change=${change} />`)}
+    ${entry.because !== null && entry.because !== NO_REASON && html` <span class="why">(${entry.because})</span>`}
     ${rest > 0 && !isOpen && html` <button type="button" class="more" onClick=${() => open(true)}>${label}</button>`}
-    ${rest > 0 && isOpen && html` <a href=${link("changes", String(entry.offset))}>and ${rest} more</a>`}`;
+    ${rest > 0 && isOpen && html` <a href=${link("changes", String(entry.offset))}>and ${number(rest)} more</a>`}`;
 }
 
 /**
  * An event in one line, with a link to the broker that it began with.
- * @param {{ text: string, change: Change | undefined }} props
+ * @param {{ text: string, changes: Change[] }} props
  */
-export function Summary({ text, change }) {
-  if (change === undefined || !text.startsWith(change.text)) return text;
+export function Summary({ text, changes }) {
+  const change = changes.find((it) => text.startsWith(it.text));
+  if (change === undefined) return text;
   return html`<${ChangeText} change=${change} />${text.slice(change.text.length)}`;
 }
 
@@ -103,7 +114,12 @@ export function Summary({ text, change }) {
  * @param {{ change: Change }} props
  */
 export function ChangeText({ change }) {
-  const { action, key, topic, text } = change;
+  const { action, key, topic } = change;
+  // The text of a new topic has its settings.
+  const text = Object.entries(action === "topic.create" ? change.values : {}).reduce(
+    (all, [name, value]) => all.replace(`, ${name} = ${value}`, () => `, ${name} ${setting(name, value)}`),
+    change.text,
+  );
   if (hasValues(change)) {
     const names = Object.keys(change.values);
     return html`<${Subject} change=${change} />: ${names.map((name, at) => html`${at > 0 && ", "}<${Value} change=${change} name=${name} />`)}`;
@@ -152,7 +168,7 @@ const exact = (query) => ("topic" in query ? { ...query, topic: `=${query.topic}
  * @param {{ query: Record<string, string>, limit: number, none: string }} props
  */
 export function RecentChanges({ query, limit, none }) {
-  const read = useAudit(`/v1/audit?${new URLSearchParams({ limit: String(limit), ...query })}`);
+  const read = useAudit(new URLSearchParams({ limit: String(limit), ...query }));
   const { data, problem } = read;
   if (data === null) {
     return problem === null || problem.status === 0
@@ -160,6 +176,6 @@ export function RecentChanges({ query, limit, none }) {
       : html`<p class="none">${problem.text}</p>`;
   }
   return html`
-    <${Changes} entries=${data.entries} none=${data.next === null ? none : "No matching changes in the newest part of the log."} />
+    <${Changes} entries=${data.entries} isOfBrokers=${query.action === "broker"} none=${data.next === null ? none : "No matching changes in the newest part of the log."} />
     ${data.next !== null && html`<p><a href=${link("changes", "", exact(query))}>All changes</a></p>`}`;
 }

@@ -25,7 +25,7 @@ function state(it, quorum) {
   if (it.behind_ms === null || it.behind_ms > BEHIND_AFTER_MS) {
     return ["attention", it.behind_ms === null ? "lagging" : `lagging for ${roughly(it.behind_ms)}`];
   }
-  return ["good", "follows"];
+  return quorum.leader === null ? ["attention", "up, without an active controller"] : ["good", "follows"];
 }
 
 export function Controllers() {
@@ -36,9 +36,10 @@ export function Controllers() {
     <${Answer} read=${quorum}>${(/** @type {any} */ it) => html`
       <p class="sentence">${
         it.leader === null
-          ? html`<${State} is="bad">Active controller: none<//> Metadata writes are unavailable; brokers keep running with the metadata they have.`
+          ? html`<${State} is="bad">Active controller: none<//>. Metadata writes are unavailable; brokers keep running with the metadata they have.`
           : html`<${State} is="good">Active controller: ${it.leader}<//> in epoch ${it.term}.`
       }
+        ${at === null && html`<${VotersDown} quorum=${it} />`}
         ${it.voters.length === 1 && " A single controller tolerates no failure: add two controllers."}</p>
       <${Replicas} label="Voters" rows=${it.voters} quorum=${it} isPast=${at !== null} />
       ${
@@ -49,6 +50,15 @@ export function Controllers() {
     `}<//>
     <h2>Controller elections and voters</h2>
     <${RecentChanges} query=${{ action: "quorum,controller" }} limit=${20} none="This node's log has no elections." />`;
+}
+
+/** @param {{ quorum: any }} props */
+function VotersDown({ quorum }) {
+  const down = quorum.voters.filter((/** @type {any} */ it) => state(it, quorum)[0] === "bad").length;
+  return (
+    down > 0 &&
+    html` <${State} is="attention">${down} of ${quorum.voters.length} voters ${down === 1 ? "is" : "are"} down.<//>`
+  );
 }
 
 /** @param {{ label: string, rows: any[], quorum: any, isPast: boolean }} props */

@@ -44,7 +44,7 @@ function Between({ from, to }) {
   const { query } = useAddress();
   const kinds = query.get("action") ?? "";
   const span = `from=${iso(from)}${to === null ? "" : `&to=${iso(to)}`}`;
-  const read = useRead(`/v1/diff?limit=1000&action=${kinds || ALL}&${span}`);
+  const read = useRead(`/v1/diff?limit=500&action=${kinds || ALL}&${span}`);
   const leaders = useRead(kinds === "" ? `/v1/diff?limit=200&action=partition.leader&${span}` : null);
   const moved = leaders.data;
   const log = new URLSearchParams({ from: iso(from), ...(to === null ? {} : { to: iso(to) }) });

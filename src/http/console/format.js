@@ -1,21 +1,7 @@
 // How numbers, times, sizes and settings are written.
 
-const NUMBER = new Intl.NumberFormat("en");
-const TIME = { hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" };
-const CLOCK = new Intl.DateTimeFormat(undefined, /** @type {any} */ (TIME));
-const DAY = new Intl.DateTimeFormat(undefined, { day: "numeric", month: "short" });
-const DAY_OF_YEAR = new Intl.DateTimeFormat(undefined, { day: "numeric", month: "short", year: "numeric" });
-const EXACT = new Intl.DateTimeFormat(
-  undefined,
-  /** @type {any} */ ({
-    ...TIME,
-    dateStyle: undefined,
-    year: "numeric",
-    month: "short",
-    day: "numeric",
-    timeZoneName: "short",
-  }),
-);
+// Without `Intl`: its first use takes a browser longer than the rest of the first screen.
+const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 const LONG_MAX = "9223372036854775807";
 
@@ -33,14 +19,32 @@ const SIZES = /** @type {const} */ ([
 ]);
 
 /** @param {number} count */
-export const number = (count) => NUMBER.format(count);
+export const number = (count) => String(count).replace(/\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ","));
 
 /**
  * `1 topic`, `1,204 topics`.
  * @param {number} count
  * @param {string} what
  */
-export const many = (count, what) => `${number(count)} ${what}${count === 1 ? "" : "s"}`;
+export const many = (count, what) => `${number(count)} ${count === 1 ? what : `${what.replace(/ty$/, "tie")}s`}`;
+
+/** @param {number} count */
+const twoDigits = (count) => String(count).padStart(2, "0");
+
+/**
+ * `14:05`.
+ * @param {Date} at
+ */
+export const hourAndMinute = (at) => `${twoDigits(at.getHours())}:${twoDigits(at.getMinutes())}`;
+
+/** @param {Date} at */
+const clock = (at) => `${hourAndMinute(at)}:${twoDigits(at.getSeconds())}`;
+
+/**
+ * `21 Dec`.
+ * @param {Date} at
+ */
+export const day = (at) => `${at.getDate()} ${MONTHS[at.getMonth()]}`;
 
 /**
  * The time of day, and the day unless it is today.
@@ -48,20 +52,28 @@ export const many = (count, what) => `${number(count)} ${what}${count === 1 ? ""
  */
 export function when(ms) {
   const [at, now] = [new Date(ms), new Date()];
-  if (at.toDateString() === now.toDateString()) return CLOCK.format(at);
-  const day = at.getFullYear() === now.getFullYear() ? DAY : DAY_OF_YEAR;
-  return `${day.format(at)} ${CLOCK.format(at)}`;
+  if (at.getFullYear() !== now.getFullYear()) return `${day(at)} ${at.getFullYear()} ${clock(at)}`;
+  return day(at) === day(now) ? clock(at) : `${day(at)} ${clock(at)}`;
 }
 
 /**
  * Day, time and time zone.
  * @param {number} ms
  */
-export const exactly = (ms) => EXACT.format(new Date(ms));
+export function exactly(ms) {
+  const at = new Date(ms);
+  return `${day(at)} ${at.getFullYear()} ${clock(at)} ${zone(ms)}`;
+}
 
-/** The time zone of all times on the page. */
-export const zone = () =>
-  EXACT.formatToParts(new Date()).find((part) => part.type === "timeZoneName")?.value ?? "local time";
+/**
+ * The browser's time zone at this moment: `UTC+5:30`.
+ * @param {number} ms
+ */
+export function zone(ms) {
+  const east = -new Date(ms).getTimezoneOffset();
+  const [hours, minutes] = [Math.floor(Math.abs(east) / 60), Math.abs(east) % 60];
+  return east === 0 ? "UTC" : `UTC${east > 0 ? "+" : "-"}${hours}${minutes === 0 ? "" : `:${twoDigits(minutes)}`}`;
+}
 
 /**
  * `7 days`, `1 day 12 hours`; other numbers stay in milliseconds.
@@ -139,7 +151,7 @@ export function tool(entry) {
 const AGO_MS = /** @type {Record<string, number>} */ ({ s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 });
 
 /**
- * The moment that somebody typed: `10:00`, `yesterday`, `2026-12-21 10:00`, `-2h`. Null: it is none.
+ * The moment that the user typed: `10:00`, `yesterday`, `2026-12-21 10:00`, `-2h`. Null: it is none.
  * @param {string} text
  * @param {number} now
  * @returns {number | null}
@@ -153,10 +165,10 @@ export function parseTime(text, now) {
   if (words === "now") return now;
   if (words === "today") return midnight.getTime();
   if (words === "yesterday") return midnight.setDate(midnight.getDate() - 1);
-  const clock = /^(\d{1,2}):(\d{2})(?::(\d{2}))?$/.exec(words);
-  if (clock) {
+  const typed = /^(\d{1,2}):(\d{2})(?::(\d{2}))?$/.exec(words);
+  if (typed) {
     const at = new Date(now);
-    at.setHours(Number(clock[1]), Number(clock[2]), Number(clock[3] ?? 0), 0);
+    at.setHours(Number(typed[1]), Number(typed[2]), Number(typed[3] ?? 0), 0);
     if (at.getTime() > now) at.setDate(at.getDate() - 1);
     return at.getTime();
   }
@@ -165,6 +177,12 @@ export function parseTime(text, now) {
   const ms = Date.parse(isDate ? `${words}T00:00` : text.trim());
   return Number.isNaN(ms) ? null : ms;
 }
+
+/**
+ * The error for a text that `parseTime` does not take.
+ * @param {string} text
+ */
+export const noTime = (text) => `${text} is no time: write 10:00, yesterday, -2h or 2026-12-21 10:00.`;
 
 /**
  * A time as the field for date and time takes it.

@@ -1,4 +1,4 @@
-// The stream of changes: one for the page, closed while nobody looks at it.
+// The stream of changes: one for the page, closed while the tab is hidden.
 
 import { observable } from "./observable.js";
 
@@ -6,7 +6,7 @@ import { observable } from "./observable.js";
  * @typedef {object} Live
  * @property {"on" | "off" | "lost"} state  lost: the node does not answer
  * @property {number} commits  grows when something was committed, at most once a second
- * @property {number | null} since  when the node was heard last, milliseconds since 1970
+ * @property {number | null} since  when the connection was lost, milliseconds since 1970
  * @property {{ node: number, role: string, leader: number | null, epoch: number } | null} quorum
  */
 
@@ -25,11 +25,10 @@ let losing = 0;
 function committed() {
   if (isWaiting) return;
   isWaiting = true;
-  const pause = live.now.commits === 0 ? 0 : UPDATE_PAUSE_MS;
   setTimeout(() => {
     isWaiting = false;
     live.update({ commits: live.now.commits + 1 });
-  }, pause);
+  }, UPDATE_PAUSE_MS);
 }
 
 function open() {
@@ -43,7 +42,7 @@ function open() {
   const heard = (/** @type {any} */ quorum) => {
     clearTimeout(losing);
     losing = 0;
-    live.update({ state: "on", since: Date.now(), quorum });
+    live.update({ state: "on", since: null, quorum });
     committed();
   };
   on("hello", heard);
@@ -51,7 +50,9 @@ function open() {
   on("change", committed);
   on("reset", committed);
   source.addEventListener("error", () => {
-    if (losing === 0) losing = setTimeout(() => live.update({ state: "lost" }), LOST_AFTER_MS);
+    // Without an earlier connection, the user may only lack the permission for the stream.
+    const since = live.now.quorum === null ? null : Date.now();
+    if (losing === 0) losing = setTimeout(() => live.update({ state: "lost", since }), LOST_AFTER_MS);
   });
 }
 

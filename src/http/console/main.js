@@ -6,7 +6,7 @@ import { Broker, Brokers } from "./brokers.js";
 import { AllChanges, OneChange } from "./changes.js";
 import { Controllers } from "./controllers.js";
 import { Difference } from "./difference.js";
-import { when } from "./format.js";
+import { exactly, when } from "./format.js";
 import { followChanges } from "./live.js";
 import { Moves } from "./moves.js";
 import { Overview } from "./overview.js";
@@ -113,14 +113,16 @@ function Beginning({ children }) {
   if (at === null || (first !== null && at >= first)) return children;
   if (first === null) return html`<p class="wait">Loading …</p>`;
   return html`
-    <p class="band" role="alert">Nothing is known before ${when(first)}.
+    <h1>No history</h1>
+    <p class="band" role="alert">Nothing is known before ${exactly(first)}.${" "}
       <button type="button" onClick=${() => go({ at: first })}>Go there</button></p>`;
 }
 
 /** Which controller is active, and whether the page follows along. */
 function Status() {
   const { state, since, quorum } = useLive();
-  if (state !== "on") {
+  if (state === "off") return html`<p class="status" role="status">connecting …</p>`;
+  if (state === "lost") {
     const text = since === null ? "not connected" : `connection lost at ${when(since)}`;
     return html`<p class="status" role="status"><span class="state attention">${text}</span></p>`;
   }
@@ -128,7 +130,7 @@ function Status() {
   return html`
     <p class="status" role="status">
       <span class=${`state ${isLed ? "good" : "bad"}`}>${isLed ? `active controller: ${quorum?.leader}` : "active controller: none"}</span>
-      <span class="wide"> this is ${quorum?.node}, live</span></p>`;
+      <span class="wide"> · this node: ${quorum?.node}</span></p>`;
 }
 
 const Keys = () => html`
@@ -157,7 +159,7 @@ function listenToKeys(help) {
   let before = "";
   const hear = (/** @type {KeyboardEvent} */ event) => {
     const isTyping =
-      event.target instanceof HTMLInputElement && event.target.type !== "range" && event.target.type !== "checkbox";
+      event.target instanceof Element && event.target.matches("select, input:not([type=range], [type=checkbox])");
     if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
     const screen = before === "g" ? SCREENS.find(([, , key]) => key === event.key) : undefined;
     before = event.key;
@@ -181,5 +183,5 @@ function listenToKeys(help) {
 }
 
 followAddress();
-followChanges();
 render(html`<${Page} />`, document.body);
+followChanges();

@@ -10,23 +10,47 @@ import { html, useAddress, useRead } from "./request.js";
 export function Overview({ cluster }) {
   const { at } = useAddress();
   const health = useRead(at === null ? "/v1/health" : null);
+  const it = cluster.data;
+  // No part waits for another one, so that all requests are sent together.
   return html`
-    <${Answer} read=${cluster}>${(/** @type {any} */ it) => html`
-      <h1>${it.name ?? "Cluster"}</h1>
-      ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} />`}<//>`}
-      <ul class="figures">
-        <li><a href=${link("topics")}><b>${number(it.topics)}</b> topics</a></li>
-        <li><a href=${link("partitions")}><b>${number(it.partitions)}</b> partitions</a></li>
-        ${at !== null && html`<li><a href=${link("partitions", "", { state: "offline" })}><b>${number(it.leaderless_partitions)}</b> offline</a></li>`}
-        ${at !== null && html`<li><a href=${link("partitions", "", { state: "under_replicated" })}><b>${number(it.under_replicated_partitions)}</b> under-replicated</a></li>`}
-        <li><a href=${link("brokers")}><b>${it.live_brokers} of ${it.brokers}</b> brokers up</a></li>
-        <li><a href=${link("controllers")}><b>${it.controller ?? "none"}</b> active controller</a></li>
-      </ul>
+    <h1>Overview</h1>
+    ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} />`}<//>`}
+    <${Answer} read=${cluster}>${() => html`
+      <${Figures} cluster=${it} />
       ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} />`}
-      <h2>Recent changes</h2>
-      <${RecentChanges} query=${{}} limit=${12} none="No changes yet." />
-      <p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>
-    `}<//>`;
+    `}<//>
+    <h2>Recent changes</h2>
+    <${RecentChanges} query=${{}} limit=${12} none="No changes yet." />
+    ${it !== null && html`<p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>`}`;
+}
+
+/** @param {{ cluster: any }} props */
+function Figures({ cluster: it }) {
+  const partitions = (/** @type {string} */ state) => link("partitions", "", { state });
+  const figures = [
+    [
+      link("brokers"),
+      it.brokers === 0 ? 0 : `${it.live_brokers} of ${it.brokers}`,
+      "brokers up",
+      it.live_brokers < it.brokers && "attention",
+    ],
+    [link("controllers"), it.controller ?? "none", "active controller", it.controller === null && "bad"],
+    [link("topics"), number(it.topics), "topics"],
+    [link("partitions"), number(it.partitions), "partitions"],
+    [partitions("offline"), number(it.leaderless_partitions), "offline", it.leaderless_partitions > 0 && "bad"],
+    [
+      partitions("under_replicated"),
+      number(it.under_replicated_partitions),
+      "under-replicated",
+      it.under_replicated_partitions > 0 && "attention",
+    ],
+    [partitions("reassigning"), number(it.reassigning_partitions), "reassigning"],
+    [partitions("not_preferred"), number(it.not_preferred_partitions), "not led by preferred replica"],
+  ];
+  return html`<ul class="figures">${figures.map(
+    ([href, value, label, level]) =>
+      html`<li key=${label}><a href=${href}><b class=${level || ""}>${value}</b> ${label}</a></li>`,
+  )}</ul>`;
 }
 
 /** Where the objects of a problem are listed. */
@@ -49,30 +73,30 @@ function Health({ health }) {
       return html`
       <li key=${problem.name} class=${problem.severity === "critical" ? "bad" : "attention"}>
         <a class="summary" href=${list}>${problem.summary}</a>
-        ${
-          problem.objects.length > 0 &&
-          html`<span class="objects">${problem.objects.map(
-            (/** @type {string} */ name, /** @type {number} */ nth) =>
-              html`${nth > 0 && ", "}<${ProblemObject} kind=${problem.object_type} name=${name} />`,
-          )}${problem.count > problem.objects.length && ", …"}</span>`
-        }
+        <span class="objects"><${ProblemObjects} problem=${problem} />${problem.objects.length > 0 && problem.count > problem.objects.length && ", …"}</span>
         <span class="hint">${problem.hint}</span>
       </li>`;
     })}</ul>`;
 }
 
-/** @param {{ kind: string, name: string }} props */
-function ProblemObject({ kind, name }) {
-  if (kind === "broker") return html`<${BrokerLink} id=${name} />`;
-  const end = name.lastIndexOf("-");
-  if (kind !== "partition" || end < 0) return name;
-  return html`<${TopicLink} name=${name.slice(0, end)} />${name.slice(end)}`;
+/**
+ * What a problem is about; partitions by topic: `orders-{0,1}`.
+ * @param {{ problem: { object_type: string, objects: string[] } }} props
+ */
+function ProblemObjects({ problem: { object_type: kind, objects } }) {
+  if (kind === "broker") return objects.map((id, nth) => html`${nth > 0 && ", "}<${BrokerLink} id=${id} />`);
+  if (kind !== "partition") return objects.join(", ");
+  const topics = Map.groupBy(objects, (name) => name.replace(/-\d+$/, ""));
+  return [...topics].map(([topic, names], nth) => {
+    const numbers = names.map((name) => name.slice(topic.length + 1)).join(",");
+    return html`${nth > 0 && ", "}<${TopicLink} name=${topic} />-${names.length > 1 ? `{${numbers}}` : numbers}`;
+  });
 }
 
 /** @param {{ cluster: string }} props */
 const FirstBroker = ({ cluster }) => html`
   <section class="none">
     <p>There is no broker yet. The first one needs the address of this controller in${" "}
-      <code>controller.quorum.bootstrap.servers</code>, and once</p>
+      <code>controller.quorum.bootstrap.servers</code>. Format its storage before the first start:</p>
     <pre tabindex="0">kafka-storage.sh format -t ${cluster} -c broker.properties --no-initial-controllers</pre>
   </section>`;

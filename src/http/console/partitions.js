@@ -10,6 +10,7 @@ import {
   PARTITION_FILTERS,
   Pages,
   PartitionState,
+  SECTION_ROWS,
   Table,
   TopicLink,
   usePage,
@@ -57,7 +58,8 @@ export function PartitionTable({ query, none }) {
     if (value && !asked.has(name) && (name !== "role" || asked.has("broker") || filters.get("broker")))
       asked.set(name, value);
   }
-  const rows = useRead(`/v1/partitions?${asked}&limit=${PAGE_ROWS}&from=${page * PAGE_ROWS}`);
+  const size = Object.keys(query).length === 0 ? PAGE_ROWS : SECTION_ROWS;
+  const rows = useRead(`/v1/partitions?${asked}&limit=${size}&from=${page * size}`);
   return html`
     <${Answer} read=${rows}>${(/** @type {any} */ it) =>
       it.total === 0
@@ -65,7 +67,7 @@ export function PartitionTable({ query, none }) {
         : html`
         <${Table} label="Partitions" columns=${"topic" in query ? COLUMNS : WITH_TOPIC} rows=${it.partitions}
           keyOf=${(/** @type {any} */ row) => `${row.topic}-${row.partition}`} />
-        <${Pages} total=${it.total} what="partition" csv=${`/v1/partitions?${asked}`} />`}<//>`;
+        <${Pages} total=${it.total} size=${size} what="partition" csv=${`/v1/partitions?${asked}`} />`}<//>`;
 }
 
 export function Partitions() {

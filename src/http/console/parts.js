@@ -1,11 +1,16 @@
 // Pieces that several screens show: answers, tables, filters, states.
 
-import { filter, go, link } from "./address.js";
+import { asOf, filter, go, link } from "./address.js";
 import { many, number } from "./format.js";
 import { html, useAddress } from "./request.js";
+import { useRef } from "./vendor/hooks.js";
 
 /** So many rows of a long list are on a page. */
-export const PAGE_ROWS = 200;
+export const PAGE_ROWS = 100;
+/** The same for a list above other sections. */
+export const SECTION_ROWS = 25;
+/** The most rows that the node returns at a time. */
+const CSV_ROWS = 10_000;
 
 /** @typedef {"good" | "attention" | "bad" | "muted"} Level */
 
@@ -37,12 +42,17 @@ export const BrokerLink = ({ id }) => html`<a href=${link("brokers", String(id))
  * @param {{ name: string, label: string, hint?: string, isSearch?: boolean, list?: string }} props
  */
 export function Field({ name, label, hint = "", isSearch = false }) {
-  const { query } = useAddress();
+  const value = useAddress().query.get(name) ?? "";
+  // The address has no spaces at the ends, but the next word may follow.
+  const typed = useRef("");
+  const type = (/** @type {any} */ event) => {
+    typed.current = event.target.value;
+    filter({ [name]: typed.current.trim() }, true);
+  };
   return html`
     <label class="field">${label}
-      <input type="search" id=${isSearch ? "search" : name} value=${query.get(name) ?? ""} placeholder=${hint}
-        autocomplete="off" spellcheck="false"
-        onInput=${(/** @type {any} */ event) => filter({ [name]: event.target.value.trim() }, true)} /></label>`;
+      <input type="search" id=${isSearch ? "search" : name} value=${typed.current.trim() === value ? typed.current : value} placeholder=${hint}
+        autocomplete="off" spellcheck="false" onInput=${type} /></label>`;
 }
 
 /**
@@ -66,7 +76,7 @@ export function Chips({ name, label, choices }) {
  * @property {string} [sort]  the name of this order in the address
  * @property {(row: any) => number | string} [value]  what the page sorts by, where the node does not
  * @property {boolean} [isNumber]
- * @property {boolean} [isWide]  left out on narrow screens
+ * @property {boolean} [isWide]  left out on narrow screens, unless the table is sorted by it
  */
 
 /**
@@ -80,14 +90,14 @@ export function Table({ label, columns, rows, keyOf }) {
     if (sort === undefined) return label;
     const turn = by !== sort ? "" : isFalling ? "" : "desc";
     const next = by === sort && isFalling ? { sort: "", order: "" } : { sort, order: turn };
-    return html`<button type="button" class="sort" onClick=${() => filter(next)}>${label}${
-      by === sort && html`<span aria-hidden="true"> ${isFalling ? "↓" : "↑"}</span>`
-    }</button>`;
+    return html`<button type="button" class="sort" onClick=${() => filter(next)}>${label}</button>`;
   };
-  const kind = (/** @type {Column} */ { isNumber, isWide }) => `${isNumber ? "number" : ""} ${isWide ? "wide" : ""}`;
+  const kind = (/** @type {Column} */ { isNumber, isWide, sort }) =>
+    `${isNumber ? "number" : ""} ${isWide && sort !== by ? "wide" : ""}`;
   const order = (/** @type {Column} */ { sort }) =>
     sort === undefined || sort !== by ? null : isFalling ? "descending" : "ascending";
   return html`
+    ${rows.length > 1 && html`<${SortMenu} label=${label} columns=${columns} />`}
     <table role="table" aria-label=${label}>
       <thead role="rowgroup"><tr role="row">${columns.map(
         (column) => html`
@@ -104,6 +114,29 @@ export function Table({ label, columns, rows, keyOf }) {
 }
 
 /**
+ * The order of a table on narrow screens, which show no column heads.
+ * @param {{ label: string, columns: Column[] }} props
+ */
+function SortMenu({ label, columns }) {
+  const { query } = useAddress();
+  const sortable = columns.filter((column) => column.sort !== undefined);
+  if (sortable.length === 0) return null;
+  const by = sortable.find((column) => column.sort === query.get("sort"))?.sort ?? "";
+  const isFalling = by !== "" && query.get("order") === "desc";
+  const choose = (/** @type {any} */ { target }) =>
+    filter({ sort: target.value, ...(target.value ? {} : { order: "" }) });
+  return html`
+    <p class="sort-menu">
+      <label>Sort by <select aria-label=${`Sort by (${label})`} value=${by} onChange=${choose}>
+        <option value="">Default</option>
+        ${sortable.map((column) => html`<option key=${column.sort} value=${column.sort}>${column.label}</option>`)}
+      </select></label>
+      <button type="button" disabled=${by === ""} aria-pressed=${isFalling}
+        onClick=${() => filter({ order: isFalling ? "" : "desc" })}>Descending</button>
+    </p>`;
+}
+
+/**
  * Rows in the order that the address names, for lists that the page has as a whole.
  * @param {any[]} rows
  * @param {Column[]} columns
@@ -117,45 +150,68 @@ export function sorted(rows, columns, query) {
   return rows.toSorted((a, b) => sign * compare(value(a), value(b)));
 }
 
-/** The page of a list that the address names, beginning with 0. */
-export function usePage() {
+/**
+ * The page of a list that the address names, beginning with 0.
+ * @param {string} [name]  of the number in the address
+ */
+export function usePage(name = "page") {
   const { query } = useAddress();
-  return Math.max(0, Math.floor(Number(query.get("page") ?? 1)) - 1 || 0);
+  return Math.max(0, Math.floor(Number(query.get(name) ?? 1)) - 1 || 0);
 }
 
 /**
  * The way through a long list.
- * @param {{ total: number, what: string, csv?: string }} props
+ * @param {{ total: number, what: string, csv?: string, size?: number, name?: string, children?: any }} props
+ *   size: rows on a page; name: as for `usePage`
  */
-export function Pages({ total, what, csv }) {
+export function Pages({ total, what, csv, size = PAGE_ROWS, name = "page", children }) {
   const { query, at } = useAddress();
-  const page = usePage();
-  const [first, last] = [page * PAGE_ROWS + 1, Math.min((page + 1) * PAGE_ROWS, total)];
-  const turn = (/** @type {number} */ to) => {
-    const next = new URLSearchParams(query);
-    next.set("page", String(to + 1));
-    go({ query: next });
-    scrollTo(0, 0);
+  const [page, lastPage] = [usePage(name), Math.max(0, Math.ceil(total / size) - 1)];
+  const button = (/** @type {string} */ text, /** @type {number} */ to) => {
+    const turn = () => {
+      const next = new URLSearchParams(query);
+      next.set(name, String(to + 1));
+      go({ query: next });
+      if (size === PAGE_ROWS) scrollTo(0, 0);
+    };
+    return html`<button type="button" disabled=${to === page || to < 0 || to > lastPage} onClick=${turn}>${text}</button>`;
   };
+  const isPaged = lastPage > 0 || page > 0;
+  const shown =
+    isPaged && page <= lastPage ? `${number(page * size + 1)}–${number(Math.min((page + 1) * size, total))} of ` : "";
   return html`
     <p class="pages">
-      ${total <= PAGE_ROWS && page === 0 ? many(total, what) : `${number(first)}–${number(last)} of ${many(total, what)}`}
-      ${page > 0 && html`<button type="button" onClick=${() => turn(page - 1)}>Previous page</button>`}
-      ${last < total && html`<button type="button" onClick=${() => turn(page + 1)}>Next page</button>`}
-      ${csv !== undefined && html`<${Csv} path=${csv} at=${at} />`}
+      <span>${shown}${many(total, what)}</span>
+      ${isPaged && html`<span class="turns">${button("First", 0)}${button("Previous", page - 1)}${button("Next", page + 1)}${button("Last", lastPage)}</span>`}
+      ${children}
+      ${total > 0 && csv !== undefined && html`<${Csv} path=${csv} at=${at} limit=${total > CSV_ROWS ? CSV_ROWS : null} />`}
     </p>`;
 }
 
 /**
- * The same list as a file.
- * @param {{ path: string, at?: number | null }} props
+ * A list that the page has as a whole, sorted and in pages.
+ * @param {{ label: string, columns: Column[], rows: any[], keyOf: (row: any) => string | number, what: string, csv: string,
+ *   size?: number, name?: string, children?: any }} props
  */
-export function Csv({ path, at = null }) {
-  const [route = "", query = ""] = path.split("?");
+export function PagedTable({ label, columns, rows, keyOf, size = PAGE_ROWS, ...pages }) {
+  const { query } = useAddress();
+  const first = usePage(pages.name) * size;
+  return html`
+    <${Table} label=${label} columns=${columns} rows=${sorted(rows, columns, query).slice(first, first + size)} keyOf=${keyOf} />
+    <${Pages} total=${rows.length} size=${size} ...${pages} />`;
+}
+
+/**
+ * The same list as a file.
+ * @param {{ path: string, at?: number | null, limit?: number | null }} props  limit: the file may end after so many rows
+ */
+export function Csv({ path, at = null, limit = null }) {
+  const [route = "", query = ""] = asOf(path, at).split("?");
   const asked = new URLSearchParams(query);
   asked.set("format", "csv");
-  if (at !== null) asked.set(route === "/v1/audit" ? "to" : "at", new Date(at).toISOString());
-  return html`<a class="csv" href=${`${route}?${asked}`} download=${`${route.split("/")[2]}.csv`}>Download as CSV</a>`;
+  return html`<a class="csv" href=${`${route}?${asked}`} download=${`${route.split("/")[2]}.csv`}>Download as CSV${
+    limit !== null && ` (first ${number(limit)})`
+  }</a>`;
 }
 
 /**
@@ -204,7 +260,7 @@ export const PARTITION_FILTERS = /** @type {const} */ ([
 export function PartitionState({ states }) {
   const worst = states.find((name) => name in CONDITIONS);
   const [is, text] = CONDITIONS[worst ?? ""] ?? ["good", "healthy"];
-  const notes = states.flatMap((name) => NOTES[name] ?? []);
+  const notes = worst === "offline" ? [] : states.flatMap((name) => NOTES[name] ?? []);
   return html`<${State} is=${is}>${text}<//>${notes.map((note) => html` <span class="note">${note}</span>`)}`;
 }
 

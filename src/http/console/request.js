@@ -2,7 +2,7 @@
 
 import { address, asOf } from "./address.js";
 import { live } from "./live.js";
-import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { h } from "./vendor/preact.js";
 
@@ -59,9 +59,10 @@ export async function ask(path, signal) {
  * Reads a route for the moment that the page shows; now, again after each commit. What was read stays while the next
  * answer is under way, and an answer that takes longer than the next commit is waited for.
  * @param {string | null} route  null: nothing is asked
+ * @param {boolean} [isFinal]  no commit changes the answer
  * @returns {Read}
  */
-export function useRead(route) {
+export function useRead(route, isFinal = false) {
   const { at } = useAddress();
   const path = route === null ? null : asOf(route, at);
   const kept = () => ({
@@ -72,9 +73,10 @@ export function useRead(route) {
   });
   const [read, setRead] = useState(kept);
   const commits = useLive().commits;
-  const turn = at === null ? commits : 0;
+  const turn = at === null && (!isFinal || read.problem !== null) ? commits : 0;
   const look = useRef(() => {});
-  useEffect(() => {
+  // A layout effect asks at once; other effects wait until the browser has painted.
+  useLayoutEffect(() => {
     const gone = new AbortController();
     let isAsking = false;
     let isBehind = false;
@@ -103,7 +105,7 @@ export function useRead(route) {
       gone.abort();
     };
   }, [path]);
-  useEffect(() => look.current(), [path, turn]);
+  useLayoutEffect(() => look.current(), [path, turn]);
   if (read.path === path) return read;
   const known = kept();
   if (known.data !== null) return known;
@@ -125,13 +127,13 @@ function remember(path, data) {
 /** What the page shows. */
 export function useAddress() {
   const [now, setNow] = useState(address.now);
-  useEffect(() => address.listen(setNow), []);
+  useLayoutEffect(() => address.listen(setNow), []);
   return now;
 }
 
 /** What the stream of changes says now. */
 export function useLive() {
   const [now, setNow] = useState(live.now);
-  useEffect(() => live.listen(setNow), []);
+  useLayoutEffect(() => live.listen(setNow), []);
   return now;
 }

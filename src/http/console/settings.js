@@ -2,7 +2,7 @@
 
 import { filter } from "./address.js";
 import { setting } from "./format.js";
-import { Answer, State, Table } from "./parts.js";
+import { Answer, Field, Table } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** Where a value comes from. */
@@ -13,6 +13,15 @@ const SOURCES = /** @type {Record<string, string>} */ ({
   STATIC_BROKER_CONFIG: "controller's file",
   DEFAULT_CONFIG: "default",
 });
+
+/** What the controller knows from the registration of a broker. */
+const REGISTERED = ["broker.id", "broker.rack", "node.id"];
+
+/** @param {{ name: string, source: string }} it */
+const source = (it) =>
+  it.source === "STATIC_BROKER_CONFIG" && REGISTERED.includes(it.name)
+    ? "broker's registration"
+    : (SOURCES[it.source] ?? it.source);
 
 /**
  * @param {{ route: string, own: string }} props  own: the source of values that are set here
@@ -31,11 +40,8 @@ export function Settings({ route, own }) {
     },
     { label: "Default", cell: (it) => (it.sensitive ? "–" : setting(it.name, it.default ?? undefined)) },
     {
-      label: "Set for",
-      cell: (it) =>
-        it.source === own
-          ? html`<${State} is="attention">${SOURCES[it.source]}<//>`
-          : (SOURCES[it.source] ?? it.source),
+      label: "Source",
+      cell: (it) => (it.source === own ? html`<b>${source(it)}</b>` : source(it)),
     },
   ];
   return html`
@@ -44,15 +50,17 @@ export function Settings({ route, own }) {
         (/** @type {any} */ config) => config.source !== "DEFAULT_CONFIG" && !config.name.startsWith("yakt."),
       );
       set.sort((/** @type {any} */ a, /** @type {any} */ b) => Number(b.source === own) - Number(a.source === own));
-      const rows = isAll ? it.configs : set;
+      const words = (query.get("setting") ?? "").toLowerCase();
+      const rows = isAll ? it.configs.filter((/** @type {any} */ config) => config.name.includes(words)) : set;
       return html`
+      ${isAll && html`<div class="filters"><${Field} name="setting" label="Name of the setting" isSearch=${true} /></div>`}
       ${
         rows.length === 0
-          ? html`<p class="none">No overrides: the defaults apply.</p>`
+          ? html`<p class="none">${isAll ? "No settings match." : "No overrides: the defaults apply."}</p>`
           : html`<${Table} label="Settings" columns=${columns} rows=${rows} keyOf=${(/** @type {any} */ row) => row.name} />`
       }
-      <p><button type="button" onClick=${() => filter({ settings: isAll ? "" : "all" })}>${
+      <p class="pages"><button type="button" onClick=${() => filter({ settings: isAll ? "" : "all" })}>${
         isAll ? "Show only overrides" : `Show all ${it.configs.length} settings`
-      }</button> <span class="note">Settings in the files of brokers are not known to controllers.</span></p>`;
+      }</button> <span class="note">Controllers do not know the settings in the files of brokers.</span></p>`;
     }}<//>`;
 }

@@ -1,7 +1,7 @@
 // The time that the page shows, over all screens: how much was changed when, and the way to any moment of it.
 
 import { address, go, iso } from "./address.js";
-import { exactly, fieldTime, many, when, zone } from "./format.js";
+import { day, exactly, fieldTime, hourAndMinute, many, noTime, parseTime, when, zone } from "./format.js";
 import { ask, html, useAddress } from "./request.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
@@ -68,10 +68,6 @@ export function TimeBar() {
     document.documentElement.classList.toggle("past", at !== null);
   }, [at]);
   const shown = drawn ?? at;
-  const jump = (/** @type {any} */ event) => {
-    const ms = event.target.value === "" ? null : new Date(event.target.value).getTime();
-    go({ at: ms !== null && ms < Date.now() ? ms : null });
-  };
   return html`
     <section class="time" aria-label="Time">
       ${line !== null && html`<${Strip} line=${line} shown=${shown} mark=${mark} pointed=${pointed} point=${point} draw=${draw} />`}
@@ -80,16 +76,43 @@ export function TimeBar() {
         ${shown !== null && html`<button type="button" title="n" onClick=${() => go({ at: null })}>Now</button>`}
         <button type="button" title="[" aria-label="Previous change" onClick=${() => step(-1)}>‹</button>
         <button type="button" title="]" aria-label="Next change" disabled=${at === null} onClick=${() => step(1)}>›</button>
-        <label class="jump"><span class="wide">Go to</span>
-          <input type="datetime-local" step="1" aria-label="Date and time to show" value=${shown === null ? "" : fieldTime(shown)} onChange=${jump} /></label>
-        <span class="wide note">${zone()}</span>
+        <${Jump} shown=${shown} />
+        <span class="wide note">${zone(shown ?? Date.now())}</span>
         <button type="button" class="wide" title="m" onClick=${toggleMark}>${mark === null ? "Compare with …" : "Stop comparing"}</button>
+        <span class="legend wide note" aria-hidden="true"><i class="broker"></i> brokers <i class="quorum"></i> controllers <i class="other"></i> other changes</span>
         <span class="spans wide" role="group" aria-label="Time range">${SPANS.map(
           ([name], nth) => html`
           <button type="button" key=${name} aria-pressed=${nth === chosen} onClick=${() => choose(nth)}>${name}</button>`,
         )}</span>
       </p>
     </section>`;
+}
+
+/**
+ * The field for a moment. It is a text field: a browser's date picker takes a third of the time of the first screen.
+ * @param {{ shown: number | null }} props
+ */
+function Jump({ shown }) {
+  const [typed, type] = useState(/** @type {string | null} */ (null));
+  const edit = (/** @type {any} */ { target }) => {
+    target.setCustomValidity("");
+    type(target.value);
+  };
+  const jump = (/** @type {any} */ { target }) => {
+    const now = Date.now();
+    const ms = target.value.trim() === "" ? now : parseTime(target.value, now);
+    if (ms === null) {
+      target.setCustomValidity(noTime(target.value));
+      target.reportValidity();
+      return;
+    }
+    type(null);
+    go({ at: ms < now ? ms : null });
+  };
+  return html`
+    <label class="jump"><span class="wide">Go to</span>
+      <input type="text" aria-label="Go to date and time" placeholder="date, 10:00 or -2h" autocomplete="off" spellcheck="false"
+        value=${typed ?? (shown === null ? "" : fieldTime(shown).replace("T", " "))} onInput=${edit} onChange=${jump} /></label>`;
 }
 
 /**
@@ -132,7 +155,7 @@ function Strip({ line, shown, mark, pointed, point, draw }) {
     </div>
     <div class="axis wide" aria-hidden="true">${marks(line).map(
       ([ms, text]) => html`<span key=${ms} style=${{ left: `${part(ms) * 100}%` }}>${text}</span>`,
-    )}<span class="legend"><i class="broker"></i> brokers <i class="quorum"></i> controllers <i class="other"></i> other changes</span></div>`;
+    )}</div>`;
 }
 
 /**
@@ -168,10 +191,7 @@ function marks(line) {
   for (let ms = first; ms < line.to && found.length <= MARKS_MAX; ms += step) {
     const at = new Date(ms);
     const isDay = at.getHours() === 0 && at.getMinutes() === 0;
-    const text = isDay
-      ? at.toLocaleDateString(undefined, { day: "numeric", month: "short" })
-      : at.toLocaleTimeString(undefined, { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
-    found.push([ms, text]);
+    found.push([ms, isDay ? day(at) : hourAndMinute(at)]);
   }
   return found;
 }

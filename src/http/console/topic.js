@@ -47,7 +47,7 @@ function Details({ name, route }) {
     <${Command} about="How to change a setting" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
   --entity-type topics --entity-name ${quoted(name)} --add-config KEY=VALUE`} />
     <h2>Who may use it</h2>
-    <${AclTable} query=${{ topic: name }} none="No ACL applies to this topic." />`;
+    <${AclTable} query=${{ topic: name }} isSection=${true} none="No ACL applies to this topic." />`;
 }
 
 /** @param {{ name: string }} props */
@@ -58,12 +58,12 @@ function Gone({ name }) {
   const entry = deletion.data?.entries[0];
   if (deletion.data === null) return html`<p class="wait">Loading …</p>`;
   if (entry === undefined) {
-    return html`<p class="band" role="alert">There is no topic ${name}${at === null ? "" : ` at ${when(at)}`}.
+    return html`<p class="band" role="alert">There is no topic ${name}${at === null ? "" : ` at ${when(at)}`}.${" "}
       <a href=${link("topics")}>All topics</a></p>`;
   }
   const by = [who(entry), tool(entry)].filter(Boolean).join(", ");
   return html`
-    <p class="band" role="alert">Deleted <time title=${exactly(entry.time)}>${when(entry.time)}</time> by ${by}.
+    <p class="band" role="alert">Deleted <time title=${exactly(entry.time)}>${when(entry.time)}</time> by ${by}.${" "}
       <button type="button" onClick=${() => go({ at: entry.time - 1 })}>Show it as it was before</button></p>
     <${BringBack} name=${name} offset=${entry.offset} />`;
 }

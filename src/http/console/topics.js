@@ -75,7 +75,7 @@ export function Topics() {
           ? html`<${None} isFiltered=${asked.size > 0} />`
           : html`<${Table} label="Topics" columns=${COLUMNS} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />`
       }
-      <${Pages} total=${it.total} what="topic" csv=${list} />
+      ${it.total > 0 && html`<${Pages} total=${it.total} what="topic" csv=${list} />`}
     `}<//>
     ${words !== "" && html`<${Deleted} words=${words} />`}`;
 }
