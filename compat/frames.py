@@ -138,6 +138,8 @@ class Broker:
         self.connection = Connection(address)
         self.id, self.advertise = broker_id, advertise
         self.incarnation, self.epoch = uuid.uuid4(), -1
+        # None: each registration names a new log directory.
+        self.directory: uuid.UUID | None = None
         self.cluster_id = cluster_id(self.connection)
 
     def register(self, cluster=None, incarnation=None):
@@ -145,7 +147,7 @@ class Broker:
         listener = text("PLAINTEXT") + text(host) + struct.pack(">Hh", int(port), 0) + TAGS
         body = struct.pack(">i", self.id) + text(cluster or self.cluster_id)
         body += (incarnation or self.incarnation).bytes + array([listener]) + features()
-        body += text(None) + b"\0" + array([uuid.uuid4().bytes]) + struct.pack(">q", -1) + TAGS
+        body += text(None) + b"\0" + array([(self.directory or uuid.uuid4()).bytes]) + struct.pack(">q", -1) + TAGS
 
         def once():
             answer = self.connection.call(BROKER_REGISTRATION, 4, body)
@@ -280,6 +282,7 @@ def story(args):
 
 def stay(args):
     broker = Broker(args.controller, args.id, args.advertise)
+    broker.directory = args.directory
     deadline = time.monotonic() + PATIENCE_SECONDS
     while (error := broker.register()) != 0:  # an earlier incarnation may still be alive
         if time.monotonic() > deadline:
@@ -300,6 +303,7 @@ def main():
     parser.add_argument("--controller", required=True)
     parser.add_argument("--id", type=int, default=1)
     parser.add_argument("--advertise", default="127.0.0.1:1")
+    parser.add_argument("--directory", type=uuid.UUID, help="id of the log directory of a broker that restarts")
     args = parser.parse_args()
     if args.what == "broker":
         stay(args)

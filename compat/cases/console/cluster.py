@@ -11,6 +11,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
+from typing import Self
 
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import (
@@ -37,23 +38,58 @@ import ports
 PATIENCE_S = 60
 CONTROLLERS = (3001, 3002, 3003)
 ALTER_CLIENT_QUOTAS = 49
+#: A request may create this many partitions, and some more.
+PARTITIONS_PER_REQUEST = 5_000
+#: The address of each screen of a filled cluster.
+SCREENS = {
+    "overview": "",
+    "topics": "topics",
+    "topic": "topics/orders",
+    "deleted": "topics/gone",
+    "partitions": "partitions",
+    "brokers": "brokers",
+    "broker": "brokers/101",
+    "moves": "moves",
+    "controllers": "controllers",
+    "acls": "access",
+    "users": "access?view=users",
+    "quotas": "access?view=quotas",
+    "changes": "changes",
+    "change": "changes/0",
+    "difference": "difference",
+}
 
 
 class Cluster:
     """A running cluster in a folder."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, controllers: tuple[int, ...] = CONTROLLERS) -> None:
         self.folder = folder
-        self.kafka = {node: f"127.0.0.1:{ports.take()}" for node in CONTROLLERS}
-        self.http = {node: f"127.0.0.1:{ports.take()}" for node in CONTROLLERS}
+        self.kafka = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
+        self.http = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.incarnations: dict[int, str] = {}
         self.clients: dict[str, AdminClient] = {}
         self.cluster_id = "Y29uc29sZS1vZi10ZXN0cw"
 
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.stop()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def root(self) -> str:
+        """The address of the console."""
+        return f"http://{self.http[CONTROLLERS[0]]}/"
+
     def start(self) -> None:
         voters = ",".join(f"{node}@{address}" for node, address in self.kafka.items())
-        for node in CONTROLLERS:
+        for node in self.kafka:
             lines = [
                 "process.roles=controller",
                 f"node.id={node}",
@@ -125,7 +161,7 @@ class Cluster:
         leader = self.kafka[self.get("/v1/cluster")["controller"]]
         command = [sys.executable, str(compat / "frames.py"), "broker", "--controller", leader]
         log = (self.folder / f"broker-{broker}.log").open("ab")
-        command += ["--id", str(broker), "--advertise", address]
+        command += ["--id", str(broker), "--advertise", address, "--directory", f"1{broker:031x}"]
         self.processes[broker] = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
         self.wait(lambda: any(it["id"] == broker and not it["fenced"] for it in self.get("/v1/brokers")["brokers"]))
 
@@ -139,6 +175,20 @@ class Cluster:
     def create(self, names: list[str], assignment: list[list[int]], client_id: str = "terraform") -> None:
         topics = [NewTopic(name, num_partitions=len(assignment), replica_assignment=assignment) for name in names]
         self.settle(lambda: self.admin(client_id).create_topics(topics))
+
+    def create_many(self, names: list[str], partitions: int, replicas: int) -> None:
+        """Without a client library, which would read the metadata of all partitions again and again."""
+        connection = frames.Connection(self.kafka[CONTROLLERS[0]])
+        shape = struct.pack(">ih", partitions, replicas) + frames.array([]) + frames.array([]) + frames.TAGS
+        step = PARTITIONS_PER_REQUEST // partitions
+        for first in range(0, len(names), step):
+            topics = frames.array([frames.text(name) + shape for name in names[first : first + step]])
+            connection.call(frames.CREATE_TOPICS, 7, topics + struct.pack(">i?", 60_000, False) + frames.TAGS)
+        self.wait(lambda: self.get(f"/v1/topics/{names[-1]}?limit=1")["partition_count"] == partitions)
+
+    def reassign(self, topic: str, partition: int, added: int) -> None:
+        fields = {"partitionId": partition, "topicUUID": self.get(f"/v1/topics/{topic}")["id"]}
+        self.post("/add_replica", "PartitionRecord", **fields, addingReplicas=[added])
 
     def delete(self, name: str, client_id: str = "cleanup.py") -> None:
         self.settle(lambda: self.admin(client_id).delete_topics([name]))

@@ -4,28 +4,24 @@ import re
 import sys
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from urllib.parse import quote
 
+import usability
+from browser import chromium
 from cluster import CONTROLLERS, Cluster
-from playwright.sync_api import Browser, Locator, Page, TimeoutError, expect, sync_playwright
-
-PATIENCE_MS = 20_000
-expect.set_options(timeout=PATIENCE_MS)
+from playwright.sync_api import TimeoutError, expect
+from session import Look, Step
 
 #: Clients whose name is like this must not be able to run anything in the page.
 EVIL = "<img src=x onerror=alert(1)>"
-#: The first screen with all its files and answers.
-FIRST_SCREEN_BYTES_MAX = 150_000
 
-#: A click on a link or button of this name, or a text for a field.
-Step = str | tuple[str, str]
 #: The question, the steps from the overview, what the page says then, and a request that says it, too.
 QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
     ("who deleted this topic", ["Topics", ("Name", "gone"), "gone"], r"Deleted .* by User:ANONYMOUS, cleanup\.py", "/v1/audit?action=topic.delete&topic=gone", "cleanup.py"),
     ("what did the setting change from", ["Changes", "Settings"], r"orders: retention\.ms 1 day → 1 hour", "/v1/audit?topic=orders&action=config&before=true", '"before":{"retention.ms":"86400000"}'),
-    ("who created the topic", ["Topics", "orders"], r"terraform.*created orders", "/v1/audit?topic=orders&order=asc&limit=1", "terraform"),
+    ("who created the topic", ["Topics", "orders"], r"created orders[^\n]*\s+User:ANONYMOUS\s+terraform", "/v1/audit?topic=orders&order=asc&limit=1", "terraform"),
     ("which partitions does a broker host", ["Brokers", "103"], r"one-rack.*payments\.events", "/v1/partitions?broker=103", '"total":4'),
     ("are leaders spread evenly", ["Brokers"], r"−\d+%", "/v1/brokers", '"leader_count":0'),
     ("what is being reassigned", ["Partitions", "Reassigning"], r"orders.*103 \(being added", "/v1/partitions?state=reassigning", '"adding":[103]'),
@@ -45,101 +41,14 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
 QUESTIONS_WHILE_DOWN: list[tuple[str, list[Step], str, str, str]] = [
     ("which partitions are offline", ["Partitions", "Offline"], r"single.*offline", "/v1/partitions?state=offline", "single"),
     ("which replica is out of sync", ["Topics", "orders"], r"102 \(out of sync\)", "/v1/partitions?topic=orders", '"isr":[101]'),
-    ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d", "/v1/brokers?q=fenced", '"changed_at"'),
+    ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d.*south\s+0\s+5\s+5", "/v1/brokers?q=fenced", '"changed_at"'),
 ]
-SCREENS = ["", "topics", "topics/orders", "partitions", "brokers", "brokers/101", "moves", "controllers", "access", "changes", "difference"]
-
-
-class Look:
-    """A cluster, and a page of it that notes whatever goes wrong."""
-
-    def __init__(self, browser: Browser, cluster: Cluster) -> None:
-        self.browser, self.cluster = browser, cluster
-        self.wrong: list[str] = []
-        self.page = self.open()
-
-    def open(self, **options: object) -> Page:
-        page = self.browser.new_context(timezone_id="Europe/Berlin", **options).new_page()
-        page.set_default_timeout(PATIENCE_MS)
-        page.on("console", lambda said: said.type == "error" and self.wrong.append(said.text))
-        page.on("pageerror", lambda error: self.wrong.append(str(error)))
-        page.on("request", lambda it: it.url.startswith(self.root()) or self.wrong.append(it.url))
-        page.on("dialog", lambda dialog: self.wrong.append(dialog.message))
-        page.goto(self.root())
-        expect(page.get_by_role("status")).to_contain_text("active controller")
-        return page
-
-    def root(self) -> str:
-        return f"http://{self.cluster.http[CONTROLLERS[0]]}/"
-
-    def go(self, screen: str, query: str = "") -> None:
-        self.page.goto(f"{self.root()}{query}#/{screen}")
-
-    def main(self) -> Locator:
-        return self.page.get_by_role("main")
-
-    def sees(self, text: str) -> None:
-        # Over several lines, as people read it.
-        expect(self.main()).to_have_text(re.compile(text, re.DOTALL), use_inner_text=True)
-
-    def answer(self, question: tuple[str, list[Step], str, str, str]) -> None:
-        what, steps, said, route, part = question
-        self.go("")
-        assert len(steps) <= 3, f"{what}: too many clicks"
-        for step in steps:
-            if isinstance(step, tuple):
-                self.page.get_by_label(step[0], exact=True).fill(step[1])
-            else:
-                name = re.compile(f"^{re.escape(step.strip())}( [↑↓])?$")
-                place = self.page.get_by_role("table") if step.endswith(" ") else self.page
-                place.get_by_role("link", name=name).or_(place.get_by_role("button", name=name)).first.click()
-        self.sees(said)
-        answer = self.cluster.ask(quote(route, safe="/?&=:*"))
-        assert part in answer, f"{what}: {route} says {answer}"
-
-    def ignore(self, status: str) -> None:
-        """Browsers complain of refused requests, which are answers here."""
-        self.wrong[:] = [text for text in self.wrong if status not in text]
 
 
 def questions(look: Look) -> None:
     for question in QUESTIONS:
         look.answer(question)
     look.ignore("404")
-
-
-def first_screen_is_small(look: Look) -> None:
-    page = look.browser.new_context().new_page()
-    sizes: list[int] = []
-    page.on("response", lambda it: "/v1/watch" in it.url or sizes.append(int(it.headers.get("content-length", 0))))
-    page.goto(look.root())
-    expect(page.get_by_role("heading", name="staging")).to_be_visible()
-    expect(page).to_have_title("Overview – staging – YAKt")
-    assert sum(sizes) < FIRST_SCREEN_BYTES_MAX, sum(sizes)
-    page.close()
-
-
-def back_and_reload_keep_every_screen(look: Look) -> None:
-    for screen in SCREENS:
-        look.go(screen)
-        heading = look.page.get_by_role("heading", level=1)
-        title = heading.inner_text()
-        look.page.reload()
-        expect(heading).to_have_text(title)
-        other = "Access" if screen != "access" else "Topics"
-        look.page.get_by_role("navigation").get_by_role("link", name=other).click()
-        expect(heading).to_have_text(other)
-        look.page.go_back()
-        expect(heading).to_have_text(title)
-    # Search, order and filters stand in the address.
-    look.go("topics")
-    look.page.get_by_label("Name", exact=True).fill("pay")
-    look.page.get_by_role("link", name="payments.events").click()
-    look.page.go_back()
-    expect(look.page.get_by_label("Name", exact=True)).to_have_value("pay")
-    look.sees("1 topic")
-    look.page.reload()
-    look.sees("1 topic")
 
 
 def names_match_in_part(look: Look) -> None:
@@ -149,6 +58,9 @@ def names_match_in_part(look: Look) -> None:
     look.sees(r"created payments\.events")
     look.page.get_by_label("Since", exact=True).fill("someday")
     look.sees("someday is no time")
+    look.page.get_by_label("Since", exact=True).clear()
+    look.page.get_by_label("Since", exact=True).press_sequentially("2020-01-01 10:00")
+    expect(look.page.get_by_label("Since", exact=True)).to_have_value("2020-01-01 10:00")
     look.page.get_by_label("Since", exact=True).fill("-1h")
     look.sees(r"created payments\.events")
 
@@ -186,7 +98,7 @@ def a_wrong_address_is_no_empty_page(look: Look) -> None:
     look.sees("no change at this offset")
     look.go("nowhere")
     look.sees("no such page")
-    look.ignore("40")
+    look.ignore("status of 40")
 
 
 def time_travel(look: Look) -> None:
@@ -208,27 +120,39 @@ def time_travel(look: Look) -> None:
     look.page.keyboard.press("n")
     expect(back).not_to_be_visible()
     # Before the first change nothing is known, and the bar shows that moment in its middle.
-    look.go("", "?at=2020-01-01T00:00:00Z")
+    look.go("")
+    look.page.get_by_label("Go to date and time").fill("2020-01-01 01:00")
+    look.page.keyboard.press("Enter")
+    expect(look.page).to_have_url(re.compile("at=2020-01-01T00%3A00"))
     look.sees("Nothing is known before")
     expect(look.main()).not_to_contain_text("no broker yet")
     place = "it => (it.value - it.min) / (it.max - it.min)"
     slider = look.page.get_by_role("slider")
     expect(slider).to_be_visible()
-    look.page.wait_for_function("() => { const it = document.querySelector('input[type=range]'); return it.value > it.min; }")
+    look.page.wait_for_function("() => document.querySelector('input[type=range]').max < Date.parse('2021')")
     assert 0.3 < slider.evaluate(place) < 0.7
     look.page.get_by_role("button", name="Go there").click()
     expect(look.main()).not_to_contain_text("Nothing is known")
     look.go("")
     slider.hover()
     expect(look.page.get_by_role("tooltip")).to_be_visible()
-    expect(look.page.get_by_text("GMT+1").first).to_be_visible()
-    look.ignore("4")
+    expect(look.page.get_by_text("UTC+").first).to_be_visible()
+    look.ignore("status of 4")
 
 
 def one_change_has_before_and_after(look: Look) -> None:
     look.go("changes?topic=%3Dorders&action=config")
     look.main().locator(".changes a.time").first.click()
     look.sees(r"Before and after.*retention\.ms 1 day → 1 hour")
+
+
+def all_settings_can_be_searched(look: Look) -> None:
+    look.go("topics/orders")
+    look.page.get_by_role("button", name=re.compile(r"Show all \d+ settings")).click()
+    look.page.get_by_label("Name of the setting").fill("segment.by")
+    expect(look.page.get_by_role("table", name="Settings").get_by_role("cell")).to_have_text(
+        ["segment.bytes", "1 GiB", "1 GiB", "default"]
+    )
 
 
 def strangers_words_are_text(look: Look) -> None:
@@ -238,16 +162,35 @@ def strangers_words_are_text(look: Look) -> None:
 
 
 def a_broker_that_dies_is_one_event(look: Look) -> None:
+    # Before the broker starts: it reads no metadata, which becomes a problem.
+    look.go("")
+    look.sees("Healthy")
     look.cluster.start_live_broker(104)
     look.cluster.create(["alone-on-104"], [[104]])
     look.cluster.create([f"on-104-{topic}" for topic in range(24)], [[104, 101]])
-    look.go("")
-    look.sees("Healthy")
     look.cluster.kill(104)
     look.sees(r"1 partition is offline.*1 broker is down \(fenced\)")
     look.sees(r"broker 104 is down \(fenced\): 24 topics changed leader, 1 partition offline")
     look.page.get_by_role("link", name="1 broker is down (fenced)").click()
     look.sees(r"104.*down \(fenced\) since")
+
+
+def a_broker_that_comes_back_leaves_no_false_problem(look: Look) -> None:
+    look.go("")
+    look.page.evaluate("""() => {
+        window.shown = new Set();
+        const note = () => document.querySelectorAll(".problems li").forEach((it) => shown.add(it.textContent));
+        note();
+        new MutationObserver(note).observe(document.body, { subtree: true, childList: true, characterData: true });
+    }""")
+    look.cluster.start_live_broker(104)
+    expect(look.main().locator(".problems")).not_to_contain_text("1 broker is down")
+    # The number of brokers and their ids come from one answer.
+    shown = [text for text in look.page.evaluate("[...shown]") if "down (fenced)" in text]
+    assert shown and all(re.match(r"1 broker is down \(fenced\)\s*104", text) for text in shown), shown
+    # A single replica never reports the end of its recovery.
+    look.go("topics/alone-on-104")
+    look.sees(r"^alone-on-104\s+healthy.*unclean leader election")
     look.cluster.delete("alone-on-104")
 
 
@@ -262,29 +205,6 @@ def questions_while_a_broker_is_down(look: Look) -> None:
     look.answer(("not led by the preferred replica", ["Partitions", "Not led by preferred replica"], "orders", "/v1/partitions?state=not_preferred", "orders"))
 
 
-def nothing_is_cut_off_on_a_phone(look: Look) -> None:
-    page = look.open(viewport={"width": 360, "height": 740}, color_scheme="dark")
-    for screen in [*SCREENS, "topics/gone", "access?view=quotas", "changes/5"]:
-        page.goto(f"{look.root()}#/{screen}")
-        expect(page.get_by_role("heading", level=1)).to_be_visible()
-        page.wait_for_timeout(200)
-        width = page.evaluate("document.documentElement.scrollWidth")
-        assert width <= 360, f"{screen} is {width} wide"
-    page.context.close()
-    look.ignore("404")
-
-
-def keys_lead_to_all_screens(look: Look) -> None:
-    look.go("")
-    look.page.keyboard.press("?")
-    expect(look.page.get_by_role("region", name="Keys")).to_be_visible()
-    keys = {"t": "Topics", "p": "Partitions", "b": "Brokers", "q": "Controllers", "a": "Access", "d": "Difference", "c": "Changes"}
-    for key, name in keys.items():
-        look.page.keyboard.press("g")
-        look.page.keyboard.press(key)
-        expect(look.page.get_by_role("heading", name=name, exact=True)).to_be_visible()
-
-
 def seven_tabs_live_beside_each_other(look: Look) -> None:
     tabs = [look.page]
     for _ in range(6):
@@ -294,7 +214,7 @@ def seven_tabs_live_beside_each_other(look: Look) -> None:
             document.dispatchEvent(new Event("visibilitychange"));
         }""")
         tabs.append(look.page.context.new_page())
-        tabs[-1].goto(look.root())
+        tabs[-1].goto(look.cluster.root())
         expect(tabs[-1].get_by_role("heading", name="Recent changes")).to_be_visible()
     for tab in tabs[1:]:
         tab.close()
@@ -308,11 +228,22 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     look.sees(r"active controller")
     look.cluster.kill(dying)
     look.sees(rf"{dying}\s+down")
+    look.go("")
+    look.sees(rf"1 controller is down[^\n]*\s+{dying}")
+    # Without a majority there is no active controller, and the page goes on.
+    other = next(node for node in CONTROLLERS[1:] if node != dying)
+    look.cluster.kill(other)
+    expect(look.page.get_by_role("status")).to_contain_text("active controller: none")
+    look.sees("No active controller")
+    look.cluster.run(other)
+    expect(look.page.get_by_role("status")).to_contain_text(re.compile(r"active controller: \d"))
 
 
 def a_stopped_node_says_that_the_page_is_old(look: Look) -> None:
+    # The page has been open for hours, and names the time of the loss.
+    look.page.clock.set_system_time(datetime(2099, 1, 1, 11, tzinfo=UTC))
     look.cluster.kill(CONTROLLERS[0])
-    expect(look.main()).to_contain_text("this page is out of date")
+    expect(look.main()).to_contain_text(re.compile(r"Connection lost at 12:00:\d\d: this page is out of date"))
     for screen in ("Topics", "Controllers"):
         look.page.get_by_role("navigation").get_by_role("link", name=screen).click()
         expect(look.main()).to_contain_text(re.compile(r"Connection lost at \d\d:\d\d:\d\d"))
@@ -325,18 +256,24 @@ def a_stopped_node_says_that_the_page_is_old(look: Look) -> None:
 
 LOOKS: list[Callable[[Look], None]] = [
     questions,
-    first_screen_is_small,
-    keys_lead_to_all_screens,
-    back_and_reload_keep_every_screen,
+    usability.first_screen_is_small,
+    usability.keys_lead_to_all_screens,
+    usability.back_and_reload_keep_every_screen,
     names_match_in_part,
     a_wrong_address_is_no_empty_page,
     time_travel,
     one_change_has_before_and_after,
+    all_settings_can_be_searched,
     strangers_words_are_text,
-    nothing_is_cut_off_on_a_phone,
+    usability.the_policy_allows_only_files_of_the_node,
+    usability.nothing_is_cut_off_on_a_phone,
+    usability.tables_are_sorted_on_a_phone,
+    usability.screen_readers_find_no_fault,
     a_broker_that_dies_is_one_event,
+    a_broker_that_comes_back_leaves_no_false_problem,
     questions_while_a_broker_is_down,
     older_changes_leave_none_out,
+    usability.long_lists_keep_page_order_and_position,
     seven_tabs_live_beside_each_other,
     a_controller_that_dies_is_a_problem,
     a_stopped_node_says_that_the_page_is_old,
@@ -344,29 +281,20 @@ LOOKS: list[Callable[[Look], None]] = [
 
 
 def main() -> None:
-    with TemporaryDirectory() as folder, sync_playwright() as playwright:
-        cluster = Cluster(Path(folder))
-        try:
-            cluster.start()
-            cluster.fill()
-            orders = cluster.get("/v1/topics/orders")["id"]
-            fields = {"partitionId": 0, "topicUUID": orders, "addingReplicas": [103]}
-            cluster.post("/add_replica", "PartitionRecord", **fields)
-            chromium = next(path for path in ("/usr/bin/chromium", "/usr/bin/google-chrome") if Path(path).exists())
-            browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
-            look = Look(browser, cluster)
-            for part in LOOKS:
-                began = time.monotonic()
-                try:
-                    part(look)
-                except (AssertionError, TimeoutError) as error:
-                    look.wrong.append(str(error).strip())
-                print(f"{part.__name__.replace('_', ' ')}: {look.wrong or 'yes'}", flush=True)
-                print(f"{part.__name__}: {time.monotonic() - began:.1f} s", file=sys.stderr, flush=True)
-                look.wrong.clear()
-            browser.close()
-        finally:
-            cluster.stop()
+    with TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster, chromium() as browser:
+        cluster.fill()
+        cluster.reassign("orders", 0, 103)
+        look = Look(browser, cluster)
+        for part in LOOKS:
+            began = time.monotonic()
+            try:
+                part(look)
+            except (AssertionError, TimeoutError) as error:
+                look.wrong.append(str(error).strip())
+            print(f"{part.__name__.replace('_', ' ')}: {look.wrong or 'yes'}", flush=True)
+            print(f"{part.__name__}: {time.monotonic() - began:.1f} s", file=sys.stderr, flush=True)
+            look.wrong.clear()
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,5 +1,5 @@
 # The page at YAKt's HTTP listener in a browser: questions that people ask every day, and what went wrong before.
 # subjects: yakt
 # stages: offline
-# seconds: 300
+# seconds: 600
 "$PYTHON" "$COMPAT/cases/console/look.py"

@@ -1,0 +1,90 @@
+"""Pictures of each screen of the web console: light and dark, wide and narrow, empty, healthy and broken."""
+
+import argparse
+import re
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from browser import NARROW, WIDE, chromium, show
+from cluster import CONTROLLERS, SCREENS, Cluster, compat
+from confluent_kafka.admin import ResourceType
+from playwright.sync_api import Page
+
+FOLDER = compat.parent / "target" / "console"
+#: Longer screens are cut off.
+HEIGHT_MAX = 1600
+
+
+class Camera:
+    """Takes the pictures whose names match the regular expression `only`."""
+
+    def __init__(self, page: Page, cluster: Cluster, only: str) -> None:
+        self.page, self.cluster, self.only = page, cluster, only
+
+    def take(self, state: str, screens: dict[str, str]) -> None:
+        """`screens`: the address of each name, behind that of the node."""
+        for screen, address in screens.items():
+            for width, size in (("wide", WIDE), ("narrow", NARROW)):
+                for scheme in ("light", "dark"):
+                    name = f"{state}-{screen}-{width}-{scheme}.png"
+                    if not re.search(self.only, name):
+                        continue
+                    self.page.set_viewport_size(size)
+                    self.page.emulate_media(color_scheme=scheme)
+                    show(self.page, self.cluster.root() + address)
+                    height = min(self.page.evaluate("document.documentElement.scrollHeight"), HEIGHT_MAX)
+                    clip = {"x": 0, "y": 0, "width": size["width"], "height": height}
+                    self.page.screenshot(path=FOLDER / name, full_page=True, clip=clip)
+
+
+def now() -> str:
+    time.sleep(1)
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+def photograph(camera: Camera, cluster: Cluster) -> None:
+    screens = {name: f"#/{address}" for name, address in SCREENS.items()}
+    camera.take("empty", screens)
+
+    began = now()
+    cluster.fill()
+    cluster.create_many([f"clickstream.eu-central.page-views.v{nth}" for nth in range(3)], 48, 3)
+    cluster.configure(ResourceType.TOPIC, "one-rack", "cleanup.policy", "compact")
+    change = cluster.get("/v1/audit?action=config&topic=orders")["entries"][0]["offset"]
+    screens |= {"change": f"#/changes/{change}", "difference": f"?mark={began}#/difference"}
+    camera.take("healthy", screens)
+
+    before = now()
+    cluster.reassign("orders", 0, 103)
+    cluster.set_status(102, "FENCED")
+    leader = cluster.get("/v1/cluster")["controller"]
+    cluster.kill(next(node for node in CONTROLLERS[1:] if node != leader))
+    cluster.wait(lambda: "offline_controllers" in cluster.ask("/v1/health"))
+    change = cluster.get("/v1/audit?action=broker")["entries"][0]["offset"]
+    screens |= {"change": f"#/changes/{change}", "difference": f"?mark={before}#/difference", "broker": "#/brokers/102"}
+    camera.take("broken", screens)
+    camera.take("past", {"overview": f"?at={before}#/", "unknown": "?at=2020-01-01T00:00:00Z#/"})
+
+    cluster.kill(next(node for node in CONTROLLERS[1:] if node in cluster.processes))
+    cluster.wait(lambda: "no_leader" in cluster.ask("/v1/health"))
+    camera.take("leaderless", {"overview": "#/", "controllers": "#/controllers"})
+    show(camera.page, cluster.root() + "#/")
+    cluster.stop()
+    camera.page.get_by_text("this page is out of date").wait_for()
+    camera.take("stopped", {"overview": "#/", "topics": "#/topics"})
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/console pictures")
+    parser.add_argument("--only", default="")
+    only = parser.parse_args().only
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    with chromium() as browser, TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
+        page = browser.new_context(timezone_id="Europe/Berlin").new_page()
+        photograph(Camera(page, cluster, only), cluster)
+    print(f"{len(list(FOLDER.glob('*.png')))} pictures are in {FOLDER}")
+
+
+if __name__ == "__main__":
+    main()

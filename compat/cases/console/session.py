@@ -1,0 +1,64 @@
+"""A page of the console under test. Script errors, policy violations, writes and requests to other sites are noted."""
+
+import re
+from urllib.parse import quote
+
+from browser import show
+from cluster import Cluster
+from playwright.sync_api import Browser, Locator, Page, expect
+
+PATIENCE_MS = 20_000
+expect.set_options(timeout=PATIENCE_MS)
+
+#: A click on a link or button of this name, or a text for a field.
+Step = str | tuple[str, str]
+
+
+class Look:
+    """A cluster, and a page of it that notes whatever goes wrong."""
+
+    def __init__(self, browser: Browser, cluster: Cluster) -> None:
+        self.browser, self.cluster = browser, cluster
+        self.wrong: list[str] = []
+        self.page = self.open()
+
+    def open(self, **options: object) -> Page:
+        page = self.browser.new_context(timezone_id="Europe/Berlin", **options).new_page()
+        page.set_default_timeout(PATIENCE_MS)
+        page.on("console", lambda said: said.type == "error" and self.wrong.append(said.text))
+        page.on("pageerror", lambda error: self.wrong.append(str(error)))
+        page.on("request", lambda it: it.url.startswith(self.cluster.root()) or self.wrong.append(it.url))
+        page.on("request", lambda it: it.method == "GET" or self.wrong.append(f"{it.method} {it.url}"))
+        page.on("dialog", lambda dialog: self.wrong.append(dialog.message))
+        page.goto(self.cluster.root())
+        expect(page.get_by_role("status")).to_contain_text("active controller")
+        return page
+
+    def go(self, screen: str, query: str = "") -> None:
+        show(self.page, f"{self.cluster.root()}{query}#/{screen}")
+
+    def main(self) -> Locator:
+        return self.page.get_by_role("main")
+
+    def sees(self, text: str) -> None:
+        # Over several lines, as people read it.
+        expect(self.main()).to_have_text(re.compile(text, re.DOTALL), use_inner_text=True)
+
+    def answer(self, question: tuple[str, list[Step], str, str, str]) -> None:
+        what, steps, said, route, part = question
+        self.go("")
+        assert len(steps) <= 3, f"{what}: too many clicks"
+        for step in steps:
+            if isinstance(step, tuple):
+                self.page.get_by_label(step[0], exact=True).fill(step[1])
+            else:
+                name = re.compile(f"^{re.escape(step.strip())}$")
+                place = self.page.get_by_role("table") if step.endswith(" ") else self.page
+                place.get_by_role("link", name=name).or_(place.get_by_role("button", name=name)).first.click()
+        self.sees(said)
+        answer = self.cluster.ask(quote(route, safe="/?&=:*"))
+        assert part in answer, f"{what}: {route} says {answer}"
+
+    def ignore(self, status: str) -> None:
+        """Browsers complain of refused requests, which are answers here."""
+        self.wrong[:] = [text for text in self.wrong if status not in text]

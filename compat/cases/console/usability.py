@@ -1,0 +1,156 @@
+"""What holds on every screen: size, history, keyboard, screen readers, phones, and the content security policy."""
+
+import re
+
+from browser import NARROW, show
+from cluster import SCREENS, compat
+from playwright.sync_api import Page, expect
+from session import Look
+
+#: The first screen with all its files and answers.
+FIRST_SCREEN_BYTES_MAX = 150_000
+#: The page, its style, its script and its icon.
+FIRST_SCREEN_FILES_MAX = 4
+AXE = compat.parent / "target/compat/node/node_modules/axe-core/axe.min.js"
+
+
+def first_screen_is_small(look: Look) -> None:
+    page = look.browser.new_context().new_page()
+    show(page, look.cluster.root())
+    expect(page).to_have_title("Overview – staging – YAKt")
+    loaded = page.evaluate("performance.getEntries().filter((it) => it.transferSize).map((it) => it.toJSON())")
+    size = sum(it["transferSize"] for it in loaded)
+    assert 10_000 < size < FIRST_SCREEN_BYTES_MAX, size
+    files = [it["name"] for it in loaded if "/v1/" not in it["name"]]
+    assert len(files) <= FIRST_SCREEN_FILES_MAX, files
+    page.context.close()
+
+
+def back_and_reload_keep_every_screen(look: Look) -> None:
+    heading = look.page.get_by_role("heading", level=1)
+    for screen in SCREENS.values():
+        look.go(screen)
+        title, chosen = heading.inner_text(), look.main().locator("[aria-pressed=true]").all_inner_texts()
+        look.page.reload()
+        expect(heading).to_have_text(title)
+        expect(look.main().locator("[aria-pressed=true]")).to_have_text(chosen)
+        other = "Access" if title != "Access" else "Topics"
+        look.page.get_by_role("navigation").get_by_role("link", name=other).click()
+        expect(heading).to_have_text(other)
+        look.page.go_back()
+        expect(heading).to_have_text(title)
+        expect(look.main().locator("[aria-pressed=true]")).to_have_text(chosen)
+    look.ignore("status of 404")
+    look.go("topics")
+    look.page.get_by_label("Name", exact=True).fill("pay")
+    look.page.get_by_role("link", name="payments.events").click()
+    look.page.go_back()
+    expect(look.page.get_by_label("Name", exact=True)).to_have_value("pay")
+    look.sees("1 topic")
+    look.page.reload()
+    look.sees("1 topic")
+
+
+def long_lists_keep_page_order_and_position(look: Look) -> None:
+    """Needs the 230 topics `many-N`."""
+    look.go("topics?q=many&sort=name&order=desc")
+    look.page.get_by_role("button", name="Last", exact=True).click()
+    look.sees(r"many-0\b.*201–230 of 230 topics")
+    expect(look.page.get_by_role("button", name="Next", exact=True)).to_be_disabled()
+    look.page.get_by_role("button", name="Previous", exact=True).click()
+    look.sees("101–200 of 230 topics")
+    link = look.main().get_by_role("table").get_by_role("link").nth(70)
+    name = link.inner_text()
+    link.scroll_into_view_if_needed()
+    look.page.wait_for_function("() => scrollY > 0 && history.state?.scroll === Math.round(scrollY)")
+    link.click()
+    expect(look.page.get_by_role("heading", level=1)).to_have_text(name)
+    for come_back in (look.page.go_back, look.page.reload):
+        come_back()
+        look.sees("101–200 of 230 topics")
+        expect(link).to_have_text(name)
+        expect(link).to_be_in_viewport()
+
+
+def keys_lead_to_all_screens(look: Look) -> None:
+    look.go("")
+    look.page.keyboard.press("?")
+    expect(look.page.get_by_role("region", name="Keys")).to_be_visible()
+    keys = {"t": "Topics", "p": "Partitions", "b": "Brokers", "q": "Controllers", "a": "Access", "d": "Difference", "c": "Changes"}
+    for key, name in keys.items():
+        look.page.keyboard.press("g")
+        look.page.keyboard.press(key)
+        expect(look.page.get_by_role("heading", name=name, exact=True)).to_be_visible()
+    look.page.keyboard.press("?")
+    # Without a pointer: search, sort, and open a topic.
+    look.go("topics")
+    look.page.keyboard.press("/")
+    look.page.keyboard.type("r")
+    tab_to(look.page, "Name")
+    look.page.keyboard.press("Enter")
+    look.page.keyboard.press("Enter")
+    look.sees(r"orders.*one-rack.*2 topics")
+    expect(look.page.get_by_role("columnheader", name="Name")).to_have_attribute("aria-sort", "descending")
+    tab_to(look.page, "orders")
+    look.page.keyboard.press("Enter")
+    expect(look.page.get_by_role("heading", level=1)).to_have_text("orders")
+    # A screen reader continues at the new screen.
+    expect(look.main()).to_be_focused()
+
+
+def tab_to(page: Page, text: str) -> None:
+    for _ in range(40):
+        page.keyboard.press("Tab")
+        if page.evaluate("document.activeElement.textContent") == text:
+            return
+    raise AssertionError(f"Tab does not reach {text}")
+
+
+def nothing_is_cut_off_on_a_phone(look: Look) -> None:
+    page = look.open(viewport=NARROW)
+    for screen in SCREENS.values():
+        show(page, f"{look.cluster.root()}#/{screen}")
+        width = page.evaluate("document.documentElement.scrollWidth")
+        assert width <= NARROW["width"], f"{screen} is {width} wide"
+    page.context.close()
+    look.ignore("status of 404")
+
+
+def tables_are_sorted_on_a_phone(look: Look) -> None:
+    page = look.open(viewport=NARROW)
+    # The node sorts topics, the page sorts brokers.
+    for screen, column, first in (("topics", "Partitions", "orders"), ("brokers", "Id", "103")):
+        show(page, f"{look.cluster.root()}#/{screen}")
+        page.get_by_role("combobox", name="Sort by").select_option(label=column)
+        page.get_by_role("button", name="Descending").click()
+        page.reload()
+        expect(page.get_by_role("cell").first.get_by_role("link")).to_have_text(first)
+        expect(page.get_by_role("button", name="Descending")).to_have_attribute("aria-pressed", "true")
+    page.context.close()
+
+
+def screen_readers_find_no_fault(look: Look) -> None:
+    """By the rules of axe-core, which include the contrast. A topic's page has most elements that others have."""
+    phone = {"viewport": NARROW, "color_scheme": "dark"}
+    for options, screens in (({}, SCREENS.values()), (phone, ["", "topics", "topics/orders"])):
+        page = look.open(**options)
+        page.evaluate(AXE.read_text())
+        for screen in screens:
+            show(page, f"{look.cluster.root()}#/{screen}")
+            found = page.evaluate("axe.run({ resultTypes: ['violations'], preload: false }).then((it) => it.violations)")
+            look.wrong.extend(f"{screen}: {it['id']}: {it['nodes'][0]['html']}" for it in found)
+        page.context.close()
+    look.ignore("status of 404")
+
+
+def the_policy_allows_only_files_of_the_node(look: Look) -> None:
+    policy = look.page.request.get(look.cluster.root()).headers["content-security-policy"]
+    assert policy.startswith("default-src 'none'") and "frame-ancestors 'none'" in policy, policy
+    assert set(re.findall(r"[^ ;]+(?=;|$)|'[^']*'", policy)) == {"'none'", "'self'"}, policy
+    has_run = look.page.evaluate("""() => {
+        document.head.append(Object.assign(document.createElement("script"), { text: "window.hasRun = true" }));
+        return window.hasRun === true;
+    }""")
+    assert not has_run, "an inline script has run"
+    look.page.reload()
+    look.ignore("inline script")
