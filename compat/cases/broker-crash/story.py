@@ -22,7 +22,7 @@ PAUSE_SECONDS_MAX = 0.6
 PARTITIONS = 6
 # Longer than a crash may go unnoticed, and much shorter than a session.
 FROZEN_SECONDS = 4
-# On an idle machine it is 0.4 s. Sessions take 15 s.
+# On an idle machine it is 0.2 s. Sessions take 15 s.
 FENCED_WITHIN_SECONDS = 5
 
 
@@ -75,7 +75,10 @@ class Proxy(threading.Thread):
 
 
 class Gaps(threading.Thread):
-    """A producer that waits for all acknowledgements, one record after another."""
+    """A producer that waits for all acknowledgements, with one record in flight for each partition.
+
+    A broker answers the requests of a connection one after another. With more records in flight than it keeps up
+    with, the request for the new leaders would wait behind them for seconds."""
 
     def __init__(self, servers: str) -> None:
         super().__init__(daemon=True)
@@ -84,18 +87,23 @@ class Gaps(threading.Thread):
         self.longest, self.goes_on = 0.0, True
 
     def run(self) -> None:
+        idle = set(range(PARTITIONS))
+
         def delivered(partition: int, error: object) -> None:
+            idle.add(partition)
             if error is None:
                 now = time.monotonic()
                 self.longest = max(self.longest, now - self.acknowledged[partition])
                 self.acknowledged[partition] = now
 
         while self.goes_on:
-            for it in range(PARTITIONS):
+            while idle:
+                it = idle.pop()
                 self.producer.produce(
                     "orders", b"x", partition=it, on_delivery=lambda error, _, it=it: delivered(it, error)
                 )
-            self.producer.poll(0.01)
+            time.sleep(0.01)
+            self.producer.poll(0)
         self.producer.flush(60)
 
 
