@@ -23,7 +23,8 @@ use super::context::WireContext;
 
 /// The pauses before the connection attempts after a broker has closed its connections. All attempts must be
 /// refused. A living broker needs up to 400 ms to reconnect, but its listener accepts connections meanwhile.
-const PROBE_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(200)];
+/// Kafka's producer asks for new leaders after some 100, 300 and 700 ms, so the sum stays well below 300.
+const PROBE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(100)];
 /// An attempt that takes longer proves nothing.
 const PROBE_WAIT: Duration = Duration::from_millis(500);
 /// Looking up the host of a listener may take this long.
