@@ -16,7 +16,7 @@
 //! | [`apply`] | from a proposal to its outcome: committed entries change the image; the leader barrier; retention |
 //! | [`peers`] | connections between controllers, and which of them are accepted |
 //! | [`membership`] | bootstrap of the quorum, joining, adding and removing voters |
-//! | [`leadership`] | check quorum, transfer of leadership, the role of this node |
+//! | [`leadership`] | check quorum, crashed leaders, transfer of leadership, the role of this node |
 //! | [`offline`] | the store of a node that does not run |
 //! | [`start`] [`publisher`] [`peer_server`] [`openraft_config`] [`openraft_types`] [`fault_handler`] | assembly |
 

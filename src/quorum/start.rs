@@ -18,6 +18,7 @@ use super::apply::state_machine::StateMachine;
 use super::encoding::peer_messages::ReplicaKey;
 use super::fault_handler::FaultHandler;
 use super::leadership::check_quorum::QuorumCheck;
+use super::leadership::leader_crash_detection::LeaderWatch;
 use super::leadership::leadership_transfer::LeadershipTransfer;
 use super::leadership::raft_role;
 use super::log::open_store::LogStore;
@@ -84,6 +85,14 @@ impl Quorum {
         );
         let mut tasks = vec![forwarding];
         tasks.extend(ground.look_after(&raft, &members, &quorum_check));
+        if ground.settings.yakt_crash_detection_enable {
+            let watch = LeaderWatch {
+                raft: raft.clone(),
+                identities: ground.identities.clone(),
+                heartbeat,
+            };
+            tasks.push(ground.fault.spawn_vital("the check of the leader's process", watch.run()));
+        }
         tasks.extend(ground.form_or_join(&raft, initial));
         let inner = QuorumInner {
             handover,

@@ -219,8 +219,8 @@ with_defaults! {
         pub yakt_http_console: bool = true,
         /// `yakt.cluster.name`: what people call this cluster.
         pub yakt_cluster_name: Option<String> = None,
-        /// Whether a broker whose process has ended is fenced without waiting for its session timeout.
-        pub yakt_fence_crashed_brokers: bool = true,
+        /// Whether a broker or leader whose process has ended is replaced without waiting for a timeout.
+        pub yakt_crash_detection_enable: bool = true,
         /// Most partitions that a decommission or a rebalance moves at one time.
         pub yakt_moves_max: usize = 50,
         /// The same for the copies to one broker, and for those from one broker.

@@ -323,8 +323,8 @@ pub static TABLE: &[SupportedKey] = &[
         settings.yakt_cluster_name = Some(value.to_owned()).filter(|value| !value.is_empty());
         if value.chars().count() <= CLUSTER_NAME_CHARS_MAX { Ok(()) } else { Err("it must have at most 60 characters".to_owned()) }
     }, "name of the cluster in the web console, such as production; unset: the cluster id"),
-    SupportedKey::flag("yakt.fence.crashed.brokers", |settings, value| settings.yakt_fence_crashed_brokers = value,
-        "whether a broker is fenced as soon as its process has ended, and not after broker.session.timeout.ms"),
+    SupportedKey::flag("yakt.crash.detection.enable", |settings, value| settings.yakt_crash_detection_enable = value,
+        "whether a broker is fenced, and a leader is replaced, as soon as its process has ended, and not after a timeout"),
     SupportedKey::number("yakt.moves.max", 1..=200, |settings, value| settings.yakt_moves_max = value as usize,
         "most partitions that a decommission or a rebalance moves at one time"),
     SupportedKey::number("yakt.moves.max.per.broker", 1..=200, |settings, value| settings.yakt_moves_max_per_broker = value as usize,

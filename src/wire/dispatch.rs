@@ -48,7 +48,7 @@ pub struct Dispatcher {
     pub controller_access: ControllerAccess,
     /// Answers reads from the published state.
     pub reads: ReadHandler,
-    /// Notices brokers whose processes have ended, unless `yakt.fence.crashed.brokers` is off.
+    /// Notices brokers whose processes have ended, unless `yakt.crash.detection.enable` is off.
     pub broker_watch: Option<Arc<BrokerWatch>>,
     /// The TLS and SASL configuration of each listener.
     pub security: ConnectionSecurity,
@@ -67,7 +67,7 @@ impl Dispatcher {
             reads: ReadHandler::new(context.clone()),
             broker_watch: context
                 .settings
-                .yakt_fence_crashed_brokers
+                .yakt_crash_detection_enable
                 .then(|| BrokerWatch::new(context.clone())),
             context,
             security,

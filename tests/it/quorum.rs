@@ -3,6 +3,7 @@
 mod acknowledged;
 mod cluster;
 mod contact;
+mod crashed_leader;
 mod formats;
 mod given;
 mod handover;

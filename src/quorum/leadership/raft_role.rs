@@ -68,12 +68,7 @@ pub(crate) async fn watch(
             );
         }
         told = !may_campaign;
-        // openraft elects a sole voter at once. That includes a node that has only begun to receive the log
-        // of others, in which it was the only voter before it lost its directory. So a node becomes a
-        // candidate only after it knows the members.
-        let is_named = identities.directory_of(identities.me().node).is_some();
-        let has_asked = !identities.hard_states().is_asking();
-        raft.runtime_config().elect(may_campaign && is_named && has_asked);
+        raft.runtime_config().elect(identities.may_become_candidate());
         leadership.changed(role);
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() {

@@ -281,9 +281,19 @@ impl PeerIdentities {
         lock(&self.0.left_out).is_some_and(|at| at.elapsed() <= REMEMBERED_FOR)
     }
 
-    /// Whether this node may become a candidate.
+    /// Whether the membership allows this node to be a candidate.
     pub(crate) fn may_campaign(&self) -> bool {
         self.agrees(self.0.me) && !self.is_removed()
+    }
+
+    /// Whether this node may begin an election now.
+    ///
+    /// openraft elects a sole voter at once. That includes a node that has only begun to receive the log of
+    /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
+    /// after it knows the members.
+    pub(crate) fn may_become_candidate(&self) -> bool {
+        let is_named = self.directory_of(self.0.me.node).is_some();
+        self.may_campaign() && is_named && !self.0.promises.is_asking()
     }
 
     /// Decides whether to accept a request that is no request for a vote.

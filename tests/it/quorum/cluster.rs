@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use yakt::ids::{ApiKey, BrokerId, Endpoint, Epoch, Uuid, Voter};
@@ -56,6 +57,10 @@ pub(super) struct Way {
     pub(super) no_appends: Arc<AtomicBool>,
     /// Nobody gets in, as where its certificate is for another host.
     pub(super) is_closed: Arc<AtomicBool>,
+    /// Closes all connections that are open.
+    pub(super) close_connections: Arc<Notify>,
+    /// The number of open connections whose last answered request was Hello.
+    pub(super) idle_after_hello: Arc<AtomicUsize>,
 }
 
 impl Cluster {
@@ -294,6 +299,24 @@ pub(super) const TIMED_OUT: i16 = 7;
 const ADD_RAFT_VOTER: i16 = ApiKey::AddRaftVoter as i16;
 /// What a leader sends, heartbeats too.
 const APPEND: i16 = 20_000;
+/// How peers ask who is there.
+pub(super) const HELLO: i16 = 20_005;
+
+/// Adds one to a counter until it is dropped.
+struct Counted(Arc<AtomicUsize>);
+
+impl Counted {
+    fn new(counter: &Arc<AtomicUsize>) -> Self {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(counter))
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// What the controller does with AddRaftVoter; header and body are flexible.
 async fn add_voter(quorum: &Quorum, mut body: Bytes) -> Bytes {
@@ -334,8 +357,10 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
         }
     });
     let mut answers = FuturesOrdered::new();
+    let mut _counted = None;
     loop {
         tokio::select! {
+            () = way.close_connections.notified() => return,
             frame = arrived.recv() => {
                 let Some(frame) = frame else { return };
                 let key = i16::from_be_bytes(frame[..2].try_into().unwrap());
@@ -356,10 +381,10 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
                     if let Some(due) = due {
                         sleep_until(due).await;
                     }
-                    (correlation, answer)
+                    (key, correlation, answer)
                 });
             }
-            Some((correlation, answer)) = answers.next(), if !answers.is_empty() => {
+            Some((key, correlation, answer)) = answers.next(), if !answers.is_empty() => {
                 let Some(answer) = answer else { return };
                 let mut out = ((answer.len() + 4) as i32).to_be_bytes().to_vec();
                 out.extend_from_slice(&correlation);
@@ -367,6 +392,7 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
                 if write.write_all(&out).await.is_err() {
                     return;
                 }
+                _counted = (key == HELLO).then(|| Counted::new(&way.idle_after_hello));
             }
         }
     }

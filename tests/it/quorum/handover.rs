@@ -7,11 +7,8 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 use yakt::controller::RaftClient;
 
-use super::cluster::{Cluster, names, pause, steady};
+use super::cluster::{Cluster, HELLO, names, pause, steady};
 use super::node::{Decider, PATIENCE};
-
-/// How peers ask who is there.
-const HELLO: i16 = 20_005;
 
 #[test]
 fn a_killed_leader_is_replaced_and_comes_back_as_a_follower() {

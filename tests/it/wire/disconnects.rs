@@ -142,7 +142,7 @@ async fn connections_that_the_controller_closes_or_need_not_watch_are_not_report
     assert_eq!(told(&server, 0).await, []);
 
     let broker = Broker::listening(1).await;
-    let settings = Settings { yakt_fence_crashed_brokers: false, ..Settings::default() };
+    let settings = Settings { yakt_crash_detection_enable: false, ..Settings::default() };
     let server = controller(settings, &[&broker]).await;
     drop((heartbeat(&server, 1, EPOCH).await, broker));
     assert_eq!(told(&server, 0).await, []);

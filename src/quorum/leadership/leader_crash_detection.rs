@@ -1,0 +1,144 @@
+//! Begins an election as soon as the process of the leader has ended.
+//!
+//! The kernel closes the connections and listeners of a process that ends. So each voter keeps an idle connection to
+//! its leader. If that is closed and a new one is refused, the voter ends the leader's lease and asks for pre-votes.
+//!
+//! The other voters grant a pre-vote only if they have ended the lease, too. So a majority must have seen the refusal,
+//! and a firewall in front of one voter causes no election. The election itself is openraft's ordinary one. Nothing
+//! but the time of an election depends on the lease: barriers ask a majority, and do not read the clock.
+//!
+//! A paused process, a lost network and a host without power refuse nothing. They wait for the election timeout.
+
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+use tokio::time::{Instant, sleep};
+
+use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::openraft_types::{TypeConfig, Vote};
+use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_connection::PeerConnection;
+use crate::quorum::peers::{connect, hello};
+
+/// The pause before a new connection. The listener of an ending process may outlive its connections by a moment.
+const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
+/// The pause doubles up to this limit while connections fail or end at once.
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Voters ask for pre-votes in turns, because simultaneous candidates split the vote. So many turns fit into a
+/// heartbeat interval.
+const TURNS_PER_HEARTBEAT: u32 = 4;
+/// A voter takes so many turns. After them the election timeout applies.
+const OWN_TURNS_MAX: usize = 8;
+
+/// Watches the leader of each term.
+pub(crate) struct LeaderWatch {
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
+    pub(crate) identities: PeerIdentities,
+    /// The interval of the leader's heartbeats.
+    pub(crate) heartbeat: Duration,
+}
+
+impl LeaderWatch {
+    /// Runs until openraft stops.
+    pub(crate) async fn run(self) {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let vote = metrics.borrow_and_update().vote;
+            let next_vote = async {
+                while metrics.borrow_and_update().vote == vote {
+                    metrics.changed().await?;
+                }
+                anyhow::Ok(())
+            };
+            let watching = async {
+                if vote.committed && vote.leader_id.voted_for != self.identities.me().node {
+                    self.wait_for_crash(vote.leader_id.voted_for).await;
+                    self.replace_leader(vote).await?;
+                }
+                pending().await
+            };
+            let outcome = tokio::select! {
+                outcome = next_vote => outcome,
+                outcome = watching => outcome,
+            };
+            if outcome.is_err() {
+                // `raft_role.rs` reports that raft has stopped.
+                return pending().await;
+            }
+        }
+    }
+
+    /// Returns when the leader refuses a connection after it has accepted one.
+    async fn wait_for_crash(&self, leader: u64) {
+        let (mut has_accepted, mut pause) = (false, RECONNECT_PAUSE_MIN);
+        loop {
+            match self.connect(leader).await {
+                Ok(mut connection) => {
+                    has_accepted = true;
+                    let opened = Instant::now();
+                    connection.ended().await;
+                    if opened.elapsed() >= RECONNECT_PAUSE_MAX {
+                        pause = RECONNECT_PAUSE_MIN;
+                    }
+                }
+                Err(error) if has_accepted && is_refusal(&error) => return,
+                Err(_) => {}
+            }
+            sleep(pause).await;
+            pause = RECONNECT_PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Hello makes the leader count the connection as a controller's, so that clients cannot displace it.
+    async fn connect(&self, leader: u64) -> Result<PeerConnection> {
+        let identities = &self.identities;
+        let member = identities.member(leader).filter(|_| identities.is_member());
+        let member = member.context("the leader or this node is no member")?;
+        let mut connection =
+            connect::connect(identities, leader, member.clone(), hello::ANSWER_WITHIN).await?;
+        let (_, accepted) =
+            hello::send_hello(identities, &mut connection, leader, &member, "").await?;
+        accepted.map(|_| connection).context("the leader does not accept this node")
+    }
+
+    /// Ends the lease of the leader with this vote, and asks for pre-votes until the vote changes.
+    async fn replace_leader(&self, vote: Vote) -> Result<()> {
+        let (me, leader) = (self.identities.me().node, vote.leader_id.voted_for);
+        tracing::info!(
+            "the leader, node {leader}, has closed its connection and refuses new ones: the election \
+             begins as soon as a majority has noticed that"
+        );
+        // A transfer to another node only ends the lease.
+        self.raft
+            .handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None))
+            .await?
+            .ok();
+        let mut others = self.identities.other_voters();
+        others.retain(|voter| *voter != leader);
+        let turn = self.heartbeat / TURNS_PER_HEARTBEAT;
+        let earlier = others.iter().filter(|voter| **voter < me).count() as u32;
+        // The first candidate waits for a part of a turn, until the others have ended the lease.
+        sleep(turn * earlier + turn / 4).await;
+        for _ in 0..OWN_TURNS_MAX {
+            // The metrics show a new vote only when it is on the disk.
+            let is_unchanged =
+                self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await?;
+            if is_unchanged && self.identities.may_become_candidate() {
+                self.raft.trigger().elect(true).await?;
+            }
+            sleep(turn * (others.len() as u32 + 1)).await;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the host has answered that nothing listens at the port.
+fn is_refusal(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
+}
