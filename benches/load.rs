@@ -7,8 +7,10 @@
 //! | file | what |
 //! |---|---|
 //! | `plan` | which stage measures what, and in which order the subjects take turns |
-//! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing, hostile, failover, backup, switch |
+//! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing, hostile, failover, broker_crash, backup, switch |
 //! | `figures` `report` `chart` `growth` | the table of figures with their targets; medians and ratios as Markdown; a picture of each; how they grow |
+//! | `pages` | where `--write` puts them: README and the sections of `docs/benchmarks.md` |
+//! | `warm_up` | when a controller counts as warm |
 //! | `subject` `process` | controllers as processes: format, start, kill; what Linux tells about them |
 //! | `client` `fleet` `observer` `catch_up` | frames: one connection; brokers that register and beat; a follower of the log, and a cold one |
 //! | `tool` | commands that work beside a load |
@@ -45,6 +47,8 @@ mod growth;
 mod locked;
 #[path = "load/observer.rs"]
 mod observer;
+#[path = "load/pages.rs"]
+mod pages;
 #[path = "load/plan.rs"]
 mod plan;
 #[path = "load/ports.rs"]
@@ -67,6 +71,8 @@ mod stats;
 mod subject;
 #[path = "load/tool.rs"]
 mod tool;
+#[path = "load/warm_up.rs"]
+mod warm_up;
 #[path = "load/web.rs"]
 mod web;
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 
+use crate::pages;
 use crate::process::Machine;
 use crate::report::{self, Sheet};
 use crate::stages::{self, Stage};
@@ -30,8 +31,8 @@ pub(crate) struct Plan {
     /// How many runs; of each figure the table has the median.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20))]
     runs: Option<u32>,
-    /// Also into docs/benchmarks.md and README.md; all stages or none.
-    #[arg(long, conflicts_with = "only")]
+    /// Also into docs/benchmarks.md and README.md. With --only, all stages of a section or none.
+    #[arg(long, conflicts_with = "subject")]
     write: bool,
     /// So many minutes of load with the times of a LAN, in which no election may happen.
     #[arg(long, value_name = "MINUTES")]
@@ -73,6 +74,8 @@ impl Who {
 pub(crate) struct Size {
     /// Before anything is measured under load; a JVM needs it.
     pub(crate) warm_up: Duration,
+    /// The stages of single writes warm up until their latency stops falling, but no longer than this.
+    pub(crate) warm_up_max: Duration,
     /// Of each closed loop.
     pub(crate) time: Duration,
     /// Of each closed loop.
@@ -98,6 +101,7 @@ pub(crate) struct Size {
 
 const FULL: Size = Size {
     warm_up: Duration::from_secs(6),
+    warm_up_max: Duration::from_secs(150),
     time: Duration::from_secs(4),
     requests_max: 200_000,
     idle: Duration::from_secs(60),
@@ -115,6 +119,7 @@ const FULL: Size = Size {
 
 const QUICK: Size = Size {
     warm_up: Duration::from_secs(1),
+    warm_up_max: Duration::from_secs(1),
     time: Duration::from_millis(1_500),
     requests_max: 50_000,
     idle: Duration::from_secs(3),
@@ -139,8 +144,9 @@ impl Plan {
         if let Some(shape) = self.image_shape {
             return stages::image::print_shape(shape);
         }
+        let stages = if self.only.is_empty() { Stage::value_variants() } else { &self.only };
         if self.write {
-            report::check_papers()?;
+            pages::check(stages)?;
         }
         let subjects = self.subject.subjects();
         let site = Site::new(&self.yakt, &self.kafka_libs)?;
@@ -152,9 +158,31 @@ impl Plan {
         let mut size = if self.quick { QUICK } else { FULL };
         size.steady = self.steady.map_or(size.steady, Duration::from_mins);
         let runs = self.runs.unwrap_or(if self.quick { 1 } else { RUNS });
-        let stages = if self.only.is_empty() { Stage::value_variants() } else { &self.only };
+        let mut is_complete = true;
+        for (section, stages) in pages::by_section(stages) {
+            let (text, sheet) = self.measure(&stages, runs, &site, &size).await?;
+            println!("{text}");
+            if self.write {
+                pages::write(section, &text, &sheet)?;
+            }
+            is_complete &= sheet.troubles().is_empty();
+        }
+        ensure!(is_complete, "not everything could be measured");
+        Ok(())
+    }
+
+    /// Runs these stages so many times. Returns their figures, as Markdown and as values.
+    async fn measure(
+        &self,
+        stages: &[Stage],
+        runs: u32,
+        site: &Site,
+        size: &Size,
+    ) -> Result<(String, Sheet)> {
+        let subjects = self.subject.subjects();
         let (began, mut sheet, mut machine) =
             (Instant::now(), Sheet::new(subjects), Machine::look(&self.kafka_libs));
+        let mut text = String::new();
         for run in 1..=runs {
             let mut turns = subjects.to_vec();
             if run % 2 == 0 {
@@ -162,19 +190,13 @@ impl Plan {
             }
             for stage in stages {
                 eprintln!("run {run} of {runs}: {}", stage.about());
-                stages::measure(*stage, run, &turns, &site, &size, &mut sheet).await;
+                stages::measure(*stage, run, &turns, site, size, &mut sheet).await;
                 machine.look_again();
+                text = report::markdown(&sheet, &machine, run, began.elapsed());
                 // Should this program end early, here is what it knew.
-                let so_far = report::markdown(&sheet, &machine, run, began.elapsed());
-                std::fs::write(site.work().join("table.md"), so_far)?;
+                std::fs::write(site.work().join("table.md"), &text)?;
             }
         }
-        let text = report::markdown(&sheet, &machine, runs, began.elapsed());
-        println!("{text}");
-        if self.write {
-            report::write(&text, &sheet)?;
-        }
-        ensure!(sheet.troubles().is_empty(), "not everything could be measured");
-        Ok(())
+        Ok((text, sheet))
     }
 }

@@ -1,33 +1,16 @@
 //! What was measured, as Markdown.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
-
-use crate::chart;
 use crate::figures::{self, Better, Figure, TABLE};
-use crate::growth::{self, GROWTHS};
+use crate::growth;
 use crate::process::Machine;
 use crate::stats::median;
 use crate::subject::Subject;
 
-/// Where `--write` writes everything.
-const PAPER: &str = "docs/benchmarks.md";
-/// The newest table stands between these two.
-const TABLE_BEGINS: &str = "<!-- table: written by scripts/bench --write -->";
-const TABLE_ENDS: &str = "<!-- end of table -->";
-
-/// Where the pictures are, beside the paper.
-const CHARTS: &str = "charts";
-/// Where it writes the table that a newcomer reads.
-const README: &str = "README.md";
-const README_BEGINS: &str = "<!-- figures: written by scripts/bench --write -->";
-const README_ENDS: &str = "<!-- end of figures -->";
-
-/// The figures of that table: what a newcomer asks first.
-const IN_README: &[&str] = &["idle.rss", "scale.1m.restart", "failover.kill.p90"];
+/// Where the charts are, beside `docs/benchmarks.md`.
+pub(crate) const CHARTS: &str = "charts";
 
 /// All values of all figures, one for each run of each subject (several for the floor).
 pub(crate) struct Sheet {
@@ -77,7 +60,8 @@ impl Sheet {
         self.of(subject, key).last().copied().unwrap_or(f64::NAN)
     }
 
-    fn of(&self, subject: Subject, key: &str) -> Vec<f64> {
+    /// The values of all runs.
+    pub(crate) fn of(&self, subject: Subject, key: &str) -> Vec<f64> {
         let mine = self.values.iter().filter(|it| it.0 == subject && it.1 == key);
         mine.map(|it| it.2).collect()
     }
@@ -105,8 +89,7 @@ pub(crate) fn markdown(sheet: &Sheet, machine: &Machine, runs: u32, took: Durati
         took.as_secs(),
         machine.versions,
     );
-    let every: Vec<&str> = TABLE.iter().map(|figure| figure.key).collect();
-    table(&mut text, sheet, &every, CHARTS, true);
+    table(&mut text, sheet);
     growth::tables(&mut text, sheet, CHARTS);
     verdicts(&mut text, sheet);
     for remark in &sheet.remarks {
@@ -118,11 +101,9 @@ pub(crate) fn markdown(sheet: &Sheet, machine: &Machine, runs: u32, took: Durati
     text
 }
 
-/// A table of these figures, as far as they were measured; `charts` is the way to their pictures.
-/// The targets are for contributors.
-fn table(text: &mut String, sheet: &Sheet, keys: &[&str], charts: &str, with_targets: bool) {
-    let is_measured =
-        |subject: &Subject| keys.iter().any(|key| !sheet.of(*subject, key).is_empty());
+/// A table of all figures that were measured.
+fn table(text: &mut String, sheet: &Sheet) {
+    let is_measured = |subject: &Subject| sheet.values.iter().any(|it| it.0 == *subject);
     let subjects: Vec<Subject> = sheet.subjects.iter().copied().filter(is_measured).collect();
     let others = subjects.iter().filter(|it| **it != Subject::Yakt);
     let others: Vec<Subject> = others.copied().collect();
@@ -131,22 +112,16 @@ fn table(text: &mut String, sheet: &Sheet, keys: &[&str], charts: &str, with_tar
     head.extend(subjects.iter().map(|it| it.name().to_owned()));
     if compares {
         head.extend(others.iter().map(|it| format!("× {}", it.name())));
-        if with_targets {
-            head.push("target".to_owned());
-        }
+        head.push("target".to_owned());
     }
     row(text, &head);
     row(text, &vec!["---".to_owned(); head.len()]);
-    for key in keys {
-        if sheet.values.iter().any(|it| it.1 == *key) {
-            let figure = figures::find(key);
-            let mut cells = cells(sheet, figure, &subjects, &others, compares);
-            if compares && figure.better != Better::Neither {
-                cells[0] = format!("[{}]({charts}/{key}.svg)", cells[0]);
-            }
-            cells.truncate(head.len());
-            row(text, &cells);
+    for figure in TABLE.iter().filter(|figure| sheet.values.iter().any(|it| it.1 == figure.key)) {
+        let mut cells = cells(sheet, figure, &subjects, &others, compares);
+        if compares && figure.better != Better::Neither {
+            cells[0] = format!("[{}]({CHARTS}/{}.svg)", cells[0], figure.key);
         }
+        row(text, &cells);
     }
 }
 
@@ -166,7 +141,8 @@ fn verdicts(text: &mut String, sheet: &Sheet) {
     }
 }
 
-fn cells(
+/// The name of a figure, its values, and with `compares` its ratios and its target.
+pub(crate) fn cells(
     sheet: &Sheet,
     figure: &Figure,
     subjects: &[Subject],
@@ -222,62 +198,6 @@ fn target(figure: &Figure, mine: f64) -> String {
 
 fn row(text: &mut String, cells: &[String]) {
     let _ = writeln!(text, "| {} |", cells.join(" | "));
-}
-
-/// Puts the table into the paper in place of the last one, and the short table into README.
-pub(crate) fn write(text: &str, sheet: &Sheet) -> Result<()> {
-    let paper = in_place(PAPER, TABLE_BEGINS, TABLE_ENDS, text)?;
-    let mut short = String::new();
-    table(&mut short, sheet, IN_README, &format!("docs/{CHARTS}"), false);
-    let readme = in_place(README, README_BEGINS, README_ENDS, &short)?;
-    std::fs::write(path(PAPER), paper)?;
-    std::fs::write(path(README), readme)?;
-    draw_charts(sheet)
-}
-
-/// Whether everything is in place for [`write`], before half an hour is spent.
-pub(crate) fn check_papers() -> Result<()> {
-    in_place(PAPER, TABLE_BEGINS, TABLE_ENDS, "")?;
-    in_place(README, README_BEGINS, README_ENDS, "")?;
-    Ok(())
-}
-
-/// A picture of each figure that compares.
-fn draw_charts(sheet: &Sheet) -> Result<()> {
-    let directory = path("docs").join(CHARTS);
-    // None of those remains that tell of another run.
-    std::fs::remove_dir_all(&directory).ok();
-    std::fs::create_dir_all(&directory)?;
-    for figure in TABLE.iter().filter(|it| it.better != Better::Neither) {
-        let values = sheet.subjects.iter();
-        let values = values.map(|subject| (subject.name(), sheet.of(*subject, figure.key)));
-        let values: Vec<_> = values.filter(|(_, values)| !values.is_empty()).collect();
-        if !values.is_empty() {
-            let file = directory.join(format!("{}.svg", figure.key));
-            std::fs::write(file, chart::draw(figure, &values))?;
-        }
-    }
-    for growth in GROWTHS {
-        if let Some(picture) = growth::draw(growth, sheet) {
-            std::fs::write(directory.join(format!("{}.svg", growth.key)), picture)?;
-        }
-    }
-    Ok(())
-}
-
-/// A file with this text between two marks of it.
-fn in_place(file: &str, begins: &str, ends: &str, text: &str) -> Result<String> {
-    let old = std::fs::read_to_string(path(file)).with_context(|| file.to_owned())?;
-    let parts = old.split_once(begins).and_then(|(before, rest)| {
-        let (_, after) = rest.split_once(ends)?;
-        Some((before, after))
-    });
-    let (before, after) = parts.with_context(|| format!("{file}: the marks are gone"))?;
-    Ok(format!("{before}{begins}\n\n{text}\n{ends}{after}"))
-}
-
-fn path(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
 /// The day, as people write it.

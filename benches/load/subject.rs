@@ -26,7 +26,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// After SIGTERM, before SIGKILL.
 const STOP_PATIENCE: Duration = Duration::from_secs(20);
 /// What kafka-server-start.sh gives a controller.
-const JVM: &[&str] = &[
+pub(crate) const JVM: &[&str] = &[
     "-Xmx1G",
     "-Xms1G",
     "-server",
@@ -96,7 +96,8 @@ impl Site {
         Command::new(&self.yakt)
     }
 
-    fn java(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
+    /// A Java program with the jars of Apache Kafka. [`configure_logging`] must have prepared the directory.
+    pub(crate) fn java(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
         let mut command = Command::new("java");
         let log4j =
             format!("-Dlog4j2.configurationFile={}", directory.join("log4j2.yaml").display());
@@ -197,7 +198,7 @@ impl<'a> Cluster<'a> {
             std::fs::remove_dir_all(directory)?;
         }
         std::fs::create_dir_all(directory)?;
-        std::fs::write(directory.join("log4j2.yaml"), LOG4J)?;
+        configure_logging(directory)?;
         std::fs::write(&properties, self.properties(node))?;
         let mut command = match self.subject {
             Subject::Yakt => {
@@ -230,7 +231,7 @@ impl<'a> Cluster<'a> {
     /// What Kafka's kafka-dump-log says of a file of the metadata log.
     pub(crate) fn dump(&self, file: &Path) -> Result<String> {
         let directory = file.parent().context("a file without directory")?;
-        std::fs::write(directory.join("log4j2.yaml"), LOG4J)?;
+        configure_logging(directory)?;
         let main_class = "org.apache.kafka.tools.DumpLogSegments";
         let mut java = self.site.java(directory, main_class, &["-Xmx256m"]);
         java.args(["--cluster-metadata-decoder", "--files"]).arg(file);
@@ -433,8 +434,13 @@ fn cluster_id() -> String {
     }
 }
 
+/// Writes the file that makes Kafka's programs log only warnings and errors.
+pub(crate) fn configure_logging(directory: &Path) -> Result<()> {
+    Ok(std::fs::write(directory.join("log4j2.yaml"), LOG4J)?)
+}
+
 /// What a command prints that is over soon and must succeed.
-fn output(command: &mut Command) -> Result<String> {
+pub(crate) fn output(command: &mut Command) -> Result<String> {
     let done = command.output()?;
     let printed = String::from_utf8_lossy(&done.stdout).into_owned();
     let errors = String::from_utf8_lossy(&done.stderr);

@@ -58,7 +58,8 @@ impl Tool {
         Ok(self.process.try_wait()?.is_some())
     }
 
-    fn said(&self) -> Result<String> {
+    /// What it has printed so far.
+    pub(crate) fn said(&self) -> Result<String> {
         Ok(std::fs::read_to_string(&self.log)?)
     }
 }

@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const REST: Duration = Duration::from_secs(1);
 
 /// What docs/operate.md recommends where the controllers are close to each other and their disks are quick.
-const LAN: &str = "controller.quorum.election.timeout.ms=180\n";
+/// Without crash detection a killed leader is replaced after the timeout, like one whose host has lost power.
+const LAN: &str = "controller.quorum.election.timeout.ms=180\nyakt.crash.detection.enable=false\n";
 /// Load is kept up for so long at a time.
 const PIECE: Duration = Duration::from_secs(4);
 

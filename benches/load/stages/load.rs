@@ -1,8 +1,8 @@
-//! Small writes against one controller, and against the leader of three, after a warm-up.
+//! Small writes against one controller, and against the leader of three: just started, and warm.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use kafka_protocol::protocol::Request;
@@ -16,11 +16,14 @@ use crate::pressure::{Felt, Job, Pressure, press};
 use crate::process;
 use crate::report::Sheet;
 use crate::subject::{Cluster, Site, Subject, quorum_state};
+use crate::warm_up::WarmUp;
 
 /// The names of these topics begin above those that others have made.
 const FIRST_NUMBER: u64 = 1 << 32;
 /// So many requests are the unit in which processor time is told.
 const UNIT: f64 = 10_000.0;
+/// A round of the warm-up has four loads of this length.
+const WARM_UP_LOAD: Duration = Duration::from_secs(1);
 
 /// One controller.
 pub(super) async fn measure(
@@ -32,9 +35,11 @@ pub(super) async fn measure(
     let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, size).await?;
     let allocate = Allocate(fleet.broker(0));
-    let half = size.warm_up / 2;
-    bench.press(64, 1, half, ONE).await?;
-    bench.press(64, 1, half, allocate).await?;
+    let started = bench.press(1, 1, size.time, ONE).await?;
+    sheet.note(subject, "create.1.cold", started.felt.latencies.ms(0.5));
+    let started = bench.press(1, 1, size.time / 2, allocate).await?;
+    sheet.note(subject, "allocate.1.cold", started.felt.latencies.ms(0.5));
+    sheet.note(subject, "load.warm_up", bench.warm_up(allocate).await?.as_secs_f64());
 
     let way = floor::measure_way(site.work(), size.syncs, Duration::ZERO, 0)?;
     sheet.note(subject, "floor.way", way.ms(0.5));
@@ -70,9 +75,10 @@ pub(super) async fn measure_three(
     size: &Size,
     sheet: &mut Sheet,
 ) -> Result<()> {
-    let (mut cluster, _fleet) = Cluster::with_fleet(site, subject, 3, "", BROKERS).await?;
+    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 3, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, size).await?;
-    bench.press(64, 1, size.warm_up, ONE).await?;
+    let warm_up = bench.warm_up(Allocate(fleet.broker(0))).await?;
+    sheet.note(subject, "three.warm_up", warm_up.as_secs_f64());
     let way = floor::measure_way(site.work(), size.syncs, Duration::ZERO, 2)?;
     sheet.note(subject, "floor.way.three", way.ms(0.5));
     let pressed = bench.press(1, 1, size.time, ONE).await?;
@@ -133,6 +139,21 @@ impl Bench {
     pub(super) async fn elections(&self) -> Result<f64> {
         let now = quorum_state(&self.address).await?;
         Ok(f64::from(now.leader_epoch - self.epoch))
+    }
+
+    /// Alternates between many and single writes until the latency of single writes has stopped falling. Returns how
+    /// long that took.
+    async fn warm_up(&self, allocate: Allocate) -> Result<Duration> {
+        let (began, mut progress) = (Instant::now(), WarmUp::default());
+        while !progress.is_warm() && began.elapsed() < self.size.warm_up_max {
+            // Few connections create topics, since each topic stays and makes snapshots larger.
+            self.press(4, 1, WARM_UP_LOAD, ONE).await?;
+            self.press(64, 1, WARM_UP_LOAD, allocate).await?;
+            let created = self.press(1, 1, WARM_UP_LOAD, ONE).await?.felt.latencies;
+            let allocated = self.press(1, 1, WARM_UP_LOAD, allocate).await?.felt.latencies;
+            progress.note_round(&[created.ms(0.5), allocated.ms(0.5)]);
+        }
+        Ok(began.elapsed())
     }
 
     /// Keeps so many connections busy with so many requests each.

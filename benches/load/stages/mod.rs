@@ -1,6 +1,7 @@
 //! What is done to each subject. A stage that fails for one subject leaves a note in its place.
 
 mod backup;
+mod broker_crash;
 mod failover;
 mod fencing;
 mod heartbeats;
@@ -62,7 +63,9 @@ pub(crate) enum Stage {
     Hostile,
     /// Three controllers, whose leader is killed, or stopped
     Failover,
-    /// The same with the times of a LAN, after steady load
+    /// A stock broker is killed while a producer writes to it
+    BrokerCrash,
+    /// Three controllers with the timeouts of a LAN: steady load, then elections by timeout
     Lan,
     /// A million partitions backed up beside a load, and brought back
     Backup,
@@ -85,8 +88,9 @@ impl Stage {
         match (self, subject) {
             (Self::Idle, Subject::Yakt | Subject::Apache) => is_first,
             (Self::Switch, Subject::Yakt) => is_first,
+            (Self::Load, Subject::Apache) => is_first,
             (_, Subject::Yakt) | (Self::Load | Self::Propagate, _) => true,
-            (Self::Three, _) => is_first,
+            (Self::Three, _) | (Self::BrokerCrash, Subject::Apache) => is_first,
             (_, Subject::Tuned) | (Self::Image | Self::History | Self::Lan, _) => false,
             (Self::Backup | Self::Switch, _) => false,
             (Self::Scale | Self::Heartbeats | Self::Locked | Self::Fencing | Self::Failover, _) => {
@@ -134,7 +138,7 @@ async fn measure_one(
     size: &Size,
     sheet: &mut Sheet,
 ) -> Result<()> {
-    if !matches!(stage, Stage::Image | Stage::Failover | Stage::Lan) {
+    if !matches!(stage, Stage::Image | Stage::Failover | Stage::BrokerCrash | Stage::Lan) {
         let floor = floor::measure(site.work(), size.syncs, Duration::ZERO)?;
         sheet.note(subject, "floor.p50", floor.ms(0.5));
         sheet.note(subject, "floor.p99", floor.ms(0.99));
@@ -152,6 +156,7 @@ async fn measure_one(
         Stage::Locked => locked::measure(subject, site, size, sheet).await,
         Stage::Hostile => hostile::measure(subject, site, size, sheet).await,
         Stage::Failover => failover::measure(subject, site, size, sheet).await,
+        Stage::BrokerCrash => broker_crash::measure(subject, site, sheet).await,
         Stage::Lan => failover::measure_lan(site, size, sheet).await,
         Stage::Backup => backup::measure(site, size, sheet).await,
         Stage::Switch => switch::measure(site, sheet).await,

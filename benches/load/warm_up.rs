@@ -1,0 +1,30 @@
+//! Decides when a controller is warm: when the latency of single writes has stopped falling.
+
+/// A latency has fallen if it is below this share of the lowest one so far.
+const FALLEN: f64 = 0.97;
+/// A controller is warm after so many rounds in which no latency has fallen.
+const STEADY_ROUNDS: usize = 4;
+
+/// The lowest latency of each kind of request, round by round.
+#[derive(Default)]
+pub(crate) struct WarmUp {
+    lowest: Vec<f64>,
+    steady_rounds: usize,
+}
+
+impl WarmUp {
+    /// Notes the latencies of a round, always in the same order.
+    pub(crate) fn note_round(&mut self, latencies: &[f64]) {
+        self.lowest.resize(latencies.len(), f64::INFINITY);
+        self.steady_rounds += 1;
+        for (lowest, latency) in self.lowest.iter_mut().zip(latencies) {
+            if *latency < *lowest * FALLEN {
+                (*lowest, self.steady_rounds) = (*latency, 0);
+            }
+        }
+    }
+
+    pub(crate) fn is_warm(&self) -> bool {
+        self.steady_rounds >= STEADY_ROUNDS
+    }
+}
