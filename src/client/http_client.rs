@@ -1,10 +1,8 @@
 //! A client for a node's HTTP listener, with the login that the listener requires.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::io::Write;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +17,10 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::kafka_client;
-use crate::ids::{Endpoint, is_loopback};
+use crate::ids::Endpoint;
 use crate::security::{ConnectionSecurity, LoginTokenSource};
-use crate::settings::Settings;
-use crate::settings::listener_security;
-use crate::settings::listener_security::ListenerSecurityKeys;
-use crate::settings::listeners::{HttpListener, parse_http};
-use crate::settings::sasl::{LoginCredentials, OutboundLogin};
+use crate::settings::listeners::HttpListener;
+use crate::settings::sasl::LoginCredentials;
 
 /// Timeout of a connection attempt.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
@@ -43,7 +37,7 @@ pub struct HttpClient {
 }
 
 /// How to log in, besides a certificate.
-enum HttpClientCredentials {
+pub(super) enum HttpClientCredentials {
     Password(LoginCredentials),
     Token(Arc<LoginTokenSource>),
     /// The token of a service account.
@@ -67,48 +61,13 @@ impl fmt::Display for HttpClient {
 }
 
 impl HttpClient {
-    /// The listener at `http://host:port` (or `host:port`, or https), by default the first one of these
-    /// settings. `login`: a file as Kafka's tools take it for `--command-config`, with the certificates that
-    /// https needs, and the user or the token.
-    pub fn at(address: Option<&str>, login: Option<&Path>, here: &Settings) -> Result<Self> {
-        let listeners = match address {
-            Some(address) if address.contains("://") => parse_http(address),
-            Some(address) => parse_http(&format!("http://{address}")),
-            None => Ok(here.yakt_http_listeners.clone()),
-        };
-        let listener = listeners.map_err(anyhow::Error::msg)?.into_iter().next();
-        let mut listener = listener.context("this node has no HTTP listener")?;
-        if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
-            "localhost".clone_into(&mut listener.host);
-        }
-        let mut keys = match login {
-            Some(login) => kafka_client::client_security(&kafka_client::read_properties(login)?)?.1,
-            None => ListenerSecurityKeys {
-                tls: here.yakt_http_tls.clone(),
-                sasl: listener_security::of_broker(&here.given).map_err(anyhow::Error::msg)?.1.sasl,
-            },
-        };
-        keys.tls = keys.tls.filter(|_| listener.is_tls);
-        ensure!(
-            keys.tls.is_some() || !listener.is_tls,
-            "{listener} uses TLS: name a properties file with a trust store as --command-config"
-        );
-        // Over plain HTTP others could read the credentials, and the node would refuse them.
-        let is_private = listener.is_tls || is_loopback(&listener.host);
-        let proof = HttpClientCredentials::find(&keys).transpose()?.filter(|_| is_private);
-        let tls = ListenerSecurityKeys { tls: keys.tls, sasl: None };
-        Ok(Self { security: ConnectionSecurity::to_dial(String::new(), &tls)?, listener, proof })
-    }
-
-    /// A client for the Kubernetes API. `keys` are Kafka's `ssl.*` keys for it.
-    pub(super) fn for_kubernetes(
+    /// A client that connects with `security`, and logs in with `proof`.
+    pub(super) fn new(
         listener: HttpListener,
-        keys: &BTreeMap<String, String>,
-        token: Vec<u8>,
-    ) -> Result<Self> {
-        let (name, guard) = kafka_client::client_security(keys)?;
-        let proof = Some(HttpClientCredentials::ServiceAccount(token));
-        Ok(Self { security: ConnectionSecurity::to_dial(name, &guard)?, listener, proof })
+        security: ConnectionSecurity,
+        proof: Option<HttpClientCredentials>,
+    ) -> Self {
+        Self { listener, security, proof }
     }
 
     /// Sends a GET request. A refusal becomes an error with its reason.
@@ -163,16 +122,6 @@ impl HttpClient {
 }
 
 impl HttpClientCredentials {
-    fn find(keys: &ListenerSecurityKeys) -> Option<Result<Self>> {
-        match keys.sasl.as_ref()?.outbound.as_ref()? {
-            OutboundLogin::Password(_, login) => Some(Ok(Self::Password(login.clone()))),
-            OutboundLogin::Token(_) => {
-                let dialling = ConnectionSecurity::to_dial(String::new(), keys);
-                dialling.map(|it| it.at("").tokens.map(Self::Token)).transpose()
-            }
-        }
-    }
-
     async fn header(&self) -> Result<Vec<u8>> {
         Ok(match self {
             Self::Password(LoginCredentials { username, password }) => {

@@ -2,6 +2,7 @@
 
 pub mod single_controller_connection;
 pub mod http_client;
+mod configure_http_client;
 pub mod kafka_client;
 pub mod read_kubernetes_secrets;
 pub mod log_fetcher;

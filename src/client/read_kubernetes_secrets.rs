@@ -15,8 +15,10 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use serde_json::Value;
 
-use super::http_client::{HttpClient, HttpStatusError};
+use super::http_client::{HttpClient, HttpClientCredentials, HttpStatusError};
+use crate::security::ConnectionSecurity;
 use crate::settings::config_providers::kubernetes::{ObjectKind, ObjectReference};
+use crate::settings::listener_security;
 use crate::settings::listeners::HttpListener;
 use crate::text_normalization;
 
@@ -67,10 +69,12 @@ impl KubernetesApi {
             ("ssl.truststore.type", "PEM".to_owned()),
             ("ssl.truststore.location", file("KUBERNETES_CERTS_CA_FILE", "ca.crt")),
         ];
-        let keys = keys.map(|(key, value)| (key.to_owned(), value)).into();
+        let keys = BTreeMap::from(keys.map(|(key, value)| (key.to_owned(), value)));
         let listener = HttpListener { is_tls: true, ..HttpListener::plain(&host, port) };
-        let client = HttpClient::for_kubernetes(listener, &keys, token.into_bytes())?;
-        Ok(Self { client, namespace })
+        let (name, keys) = listener_security::of_client(&keys).map_err(anyhow::Error::msg)?;
+        let security = ConnectionSecurity::to_dial(name, &keys)?;
+        let token = HttpClientCredentials::ServiceAccount(token.into_bytes());
+        Ok(Self { client: HttpClient::new(listener, security, Some(token)), namespace })
     }
 
     async fn read(&self, object: &ObjectReference) -> Result<BTreeMap<String, String>> {

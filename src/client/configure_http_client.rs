@@ -1,0 +1,62 @@
+//! Configures an [`HttpClient`] for a command: the listener, TLS and the login, from the command's options or
+//! the node's settings.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::http_client::{HttpClient, HttpClientCredentials};
+use super::kafka_client;
+use crate::ids::is_loopback;
+use crate::security::ConnectionSecurity;
+use crate::settings::listener_security::ListenerSecurityKeys;
+use crate::settings::listeners::parse_http;
+use crate::settings::sasl::OutboundLogin;
+use crate::settings::{Settings, listener_security};
+
+impl HttpClient {
+    /// The listener at `http://host:port` (or `host:port`, or https), by default the first one of these
+    /// settings. `login`: a file as Kafka's tools take it for `--command-config`, with the certificates that
+    /// https needs, and the user or the token.
+    pub fn at(address: Option<&str>, login: Option<&Path>, here: &Settings) -> Result<Self> {
+        let listeners = match address {
+            Some(address) if address.contains("://") => parse_http(address),
+            Some(address) => parse_http(&format!("http://{address}")),
+            None => Ok(here.yakt_http_listeners.clone()),
+        };
+        let listener = listeners.map_err(anyhow::Error::msg)?.into_iter().next();
+        let mut listener = listener.context("this node has no HTTP listener")?;
+        if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
+            "localhost".clone_into(&mut listener.host);
+        }
+        let mut keys = match login {
+            Some(login) => kafka_client::client_security(&kafka_client::read_properties(login)?)?.1,
+            None => ListenerSecurityKeys {
+                tls: here.yakt_http_tls.clone(),
+                sasl: listener_security::of_broker(&here.given).map_err(anyhow::Error::msg)?.1.sasl,
+            },
+        };
+        keys.tls = keys.tls.filter(|_| listener.is_tls);
+        ensure!(
+            keys.tls.is_some() || !listener.is_tls,
+            "{listener} uses TLS: name a properties file with a trust store as --command-config"
+        );
+        // Over plain HTTP others could read the credentials, and the node would refuse them.
+        let is_private = listener.is_tls || is_loopback(&listener.host);
+        let proof = HttpClientCredentials::find(&keys).transpose()?.filter(|_| is_private);
+        let tls = ListenerSecurityKeys { tls: keys.tls, sasl: None };
+        Ok(Self::new(listener, ConnectionSecurity::to_dial(String::new(), &tls)?, proof))
+    }
+}
+
+impl HttpClientCredentials {
+    fn find(keys: &ListenerSecurityKeys) -> Option<Result<Self>> {
+        match keys.sasl.as_ref()?.outbound.as_ref()? {
+            OutboundLogin::Password(_, login) => Some(Ok(Self::Password(login.clone()))),
+            OutboundLogin::Token(_) => {
+                let dialling = ConnectionSecurity::to_dial(String::new(), keys);
+                dialling.map(|it| it.at("").tokens.map(Self::Token)).transpose()
+            }
+        }
+    }
+}
