@@ -34,9 +34,9 @@ use crate::time_and_random::Ticks;
 
 use super::authorization;
 use super::context::WireContext;
-use super::identify_controller_by_certificate::Voters;
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
+use super::voter_endpoints::VoterEndpoints;
 
 /// Host names of voters are resolved again after this time, when a connection comes from another address.
 const RESOLVED_EVERY_MS: i64 = 1_000;
@@ -122,7 +122,7 @@ impl ControllerAccess {
 
     fn origin(&self, context: &WireContext, session: &ClientSession) -> Origin {
         let Ok(address) = session.who().host.parse::<IpAddr>() else { return Origin::Other };
-        let mut voters = Voters::of(&context.published.borrow(), &context.settings);
+        let mut voters = VoterEndpoints::of(&context.published.borrow(), &context.settings);
         if session.login_role().is_none() {
             // Every client may come from a load balancer among the servers to join.
             voters.to_join.clear();

@@ -10,15 +10,13 @@ use std::pin::Pin;
 
 use rustls::pki_types::CertificateDer;
 
-use crate::feed::PublishedState;
-use crate::ids::Endpoint;
 use crate::security::{ClientKey, ConnectionSecurity, ListenerSecurity};
-use crate::settings::Settings;
 use crate::settings::listeners::join;
 
 use super::dispatch::Dispatcher;
 use super::frame::PEER_KEY_MIN;
 use super::session::ClientSession;
+use super::voter_endpoints::VoterEndpoints;
 
 /// What is known about a client's key.
 pub(super) struct ControllerCheck {
@@ -58,7 +56,7 @@ impl ControllerCheck {
             return None;
         }
         self.is_asked = true;
-        let voters = Voters::of(&dispatcher.context.published.borrow(), settings);
+        let voters = VoterEndpoints::of(&dispatcher.context.published.borrow(), settings);
         let security: ConnectionSecurity = dispatcher.security.clone();
         let all = [voters.known, voters.to_join].concat();
         Some(Box::pin(security.look_for_holder(self.key.clone(), all)))
@@ -71,8 +69,10 @@ impl ControllerCheck {
         session: &mut ClientSession,
         dispatcher: &Dispatcher,
     ) -> bool {
-        let voters =
-            Voters::of(&dispatcher.context.published.borrow(), &dispatcher.context.settings);
+        let voters = VoterEndpoints::of(
+            &dispatcher.context.published.borrow(),
+            &dispatcher.context.settings,
+        );
         let whose = match listener.has_key(&self.key) {
             true => Some("this node".to_owned()),
             false => {
@@ -86,37 +86,5 @@ impl ControllerCheck {
         session.set_controller();
         dispatcher.rejections.note_controller(session, &whose, &dispatcher.context.settings);
         true
-    }
-}
-
-/// Where the other controllers are. Of `controller.quorum.bootstrap.servers` none counts once a voter is known: one may be
-/// a load balancer, which every client can come from.
-pub(super) struct Voters {
-    known: Vec<Vec<Endpoint>>,
-    /// The configured controllers, as long as this node knows no voter. They may only add it to their quorum.
-    pub(super) to_join: Vec<Vec<Endpoint>>,
-}
-
-impl Voters {
-    /// The hosts of all of them.
-    pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.known.iter().chain(&self.to_join).flatten().map(|endpoint| &*endpoint.host)
-    }
-
-    pub(super) fn of(published: &PublishedState, settings: &Settings) -> Self {
-        let committed = &published.quorum.voters;
-        let is_empty = committed.is_empty();
-        let voters = if is_empty { &settings.initial_voters } else { &**committed };
-        let others = voters.iter().filter(|it| it.id != settings.node_id);
-        let mut known: Vec<Vec<Endpoint>> = others.map(|it| it.endpoints.clone()).collect();
-        let at = |host: &String, port: u16| {
-            vec![Endpoint { name: String::new(), host: host.clone(), port }]
-        };
-        let configured = settings.controller_quorum_voters.iter();
-        let configured = configured.filter(|(id, ..)| *id != settings.node_id);
-        known.extend(configured.map(|(_, host, port)| at(host, *port)));
-        let joins = is_empty && (known.is_empty() || settings.log_was_lost);
-        let servers = settings.controller_quorum_bootstrap_servers.iter().filter(|_| joins);
-        Self { known, to_join: servers.map(|(host, port)| at(host, *port)).collect() }
     }
 }

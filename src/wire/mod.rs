@@ -10,6 +10,7 @@
 //! | [`connection`] | bytes to frames, frames to requests, responses in order to bytes |
 //! | [`authentication`] [`pre_auth_responses`] [`session`] | authentication, and the principal of the connection |
 //! | [`identify_controller_by_certificate`] | whether the client is another controller, by the key of its certificate |
+//! | [`voter_endpoints`] | the endpoints of the other voters, to recognize their connections |
 //! | [`frame`] | length prefix, request and response headers |
 //! | [`dispatch`] [`request_parsing`] | finds the API and its handler |
 //! | [`read_requests`] [`auto_create_missing_topics`] | answers from the published state; automatic creation of topics |
@@ -31,6 +32,7 @@ mod rejection_log;
 pub mod connection;
 pub mod broker_watch;
 mod identify_controller_by_certificate;
+mod voter_endpoints;
 mod authorize_controller_requests;
 pub mod dispatch;
 pub mod context;
