@@ -139,7 +139,7 @@ enum Command {
     ///
     /// Shows the differences between the backup and the current metadata, and with --yes restores the selected
     /// objects. Objects created since the backup are kept. If all controllers are lost, create a new one from the
-    /// backup with take-over.
+    /// backup with yakt recover.
     Restore(restore::RestoreArgs),
     /// Export the metadata of a stopped node in Kafka's file formats.
     Export(export::ExportArgs),
