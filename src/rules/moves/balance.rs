@@ -15,6 +15,9 @@ const TOLERANCE_PART: u64 = 20;
 const TOLERANCE_BYTES_MIN: u64 = 1_000_000;
 /// Most passes over all measures. A pass without a move ends the plan earlier.
 const PASSES_MAX: usize = 16;
+/// Most brokers of a rack that are tried for one replica. A partition that is too large for them would otherwise be
+/// offered to all.
+const TRIES_MAX: usize = 8;
 /// 2^32 divided by the golden ratio. Its multiples are spread evenly over the range of `u32`.
 const GOLDEN: u32 = 0x9E37_79B9;
 
@@ -139,7 +142,7 @@ fn rack_repair(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
     let mut levels = 0..if model.partition(partition).is_movable { crowding(from) } else { 0 };
     let to = levels.find_map(|level| {
         let is_allowed = |rack| model.others_in_rack(partition, from, rack) == level;
-        model.lightest(partition, u64::MAX, is_allowed, |it| model.broker(it).has_rack)
+        model.lightest(partition, u64::MAX, usize::MAX, is_allowed, |it| model.broker(it).has_rack)
     });
     Some((from, to?))
 }
@@ -162,7 +165,7 @@ fn even_out_replicas(model: &mut ClusterModel<'_>, measure: Measure, fills: bool
             measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes)
         };
         let limit = if weight == 0 { 0 } else { band.limit(model.load(from, measure), weight) };
-        let to = model.lightest(partition, limit, keeps_spread, keeps_bytes);
+        let to = model.lightest(partition, limit, TRIES_MAX, keeps_spread, keeps_bytes);
         has_moved |= to.is_some();
         to.inspect(|to| model.move_replica(partition, from, *to)).is_some()
     });

@@ -230,11 +230,12 @@ impl<'a> ClusterModel<'a> {
     }
 
     /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
-    /// checks.
+    /// checks. At most `tries_max` brokers of each rack are tried.
     pub(super) fn lightest(
         &self,
         partition: u32,
         mut limit: u64,
+        tries_max: usize,
         is_rack_allowed: impl Fn(usize) -> bool,
         is_broker_allowed: impl Fn(u32) -> bool,
     ) -> Option<u32> {
@@ -247,7 +248,10 @@ impl<'a> ClusterModel<'a> {
             if !is_rack_allowed(rack) {
                 continue;
             }
-            let mut members = self.ranking.racks[rack].iter().take_while(|(load, _)| *load < limit);
+            let mut members = self.ranking.racks[rack]
+                .iter()
+                .take(tries_max)
+                .take_while(|(load, _)| *load < limit);
             let found = members.find(|(_, broker)| {
                 !self.replicas(partition).contains(broker)
                     && self.fits(partition, *broker)

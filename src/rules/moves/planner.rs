@@ -182,8 +182,9 @@ fn destination(
         };
     }
     let mut levels = 0..if needs_new_rack { 1 } else { replicas.len() };
-    let lightest =
-        |level| model.lightest(partition, u64::MAX, |it| others_in(it) == level, |_| true);
+    let lightest = |level| {
+        model.lightest(partition, u64::MAX, usize::MAX, |it| others_in(it) == level, |_| true)
+    };
     levels.find_map(lightest).ok_or_else(|| {
         let mut free = model.destinations().filter(|it| !replicas.contains(it)).peekable();
         if free.peek().is_none() {
