@@ -12,7 +12,7 @@
 //! * A running broker deletes a topic even if the same response restores it (`TopicsDelta.localChanges`). So a broker
 //!   that has missed both the deletion and the restoration gets a snapshot instead of these records.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use crate::ids::{BrokerId, Offset};
@@ -41,7 +41,7 @@ pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Of
         ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
         _ => None,
     });
-    let deleted: HashSet<_> = deleted.collect();
+    let deleted: BTreeSet<_> = deleted.collect();
     let are_all_known = image.complete_since() <= after;
     if are_all_known && deleted.is_empty() {
         return false;
