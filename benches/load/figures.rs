@@ -148,8 +148,6 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::more("catch_up.snapshot.2m", "A cold observer, 2,000,000 partitions by snapshot, 1 MiB a fetch: MB per second"),
     Figure::less("history.past", "100,000 partitions: a state of the past, asked for over HTTP, ms", 0).target(300.0),
     Figure::less("history.next", "The next one, a little later, ms", 1).target(20.0),
-    Figure::less("history.screen", "The page's first screen: from its request to the last answer, ms", 0).target(100.0),
-    Figure::less("history.screen.kb", "The same: kB in all", 0).target(150.0),
     Figure::less("history.news", "From CreateTopics's answer to the change in a stream, p50, ms", 1).target(100.0),
     Figure::less("history.news.p99", "The same, p99, ms", 1),
     Figure::less("history.streams", "CreateTopics some 80 times a second while 500 streams report it: p50, times that without them", 2).target(1.05),

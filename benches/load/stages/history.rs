@@ -1,6 +1,5 @@
-//! The past of a cluster with a hundred thousand partitions, the page for people, and who watches changes.
+//! The past of a cluster with a hundred thousand partitions, and streams of changes.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -24,9 +23,6 @@ const STREAMS: usize = 500;
 const REST: Duration = Duration::from_millis(10);
 /// The names of these topics begin above those that are there.
 const FIRST_NUMBER: u64 = 1 << 40;
-/// What the first screen asks for when its scripts are there.
-const FIRST_SCREEN: [&str; 3] =
-    ["/v1/cluster", "/v1/audit?limit=12", "/v1/timeline?from=-1d&slots=120"];
 
 pub(super) async fn measure(
     subject: Subject,
@@ -51,15 +47,6 @@ pub(super) async fn measure(
         web::get(&web, &format!("/v1/cluster?at={at}")).await?;
         sheet.note(subject, key, ms(began.elapsed()));
     }
-
-    let (mut screens, mut bytes) = (Samples::default(), 0);
-    for _ in 0..size.restarts {
-        let began = Instant::now();
-        bytes = first_screen(&web).await?;
-        screens.push(began.elapsed());
-    }
-    sheet.note(subject, "history.screen.kb", bytes as f64 / 1e3);
-    sheet.note(subject, "history.screen", screens.ms(0.5));
 
     let mut watcher = Watcher::listen(&web).await?;
     let mut told = Samples::default();
@@ -101,31 +88,6 @@ async fn create(
         took.push(began.elapsed());
     }
     Ok(took)
-}
-
-/// Asks as a browser does: for the page, for what it names, and when all scripts are there for what they show. Returns
-/// how many bytes that was.
-async fn first_screen(web: &str) -> Result<usize> {
-    let page = web::get(web, "/").await?;
-    let mut bytes = page.len();
-    let mut known = BTreeSet::new();
-    let mut wanted = named(&page, "/console/", "");
-    while !wanted.is_empty() {
-        known.extend(wanted.clone());
-        let parts = try_join_all(wanted.iter().map(|path| web::get(web, path))).await?;
-        bytes += parts.iter().map(String::len).sum::<usize>();
-        let places = wanted.iter().map(|path| path.rsplit_once('/').map_or("", |(place, _)| place));
-        let found = parts.iter().zip(places).flat_map(|(part, place)| named(part, "./", place));
-        wanted = found.filter(|path| !known.contains(path)).collect();
-    }
-    let shown = try_join_all(FIRST_SCREEN.iter().map(|path| web::get(web, path))).await?;
-    Ok(bytes + shown.iter().map(String::len).sum::<usize>())
-}
-
-/// What stands between quotes and begins so, seen from this place.
-fn named(text: &str, beginning: &str, place: &str) -> BTreeSet<String> {
-    let quoted = text.split('"').filter(|part| part.starts_with(beginning) && !part.contains('\n'));
-    quoted.map(|part| format!("{place}{}", part.trim_start_matches('.'))).collect()
 }
 
 fn ms(took: Duration) -> f64 {

@@ -51,7 +51,7 @@ pub(crate) enum Stage {
     Propagate,
     /// Up to two million partitions: created, held, caught up with, read again
     Scale,
-    /// States of the past, the page for people, and who watches changes
+    /// States of the past, and streams of changes
     History,
     /// Up to a thousand brokers send heartbeats
     Heartbeats,
