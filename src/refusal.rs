@@ -132,12 +132,12 @@ pub fn internal() -> Refusal {
 /// The broker's metadata log has records that were never committed here. If it registered, it would delete
 /// the replicas of topics that are missing here, and so would brokers that follow this log.
 pub fn broker_has_diverged(diverged_broker: &DivergedBroker) -> Refusal {
-    let DivergedBroker { broker, end_offset, last_epoch, divergence_offset: parting, .. } =
+    let DivergedBroker { broker, end_offset, last_epoch, divergence_offset: diverges_at, .. } =
         diverged_broker;
     let broker = broker.0;
     invalid_registration(format!(
         "Broker {broker} is ahead of the controllers: its metadata log ends at offset \
-         {end_offset}, epoch {last_epoch}, and diverges at {parting}. Registration is blocked, \
+         {end_offset}, epoch {last_epoch}, and diverges at {diverges_at}. Registration is blocked, \
          because it would delete topics that are missing here. Are the controllers' real disks \
          mounted, or is this an old copy? Restore the newest disks; or stop broker {broker} and \
          run `yakt let-go -c server.properties` on its host, which lists what it would lose."

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_named_twice_gets_nothing() {
+    fn an_entity_that_is_named_twice_is_refused() {
         let twice = ["user=u request_percentage=1", "user=u request_percentage=2"];
         check(&mut TestCluster::new(), &twice, &[42], &[]);
     }

@@ -26,7 +26,7 @@ use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, broker_changes};
 
 /// The first version with the broker epoch of each ISR member.
-const TELLS_EPOCHS: i16 = 3;
+const ISR_EPOCHS_SINCE: i16 = 3;
 /// Any broker epoch: for older versions, and for leaders that do not know the epoch.
 const ANY_EPOCH: BrokerEpoch = -1;
 
@@ -40,10 +40,10 @@ impl WriteRequest for AlterPartitionRequest {
             return Ok(Decision::answer(AlterPartitionResponse::default()));
         }
         broker_changes::registered(ctx, self.broker_id, self.broker_epoch)?;
-        let electorate = LeaderEligibility::of(ctx);
+        let eligibility = LeaderEligibility::of(ctx);
         let mut records = Vec::new();
         let topics = self.topics.iter().map(|topic| {
-            let answers = alter_topic(self, topic, ctx, &electorate, &mut records);
+            let answers = alter_topic(self, topic, ctx, &eligibility, &mut records);
             alter_partition_response::TopicData::default()
                 .with_topic_id(topic.topic_id)
                 .with_partitions(answers)
@@ -65,14 +65,14 @@ fn alter_topic(
     request: &AlterPartitionRequest,
     topic: &TopicData,
     ctx: &DecisionContext<'_>,
-    electorate: &LeaderEligibility<'_>,
+    eligibility: &LeaderEligibility<'_>,
     records: &mut Vec<Record>,
 ) -> Vec<alter_partition_response::PartitionData> {
     let view = ctx.image.topic(topic.topic_id);
     let mut answers = Vec::with_capacity(topic.partitions.len());
     for wanted in &topic.partitions {
         let outcome = match view {
-            Some(view) => alter(request.broker_id, wanted, view, ctx, electorate, records),
+            Some(view) => alter(request.broker_id, wanted, view, ctx, eligibility, records),
             None => Err(ResponseError::UnknownTopicId),
         };
         answers.push(answer(wanted.partition_index, outcome));
@@ -102,7 +102,7 @@ fn alter(
     wanted: &PartitionData,
     topic: TopicView<'_>,
     ctx: &DecisionContext<'_>,
-    electorate: &LeaderEligibility<'_>,
+    eligibility: &LeaderEligibility<'_>,
     records: &mut Vec<Record>,
 ) -> Result<Partition, ResponseError> {
     if records.len() >= RECORDS_PER_DECISION_MAX {
@@ -115,7 +115,7 @@ fn alter(
     if isr.iter().any(|member| !is_eligible(ctx, member)) {
         return Err(ResponseError::IneligibleReplica);
     }
-    let record = electorate.change(topic, &partition, |change| {
+    let record = eligibility.change(topic, &partition, |change| {
         change.isr = Cow::Owned(isr.iter().map(|member| member.broker_id).collect());
         change.recovering = wanted.leader_recovery_state == 1;
     });
@@ -166,7 +166,7 @@ fn check(
 }
 
 fn wanted_isr(wanted: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
-    if version >= TELLS_EPOCHS {
+    if version >= ISR_EPOCHS_SINCE {
         return Cow::Borrowed(&wanted.new_isr_with_epochs);
     }
     let any_epoch =

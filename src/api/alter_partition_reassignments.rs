@@ -36,7 +36,7 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
         }
         let mut work = Reassignments {
             ctx,
-            electorate: LeaderEligibility::of(ctx),
+            eligibility: LeaderEligibility::of(ctx),
             may_change_size: self.allow_replication_factor_change,
             records: Vec::new(),
             changed: BTreeMap::new(),
@@ -92,7 +92,7 @@ fn unknown(text: String) -> Refusal {
 
 struct Reassignments<'a> {
     ctx: &'a DecisionContext<'a>,
-    electorate: LeaderEligibility<'a>,
+    eligibility: LeaderEligibility<'a>,
     may_change_size: bool,
     records: Vec<Record>,
     /// The partitions after the changes of this request. If a partition is listed again, this state is used.
@@ -155,7 +155,7 @@ impl<'a> Reassignments<'a> {
                 ));
             }
         }
-        Ok(self.electorate.reassign(topic, partition, target))
+        Ok(self.eligibility.reassign(topic, partition, target))
     }
 
     fn cancel(
@@ -167,7 +167,7 @@ impl<'a> Reassignments<'a> {
             let text = "No partition reassignment is in progress.";
             return Err(Refusal::new(ResponseError::NoReassignmentInProgress, text));
         }
-        let may_lose_data = self.electorate.topic(topic).unclean;
+        let may_lose_data = self.eligibility.topic(topic).unclean;
         let end = reassignment::cancel(partition).filter(|end| may_lose_data || !end.unclean);
         let end = end.ok_or_else(|| {
             new_partitions::assignment(format!(
@@ -177,7 +177,7 @@ impl<'a> Reassignments<'a> {
                 partition.index
             ))
         })?;
-        Ok(self.electorate.change(topic, partition, |change| {
+        Ok(self.eligibility.change(topic, partition, |change| {
             change.replicas = end.replicas.into();
             change.isr = end.isr.into();
             change.adding = Vec::new().into();

@@ -33,7 +33,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
         let mut work = Assignment {
             ctx,
             broker,
-            electorate: LeaderEligibility::of(ctx),
+            eligibility: LeaderEligibility::of(ctx),
             records: Vec::new(),
             failed: BTreeSet::new(),
         };
@@ -71,7 +71,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
 struct Assignment<'a> {
     ctx: &'a DecisionContext<'a>,
     broker: &'a BrokerRegistration,
-    electorate: LeaderEligibility<'a>,
+    eligibility: LeaderEligibility<'a>,
     records: Vec<Record>,
     /// Partitions that are now assigned to a directory that is not online.
     failed: BTreeSet<(TopicId, PartitionIndex)>,
@@ -95,7 +95,7 @@ impl Assignment<'_> {
         if !partition.replicas.contains(&self.broker.id) {
             return Err(ResponseError::NotLeaderOrFollower);
         }
-        let record = self.electorate.change(topic, &partition, |change| {
+        let record = self.eligibility.change(topic, &partition, |change| {
             change.directory = Some((self.broker.id, directory));
             change.election = Election::Online;
         });
@@ -109,13 +109,13 @@ impl Assignment<'_> {
     /// Has the effect of a directory failure. As in Kafka, it uses the partitions as they were before the
     /// request, because the records before these change directories only.
     fn leave_failed(&mut self) {
-        let electorate = LeaderEligibility::of(self.ctx).without(self.broker.id);
+        let eligibility = LeaderEligibility::of(self.ctx).without(self.broker.id);
         for (topic_id, index) in &self.failed {
             let Some(view) = self.ctx.view.image.partition(*topic_id, *index) else {
                 continue;
             };
             let partition = view.to_owned();
-            let record = electorate.change(view.topic(), &partition, |change| {
+            let record = eligibility.change(view.topic(), &partition, |change| {
                 change.leave_isr(self.broker.id);
             });
             self.records.extend(record.map(Record::from));

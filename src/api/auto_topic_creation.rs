@@ -57,7 +57,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn what_nobody_decided_on_waits_for_brokers_that_follow_this_log() {
+    fn automatic_creation_waits_for_brokers_that_follow_this_log() {
         let topic = || CreatableTopic::default().with_name(TopicName("new".into()));
         let topics = || vec![topic().with_num_partitions(1).with_replication_factor(1)];
         let is_created = |fixture: &TestCluster| {

@@ -21,7 +21,7 @@ const NOT_LEADER: i16 = ResponseError::NotLeaderOrFollower.code();
 const NOT_COORDINATOR: i16 = ResponseError::NotCoordinator.code();
 
 /// Fills a response that repeats the structure of the request, with an error for each item.
-fn tell_each<T, U: Default>(asked: &[T], rows: &mut Vec<U>, tell: impl Fn(&T, &mut U)) {
+fn fill_each<T, U: Default>(asked: &[T], rows: &mut Vec<U>, tell: impl Fn(&T, &mut U)) {
     rows.extend(asked.iter().map(|asked| {
         let mut row = U::default();
         tell(asked, &mut row);

@@ -27,7 +27,7 @@ use crate::settings::listeners::host_alone;
 use crate::text_normalization;
 
 /// The first version in which `previous_broker_epoch` is set.
-const TELLS_PREVIOUS_EPOCH: i16 = 3;
+const PREVIOUS_EPOCH_SINCE: i16 = 3;
 /// Largest registration, as an encoded record, in bytes. Snapshots keep it long after this incarnation ended.
 /// A thousand features and a thousand log directories fit, which is more than any broker has.
 const REGISTRATION_BYTES_MAX: usize = 64 * 1024;
@@ -286,7 +286,7 @@ fn start(
     record: RegisterBrokerRecord,
     existing: Option<&BrokerRegistration>,
 ) -> Decision<BrokerRegistrationResponse> {
-    let clean = ctx.version >= TELLS_PREVIOUS_EPOCH
+    let clean = ctx.version >= PREVIOUS_EPOCH_SINCE
         && existing.is_some_and(|broker| broker.epoch == request.previous_broker_epoch);
     let decision = Decision::answer(accepted(record.broker_epoch));
     broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, clean))
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_comes_in_while_a_broker_knows_more() {
+    fn registrations_are_refused_while_a_broker_has_diverged() {
         let mut fixture = TestCluster::new().brokers(1).begin();
         let (broker, directory_id) = (BrokerId(3), directory_id(3));
         let diverged_broker = DivergedBroker {

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_keeps_nobody_else_out() {
+    fn invalid_acls_do_not_block_valid_ones() {
         let entries = ["4:3:nope:User/a:3", "2:3:a:nobody:3", "3:4:g:User/a:2", "99:3:a:User/a:3"];
         check(&mut fixture(), &entries, &[42, 42, 0, 42], &["\"g\""]);
     }

@@ -26,12 +26,12 @@ impl WriteRequest for CreateDelegationTokenRequest {
         let owner = named.as_deref().unwrap_or(requester);
         let response = principals(ctx.version, owner, requester);
         if let Err(refusal) = delegation_tokens::check_caller(ctx.caller) {
-            return Ok(Decision::answer(timeless(response, &refusal)));
+            return Ok(Decision::answer(error_without_timestamps(response, &refusal)));
         }
         let authorizer = RequestAuthorizer::of(ctx, ApiKey::CreateDelegationToken);
         let user = AclResource::User(owner);
         if owner != requester && !authorizer.may(AclOperation::CreateTokens, user) {
-            return Ok(Decision::answer(timeless(response, &user.refusal())));
+            return Ok(Decision::answer(error_without_timestamps(response, &user.refusal())));
         }
         let made = make(self, ctx, owner.to_owned(), requester.to_owned());
         Ok(match made {
@@ -50,10 +50,10 @@ impl WriteRequest for CreateDelegationTokenRequest {
 
     fn refuse(&self, refusal: &Refusal) -> CreateDelegationTokenResponse {
         // The caller is not known here; Kafka returns User:ANONYMOUS.
-        let nobody = CreateDelegationTokenResponse::default()
+        let anonymous_response = CreateDelegationTokenResponse::default()
             .with_principal_type(USER.into())
             .with_principal_name("ANONYMOUS".into());
-        timeless(nobody, refusal)
+        error_without_timestamps(anonymous_response, refusal)
     }
 }
 
@@ -129,7 +129,7 @@ pub(super) fn parts(principal: &str) -> (StrBytes, StrBytes) {
     (text(kind), text(name))
 }
 
-fn timeless(
+fn error_without_timestamps(
     response: CreateDelegationTokenResponse,
     refusal: &Refusal,
 ) -> CreateDelegationTokenResponse {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn not_everybody_gets_one() {
+    fn token_creation_is_refused_if_a_precondition_fails() {
         let plain = request(-1, &[]);
         let mut direct = fixture(30);
         direct.caller.forwarded = false;

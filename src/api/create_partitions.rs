@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn who_added_too_much_of_late_is_refused_or_has_to_wait() {
+    fn adding_partitions_above_the_mutation_quota_is_refused_or_throttled() {
         let mut fixture = fixture().mutation_rate(1.0);
         let codes = |answer: &CreatePartitionsResponse| -> Vec<i16> {
             answer.results.iter().map(|it| it.error_code).collect()

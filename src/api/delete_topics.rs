@@ -62,10 +62,10 @@ fn delete(
     check_enabled(ctx)?;
     let mut results = Vec::with_capacity(request.topics.len().max(request.topic_names.len()));
     let named = named(request, &mut results);
-    let doomed = topics_to_delete(ctx, named, &mut results);
+    let to_delete = topics_to_delete(ctx, named, &mut results);
     let mut quota = MutationQuota::of(ctx, STRICT_SINCE);
     let (mut records, mut partitions) = (Vec::new(), 0);
-    for (topic_id, name) in doomed {
+    for (topic_id, name) in to_delete {
         let Some(name) = name else { continue };
         let count = ctx.image.topic(topic_id).map_or(0, |topic| topic.partition_count());
         let has_room = partitions < partitions_max;
@@ -146,15 +146,15 @@ fn topics_to_delete(
         let may = |operation| may_all || authorizer.may(operation, AclResource::Topic(name));
         Rights { describe: may(AclOperation::Describe), delete: may(AclOperation::Delete) }
     };
-    let mut doomed = BTreeMap::new();
+    let mut to_delete = BTreeMap::new();
     for (id, times) in ids {
         if times > 1 {
             refuse(None, id, &refusal::invalid_request("Duplicate topic id."));
-            doomed.insert(id, None);
+            to_delete.insert(id, None);
         } else if let Some(topic) = ctx.image.topic(id) {
             let name = TopicName(topic.name().to_owned().into());
             match rights(&name) {
-                Rights { delete: true, .. } => drop(doomed.insert(id, Some(name))),
+                Rights { delete: true, .. } => drop(to_delete.insert(id, Some(name))),
                 Rights { describe: true, .. } => refuse(Some(&name), id, &denied(&name)),
                 Rights { .. } => refuse(None, id, &denied(&name)),
             }
@@ -173,8 +173,8 @@ fn topics_to_delete(
             refuse(Some(name), Uuid::nil(), &denied(name));
         } else if let Some(topic) = topic {
             let id = topic.id();
-            if doomed.insert(id, Some(name.clone())).is_some() {
-                doomed.insert(id, None);
+            if to_delete.insert(id, Some(name.clone())).is_some() {
+                to_delete.insert(id, None);
                 let twice = "The provided topic name maps to an ID that was already supplied.";
                 refuse(Some(name), id, &refusal::invalid_request(twice));
             }
@@ -182,7 +182,7 @@ fn topics_to_delete(
             refuse(Some(name), Uuid::nil(), &refusal::unknown_topic_or_partition());
         }
     }
-    doomed
+    to_delete
 }
 
 /// The caller's permissions for a topic.
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn who_deleted_too_much_of_late_is_refused_or_has_to_wait() {
+    fn deleting_topics_above_the_mutation_quota_is_refused_or_throttled() {
         let many: Vec<&[i32]> = vec![&[1]; 12];
         let mut fixture =
             TestCluster::new().brokers(1).topic("a", &many).topic("b", &[&[1]]).mutation_rate(1.0);

@@ -36,7 +36,7 @@ use crate::rules::topic_names::check_topic_name;
 /// Above this size, further resources get an error: a resource of a few bytes in the request has hundreds of
 /// keys in the response, and it may be listed repeatedly or, as with groups, need not exist. About 100,000
 /// topics fit, or 50,000 with all synonyms; kafka-topics requests all topics at once.
-const TOLD_BYTES_MAX: usize = 128 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Bytes of a key or synonym in the response, without its name and value.
 const PAIR_BYTES: usize = 14;
 /// The first version with compact lengths.
@@ -46,7 +46,7 @@ impl ReadRequest for DescribeConfigsRequest {
     /// One result per resource, in the order of the request, with keys ordered by name. Requested keys that
     /// do not exist are omitted.
     fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
-        let results = results(self, view, TOLD_BYTES_MAX);
+        let results = results(self, view, RESPONSE_BYTES_MAX);
         DescribeConfigsResponse::default().with_results(results.collect())
     }
 
@@ -66,7 +66,7 @@ fn encoded(request: &DescribeConfigsRequest, view: &ReadContext<'_>) -> anyhow::
     } else {
         body.put_i32(i32::try_from(count)?);
     }
-    for result in results(request, view, TOLD_BYTES_MAX) {
+    for result in results(request, view, RESPONSE_BYTES_MAX) {
         result.encode(&mut body, version)?;
     }
     if is_compact {
@@ -222,10 +222,10 @@ fn entries(
             );
             value = Some(text);
         }
-        let is_said = synonyms.iter().any(|synonym| synonym.source != ConfigSource::Default);
+        let is_configured = synonyms.iter().any(|synonym| synonym.source != ConfigSource::Default);
         let name = key.name.to_owned();
         let entry = DescribedConfig { name, key: Some(key), value, read_only: false, synonyms };
-        (!key.internal || is_said).then_some(entry)
+        (!key.internal || is_configured).then_some(entry)
     };
     table.iter().filter_map(entry).collect()
 }
@@ -266,7 +266,7 @@ fn cluster_default(set: &Overrides<'_>) -> Vec<DescribedConfig> {
 /// They ignore keys that need a restart, invalid values, TLS keys without a listener prefix and, in the
 /// default for all brokers, keys that are set per broker (`DynamicBrokerConfig.fromPersistentProps`, 4.3.1).
 fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
-    let is_heeded = |name: &str, text: &str| {
+    let is_effective = |name: &str, text: &str| {
         if broker_key(name).is_some_and(|key| parse(key, text).is_err()) {
             return false;
         }
@@ -276,7 +276,7 @@ fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
             _ => !for_all || of_one_listener(name).is_none_or(|it| FOR_ALL_LISTENERS.contains(&it)),
         }
     };
-    set.into_iter().filter(|(name, text)| is_heeded(name, text)).collect()
+    set.into_iter().filter(|(name, text)| is_effective(name, text)).collect()
 }
 
 /// The configuration layers of this node, without dynamic configurations that brokers ignore.

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_told_of_what_they_may_see() {
+    fn a_caller_gets_only_the_tokens_that_it_may_see() {
         for version in 1..=3 {
             let told = |user, owners| token_ids(user, owners, version).map(|ids| ids.concat());
             assert_eq!(told("User:a", None), Ok("1".to_owned()));

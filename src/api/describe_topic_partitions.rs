@@ -100,7 +100,7 @@ impl TopicPartitionsPage<'_> {
     /// Adds a topic from this partition on, as far as it fits. Returns `false` if the page is full.
     fn add(&mut self, topic: TopicView<'_>, start: PartitionIndex) -> bool {
         if self.left == 0 {
-            self.go_on_at(topic.name(), 0);
+            self.set_next_cursor(topic.name(), 0);
             return false;
         }
         let mut rest = topic.partitions().skip_while(|it| it.index() < start);
@@ -120,7 +120,7 @@ impl TopicPartitionsPage<'_> {
                 )),
         );
         if let Some(next) = rest.next() {
-            self.go_on_at(topic.name(), next.index());
+            self.set_next_cursor(topic.name(), next.index());
             return false;
         }
         true
@@ -129,7 +129,7 @@ impl TopicPartitionsPage<'_> {
     /// Adds an unknown topic name. Returns `false` if the page is full.
     fn add_missing(&mut self, name: &str) -> bool {
         if self.left == 0 {
-            self.go_on_at(name, 0);
+            self.set_next_cursor(name, 0);
             return false;
         }
         let error = topic_names::check_topic_name(name)
@@ -157,7 +157,7 @@ impl TopicPartitionsPage<'_> {
         );
     }
 
-    fn go_on_at(&mut self, name: &str, index: PartitionIndex) {
+    fn set_next_cursor(&mut self, name: &str, index: PartitionIndex) {
         let cursor =
             Cursor::default().with_topic_name(topic_name(name)).with_partition_index(index);
         self.response.next_cursor = Some(cursor);

@@ -28,7 +28,7 @@ impl WriteRequest for ElectLeadersRequest {
         }
         let mut work = RequestedElections {
             ctx,
-            electorate: LeaderEligibility::of(ctx),
+            eligibility: LeaderEligibility::of(ctx),
             election: election(self.election_type)?,
             records: Vec::new(),
         };
@@ -90,7 +90,7 @@ fn election(code: i8) -> Result<Election, Refusal> {
 
 struct RequestedElections<'a> {
     ctx: &'a DecisionContext<'a>,
-    electorate: LeaderEligibility<'a>,
+    eligibility: LeaderEligibility<'a>,
     election: Election,
     records: Vec<Record>,
 }
@@ -129,7 +129,8 @@ impl RequestedElections<'_> {
         let mut topics = Vec::new();
         for topic in image.topics() {
             let mut results = Vec::new();
-            let in_need = topic.partitions().filter(|partition| is_in_need(*partition, election));
+            let in_need =
+                topic.partitions().filter(|partition| needs_election(*partition, election));
             for partition in in_need.take(left) {
                 let outcome = self.elect(partition);
                 results.push(result(partition.index(), self.add_election(outcome)?));
@@ -142,12 +143,12 @@ impl RequestedElections<'_> {
     }
 
     fn elect(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
-        if !is_in_need(view, self.election) {
+        if !needs_election(view, self.election) {
             let text = "Leader election not needed for topic partition.";
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));
         }
         let partition = view.to_owned();
-        let record = self.electorate.change(view.topic(), &partition, |change| {
+        let record = self.eligibility.change(view.topic(), &partition, |change| {
             change.election = self.election;
         });
         let (code, text) = match self.election {
@@ -181,7 +182,7 @@ impl RequestedElections<'_> {
     }
 }
 
-fn is_in_need(partition: PartitionView<'_>, election: Election) -> bool {
+fn needs_election(partition: PartitionView<'_>, election: Election) -> bool {
     match election {
         Election::Preferred => partition.leader() != partition.preferred_leader(),
         _ => partition.leader().is_none(),

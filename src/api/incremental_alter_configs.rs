@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_abolished_stands_in_nobodys_way() {
+    fn a_removed_config_key_does_not_block_other_changes() {
         let topic = ConfigResource::topic("t");
         let fixture = fixture().config(topic, "message.format.version", "2.8").begin();
         check_in(&fixture, &["2 t flush.ms=7"], &[0], &["t flush.ms=7"]);

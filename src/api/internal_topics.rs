@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_a_replica_keeps_it() {
+    fn a_broker_that_holds_a_replica_keeps_it() {
         #[track_caller]
         fn check(placed: &[i32], held: &[i32], expected: &[i32]) {
             use crate::rules::test_cluster::{ids, numbers};

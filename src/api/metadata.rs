@@ -43,7 +43,7 @@ const CREATED_PARTITIONS_MAX: usize = 1_000;
 /// Above this number of partitions, the response has only the names of further topics, with an error: each
 /// partition takes up to 100 bytes, and all connections together have 512 MB. Clients can request all topics
 /// in pages (DescribeTopicPartitions).
-const TOLD_PARTITIONS_MAX: usize = 3_000_000;
+const RESPONSE_PARTITIONS_MAX: usize = 3_000_000;
 /// The first version with compact lengths, and with tagged fields at the end.
 const COMPACT_SINCE: i16 = 9;
 
@@ -53,7 +53,7 @@ impl ReadRequest for MetadataRequest {
             return refused;
         }
         let reach = ReachableBrokers::of(view);
-        let topics = topics(self, view, &reach, TOLD_PARTITIONS_MAX);
+        let topics = topics(self, view, &reach, RESPONSE_PARTITIONS_MAX);
         without_topics(self, view, &reach).with_topics(topics.collect())
     }
 
@@ -187,7 +187,7 @@ fn encoded(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<
     let behind = operations + if version >= 13 { 2 } else { 0 } + usize::from(is_compact);
     let behind = body.split_off(body.len().saturating_sub(behind));
     body.truncate(body.len().saturating_sub(if is_compact { 1 } else { 4 })); // that there are none
-    let topics = topics(request, view, &reach, TOLD_PARTITIONS_MAX);
+    let topics = topics(request, view, &reach, RESPONSE_PARTITIONS_MAX);
     if is_compact {
         put_length(&mut body, topics.len());
     } else {

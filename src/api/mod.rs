@@ -206,7 +206,7 @@ pub trait AnyWriteRequest: Send {
         None
     }
     /// Whether the decision needs the positions of observers, which are expensive to collect.
-    fn looks_at_followers(&self) -> bool {
+    fn needs_observer_positions(&self) -> bool {
         false
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn as_known(key: i16, version: i16, body: Bytes) -> anyhow::Result<By
         return Ok(without_byte(&body, place));
     }
     if key == ApiKey::ApiVersions as i16 && version == 5 {
-        let read = without_aim(&body);
+        let read = without_cluster_and_node_id(&body);
         return read.ok_or_else(|| anyhow::anyhow!("cluster_id or node_id is missing"));
     }
     Ok(body)
@@ -33,7 +33,7 @@ pub(super) fn as_known(key: i16, version: i16, body: Bytes) -> anyhow::Result<By
 
 /// ApiVersions without `cluster_id` and `node_id`. If only one of them is set, Kafka returns the same error
 /// as for a missing software name, so the name is removed, too (`ApiVersionsRequest.isValid`, 4.4.0).
-fn without_aim(body: &[u8]) -> Option<Bytes> {
+fn without_cluster_and_node_id(body: &[u8]) -> Option<Bytes> {
     let mut rest = Rest(body);
     rest.skip_string()?; // client_software_name
     rest.skip_string()?; // client_software_version
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn api_versions_5_says_whom_it_looks_for_or_not() {
+    fn api_versions_5_needs_both_cluster_id_and_node_id_or_neither() {
         let read = |aim: &[u8]| {
             let body = [b"\x02k\x024", aim, &[0]].concat();
             let read = decode::<ApiVersionsRequest>(body.into(), 5).expect("it can be read");

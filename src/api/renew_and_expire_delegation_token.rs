@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn not_everybody_may_ask() {
+    fn renewal_and_expiry_are_refused_if_a_precondition_fails() {
         let mut direct = fixture();
         direct.caller.forwarded = false;
         let renew = RenewDelegationTokenRequest::default().with_hmac(hmac("id"));

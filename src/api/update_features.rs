@@ -94,7 +94,7 @@ fn change(
     if level < 0 {
         return Err(no("A feature version cannot be less than 0.".to_owned()));
     }
-    everybody_supports(ctx, name, level).map_err(no)?;
+    check_all_nodes_support(ctx, name, level).map_err(no)?;
     let now = ctx.image.features().level(name);
     if level < now && kind == UpdateKind::Upgrade {
         return Err(no(
@@ -115,7 +115,7 @@ fn change(
         KRAFT_VERSION => {
             return Ok((kind == UpdateKind::Upgrade).then(|| NoOpRecord {}.into()));
         }
-        _ => has_what_it_needs(name, level, levels).map_err(no)?,
+        _ => check_dependencies(name, level, levels).map_err(no)?,
     }
     let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level };
     Ok(Some(record.into()))
@@ -143,7 +143,11 @@ impl UpdateKind {
 /// older software would end its process at the first unknown record. So a voter that has not registered, and
 /// whose features are unknown, blocks the update. If the metadata.version is too old for such registrations,
 /// the levels that every release of YAKt supports are allowed.
-fn everybody_supports(ctx: &DecisionContext<'_>, name: &str, level: i16) -> Result<(), String> {
+fn check_all_nodes_support(
+    ctx: &DecisionContext<'_>,
+    name: &str,
+    level: i16,
+) -> Result<(), String> {
     let here = features::find(name).map(|feature| (feature.min, feature.max));
     let node = ctx.settings.node_id;
     supports(format_args!("Local controller {}", node.0), here, level)?;
@@ -154,7 +158,8 @@ fn everybody_supports(ctx: &DecisionContext<'_>, name: &str, level: i16) -> Resu
     let can_register =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_REGISTRATION;
     if can_register {
-        let asked = |id| id != node && !(name == METADATA_VERSION && is_gone_for_good(ctx, id));
+        let asked =
+            |id| id != node && !(name == METADATA_VERSION && is_removed_controller(ctx, id));
         for controller in ctx.image.controllers().filter(|it| asked(it.id)) {
             let who = format_args!("Controller {}", controller.id.0);
             supports(who, controller.supports(name), level)?;
@@ -173,11 +178,11 @@ fn everybody_supports(ctx: &DecisionContext<'_>, name: &str, level: i16) -> Resu
 /// Whether this registered controller is neither a voter nor an observer any more, but cannot be unregistered
 /// yet. Kafka still checks its features: then a removed controller with old software would block the very
 /// level that introduces UnregisterController records.
-fn is_gone_for_good(ctx: &DecisionContext<'_>, controller: BrokerId) -> bool {
-    let may_be_struck_off =
+fn is_removed_controller(ctx: &DecisionContext<'_>, controller: BrokerId) -> bool {
+    let supports_unregistration =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_UNREGISTRATION;
     let reads = ctx.quorum.replicas.iter().any(|replica| replica.id == controller);
-    !may_be_struck_off && !reads && !ctx.quorum.is_voter(controller)
+    !supports_unregistration && !reads && !ctx.quorum.is_voter(controller)
 }
 
 /// YAKt 0.1 supports the same levels as Kafka 4.3.
@@ -220,7 +225,7 @@ fn keeps_records(now: i16, level: i16, kind: UpdateKind) -> Result<(), Refusal> 
 }
 
 /// Whether the other features have the levels that this one requires (`Feature.validateVersion`, 4.3.1).
-fn has_what_it_needs(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> Result<(), String> {
+fn check_dependencies(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> Result<(), String> {
     let Some(feature) = features::find(name) else {
         return Err(format!("Feature {name} not found."));
     };
@@ -369,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_registered_must_be_able_to_follow() {
+    fn all_registered_nodes_must_support_a_new_feature_level() {
         let mut fixture = quorum(20, &[(3002, 33)]).fenced(&[1]);
         let mut old = fixture.image.broker(BrokerId(1)).expect("the fixture has it").to_record();
         old.features.retain(|it| it.name != "share.version");

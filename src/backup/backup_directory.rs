@@ -380,22 +380,22 @@ mod tests {
     fn backups_are_kept_by_number_and_read_whole() {
         let root = tempfile::tempdir().expect("a directory");
         let place = root.path().join("backups");
-        let mut shelf = BackupDirectory::open(&place).expect("made");
+        let mut backup_dir = BackupDirectory::open(&place).expect("made");
         let said = BackupDirectory::open(&place).expect_err("one at a time").to_string();
         assert!(said.contains("in use by process"), "{said}");
         // The clock is set back.
         for (topics, now) in [(1, 9_000), (2, 5_000), (3, 20_000)] {
-            shelf.add(&state(topics), None, now).expect("written");
+            backup_dir.add(&state(topics), None, now).expect("written");
         }
-        shelf.delete_older(2, 0, 20_000).expect("removed");
-        drop(shelf);
+        backup_dir.delete_older(2, 0, 20_000).expect("removed");
+        drop(backup_dir);
         fs::create_dir(place.join("x.unfinished")).expect("made");
-        let shelf = BackupDirectory::open(&place).expect("there");
-        let taken: Vec<_> = shelf.backups.iter().map(|backup| backup.taken).collect();
+        let backup_dir = BackupDirectory::open(&place).expect("there");
+        let taken: Vec<_> = backup_dir.backups.iter().map(|backup| backup.taken).collect();
         assert_eq!(taken, [10_000, 20_000]);
         assert_eq!(fs::read_dir(&place).expect("there").count(), 3, "two, and the lock");
         let newest = Backup::find(&place).expect("readable").expect("there");
-        assert_eq!(Some(&newest), shelf.backups.last());
+        assert_eq!(Some(&newest), backup_dir.backups.last());
         assert_eq!(newest.state().expect("whole").image.counts().topics, 3);
         let mode = |path: &Path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
         assert_eq!(mode(&newest.directory), 0o700);
@@ -408,27 +408,27 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         // Topics at each time. Nobody compared the first three, as in earlier releases.
         let times = [3, 3, 2, 2, 2, 1, 1, 1, 1];
-        let mut shelf = BackupDirectory::open(root.path()).expect("empty");
+        let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
         let mut previous = None;
         for (at, topics) in times.into_iter().enumerate() {
             let now = 10_000 * at as Millis;
             let (taken, known) = (state(topics), previous.as_ref().filter(|_| at > 2));
-            shelf.add(&taken, known, now).expect("written");
+            backup_dir.add(&taken, known, now).expect("written");
             previous = Some(taken);
-            shelf.delete_older(2, 50_000, now).expect("removed");
+            backup_dir.delete_older(2, 50_000, now).expect("removed");
         }
-        let left: Vec<_> = shelf.backups.iter().map(|it| it.taken / 10_000).collect();
+        let left: Vec<_> = backup_dir.backups.iter().map(|it| it.taken / 10_000).collect();
         // The deletion that 2 shows is 60 seconds ago, and the one that 5 shows 30 seconds.
         assert_eq!(left, [4, 5, 7, 8]);
-        shelf.delete_older(2, 0, 80_000).expect("removed");
-        assert_eq!(shelf.backups.len(), 2);
+        backup_dir.delete_older(2, 0, 80_000).expect("removed");
+        assert_eq!(backup_dir.backups.len(), 2);
     }
 
     #[test]
     fn a_changed_byte_anywhere_is_noticed() {
         let root = tempfile::tempdir().expect("a directory");
-        let mut shelf = BackupDirectory::open(root.path()).expect("empty");
-        let backup = shelf.add(&state(1), None, 0).expect("written").clone();
+        let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
+        let backup = backup_dir.add(&state(1), None, 0).expect("written").clone();
         for name in [MANIFEST.to_owned(), backup.end.file_name()] {
             let path = backup.directory.join(&name);
             let whole = fs::read(&path).expect("readable");

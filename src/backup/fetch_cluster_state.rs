@@ -21,7 +21,7 @@ use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 
 /// Longest wait for a leader that knows its high watermark. Elections take a second or two.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between searches for a leader.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A leader that sends nothing new this many times in a row does not have the state that was read so far.
@@ -57,7 +57,7 @@ impl ClusterState {
                 // No controller answers at all, so this is no election.
                 Err(error) => return Err(error),
             };
-            if begun.elapsed() >= PATIENCE || failed.is::<Final>() {
+            if begun.elapsed() >= WAIT_TIMEOUT || failed.is::<Final>() {
                 return Err(failed);
             }
             sleep(LOOK_EVERY).await;

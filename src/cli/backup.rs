@@ -22,7 +22,7 @@ const NICENESS: i32 = 19;
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
     #[command(flatten)]
-    whom: ClusterArgs,
+    cluster_options: ClusterArgs,
     /// Directory for the backups, each in a subdirectory; created if missing.
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
@@ -41,7 +41,7 @@ pub(super) struct BackupArgs {
 pub(super) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
     // Threads that begin later inherit it. If it cannot be set, other processes are slower for a moment.
     setpriority_process(None, NICENESS).ok();
-    let controllers = args.whom.bootstrap_controllers()?;
+    let controllers = args.cluster_options.bootstrap_controllers()?;
     wait_for(async {
         let mut known = take(&controllers, args, newest(&args.output)?).await?;
         let Some(every) = args.every else { return Ok(()) };
@@ -74,12 +74,12 @@ async fn take(
 ) -> anyhow::Result<ClusterState> {
     let read = ClusterState::read(&controllers.security, &controllers.servers, known.clone()).await;
     let state = read.context("cannot read the cluster metadata")?;
-    let mut shelf = BackupDirectory::open(&args.output)?;
-    for note in &shelf.notes {
+    let mut backup_dir = BackupDirectory::open(&args.output)?;
+    for note in &backup_dir.notes {
         print_line(&format!("Warning: {note}."))?;
     }
     let now = SystemClock::new().now();
-    let backup = shelf.add(&state, known.as_ref(), now)?;
+    let backup = backup_dir.add(&state, known.as_ref(), now)?;
     let counts = state.image.counts();
     print_line(&format!(
         "{} holds cluster {} up to offset {}: {} topics with {} partitions.",
@@ -91,7 +91,7 @@ async fn take(
     ))?;
     if let Some(count) = args.keep {
         let deleted_ms = Millis::try_from(args.keep_deleted.as_millis()).unwrap_or(Millis::MAX);
-        shelf.delete_older(count as usize, deleted_ms, now)?;
+        backup_dir.delete_older(count as usize, deleted_ms, now)?;
     }
     Ok(state)
 }

@@ -14,7 +14,7 @@ use crate::image::Image;
 use crate::node::MetadataSource;
 
 /// The status with which `diff` ends if it cannot compare.
-const TROUBLE: u8 = 2;
+const EXIT_ERROR: u8 = 2;
 
 #[derive(Debug, Args)]
 pub(super) struct DiffArgs {
@@ -44,7 +44,7 @@ pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode>
     match compare(args) {
         Err(error) if !error.is::<StdoutClosed>() => {
             log.end_with(&format!("yakt: {error:#}\n"));
-            Ok(ExitCode::from(TROUBLE))
+            Ok(ExitCode::from(EXIT_ERROR))
         }
         Ok(true) => Ok(ExitCode::SUCCESS),
         Ok(false) | Err(_) => Ok(ExitCode::FAILURE),

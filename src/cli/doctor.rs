@@ -30,10 +30,10 @@ fn format_findings(mut findings: Vec<Finding>) -> (String, bool) {
     let line = |it: &Finding| format!("{}  {}: {}\n", word(it.severity), it.about, it.text);
     let text: String = findings.iter().map(line).collect();
     let count = |wanted| findings.iter().filter(|it| it.severity == wanted).count();
-    let (wrong, doubts) = (count(Severity::Error), count(Severity::Warning));
-    let sum = match (wrong, doubts) {
+    let (wrong, warning_count) = (count(Severity::Error), count(Severity::Warning));
+    let sum = match (wrong, warning_count) {
         (0, 0) => "Configuration OK.".to_owned(),
-        (0, doubts) => format!("Configuration OK. Warnings: {doubts}."),
+        (0, warning_count) => format!("Configuration OK. Warnings: {warning_count}."),
         (wrong, _) => format!("Configuration errors: {wrong}."),
     };
     (text + &sum, wrong == 0)

@@ -14,7 +14,7 @@ use crate::settings::listeners::join;
 #[derive(Debug, Args)]
 pub(super) struct HandBackArgs {
     #[command(flatten)]
-    whom: ClusterArgs,
+    cluster_options: ClusterArgs,
     /// The node ids of the controllers.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true)]
     to: Vec<i32>,
@@ -25,7 +25,7 @@ pub(super) struct HandBackArgs {
 
 /// Shows the followers and what prevents the transfer, and transfers the quorum with `--yes`.
 pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
-    let controllers = args.whom.bootstrap_controllers()?;
+    let controllers = args.cluster_options.bootstrap_controllers()?;
     wait_for(async {
         let answer = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
         print_line(&format_controllers(&answer.successors))?;

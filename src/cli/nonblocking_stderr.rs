@@ -25,7 +25,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// would cost more than the line.
 const REST: Duration = Duration::from_millis(10);
 /// How long the process waits at its end until the buffer is written.
-const LAST_WORDS_WAIT_MAX: Duration = Duration::from_secs(1);
+const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log. Clones share it.
 #[derive(Clone, Default)]
@@ -132,7 +132,7 @@ impl StderrLog {
     pub(super) fn finish(&self) {
         let is_left = |it: &mut UnwrittenText| it.writing || !it.text.is_empty();
         let waiting = lock(&self.0.waiting);
-        let _ = self.0.changed.wait_timeout_while(waiting, LAST_WORDS_WAIT_MAX, is_left);
+        let _ = self.0.changed.wait_timeout_while(waiting, FINAL_FLUSH_TIMEOUT, is_left);
     }
 
     /// Waits for text, and takes all of it.

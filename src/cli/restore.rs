@@ -24,7 +24,7 @@ const REMOVALS: [&str; 4] = ["topic.delete", "acl.remove", "quota.unset", "crede
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
-    whom: ClusterArgs,
+    cluster_options: ClusterArgs,
     /// A backup, or a directory with several. The newest is used, and for --topic the newest that has the topic.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
@@ -58,7 +58,7 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         is_any || !args.yes,
         "--yes requires --topic NAME, --topics, --acls, --configs or --users"
     );
-    let controllers = args.whom.bootstrap_controllers()?;
+    let controllers = args.cluster_options.bootstrap_controllers()?;
     let (backups, unusable) = Backup::find_all(&args.from)?;
     for note in unusable {
         print_line(&format!("Warning: {note}."))?;
@@ -240,7 +240,7 @@ fn format_plan(then: &Image, now: &Image, wanted: &RestoreSelection, plan: &Rest
     let (mut back, mut other, mut new) = (Vec::new(), Vec::new(), Vec::new());
     for ChangeDescription { action, key, text, .. } in diff_states(now, then) {
         let text = text.strip_prefix("created ").unwrap_or(&text);
-        let (text, comes) = match action {
+        let (text, is_restored) = match action {
             "topic.create" => (text, plan.topics.iter().any(|topic| topic.name == key)),
             "acl.add" => (text, wanted.acls),
             "config.set" => (text, wanted.configs),
@@ -255,7 +255,7 @@ fn format_plan(then: &Image, now: &Image, wanted: &RestoreSelection, plan: &Rest
             }
             _ => continue,
         };
-        if comes { &mut back } else { &mut other }.push(text.to_owned());
+        if is_restored { &mut back } else { &mut other }.push(text.to_owned());
     }
     for topic in plan.topics.iter().filter(|it| now.topic(it.topic_id).is_some()) {
         let count = topic.partitions.len();

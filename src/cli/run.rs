@@ -91,7 +91,7 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     node::check_log_is_owned(&settings)?;
     if args.mounted.is_some() && MetaProperties::read(&settings.metadata_log_dir)?.is_none() {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
-        format_as_told(&settings, cluster_id, &options, now, &random)?;
+        format_with_options(&settings, cluster_id, &options, now, &random)?;
     }
     let opened =
         format::open(&mut settings, cluster_id, args.release_version.as_deref(), now, &random)?;
@@ -115,16 +115,16 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     };
     // In a terminal SIGHUP ends the node, because it means that the terminal was closed.
     let is_service = !io::IsTerminal::is_terminal(&io::stdin());
-    let surroundings = ProcessHooks {
+    let process_hooks = ProcessHooks {
         manager: ServiceManager::of_environment(|name| std::env::var(name).ok()),
         reload: is_service.then_some(&reload),
     };
-    finish(runtime, node::run(settings, opened, surroundings, |up| print_or_warn(&banner(up))))
+    finish(runtime, node::run(settings, opened, process_hooks, |up| print_or_warn(&banner(up))))
 }
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,
 /// the start formats them.
-fn format_as_told(
+fn format_with_options(
     settings: &Settings,
     cluster_id: Option<&str>,
     options: &str,
@@ -271,7 +271,8 @@ mod tests {
             ..Settings::default()
         };
         let format = |id, options| {
-            let told = format_as_told(&settings, id, options, 0, &RandomSource::from_entropy());
+            let told =
+                format_with_options(&settings, id, options, 0, &RandomSource::from_entropy());
             told.map_err(|error| format!("{error:#}"))
         };
         assert_eq!(format(None, " "), Ok(()));

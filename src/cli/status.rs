@@ -12,14 +12,14 @@ use crate::node::{self, ClusterStatus, QuorumStatus, VoterStatus};
 use crate::rules::health::HealthProblem;
 
 /// Exit status if there are problems; 1 means that no controller answered.
-const NOT_WELL: u8 = 2;
+const EXIT_UNHEALTHY: u8 = 2;
 /// Maximum number of brokers to name.
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
-    whom: ClusterArgs,
+    cluster_options: ClusterArgs,
     /// Print the status as JSON, for scripts.
     #[arg(long)]
     json: bool,
@@ -28,13 +28,13 @@ pub(super) struct StatusArgs {
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
 pub(super) fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let status = match args.whom.http_client()? {
+    let status = match args.cluster_options.http_client()? {
         Some(web) => wait_for(node::status_over_http(&web))??,
-        None => wait_for(node::status(&args.whom.bootstrap_controllers()?))??,
+        None => wait_for(node::status(&args.cluster_options.bootstrap_controllers()?))??,
     };
     print_line(&if args.json { format_json(&status)? } else { format_status(&status) })?;
     let is_healthy = status.health.problems.is_empty();
-    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(NOT_WELL) })
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
 }
 
 /// The fields of `/v1/health`, and what the screen shows.

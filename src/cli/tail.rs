@@ -54,7 +54,7 @@ pub(super) fn tail(args: &TailArgs, log: &StderrLog) -> anyhow::Result<()> {
             printer.entry(&entry)?;
             printer.lines.flush()
         }
-        WatchEvent::Trouble(text) => {
+        WatchEvent::Warning(text) => {
             log.end_with(&format!("yakt: {text}\n"));
             Ok(())
         }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_did_it_is_told_as_far_as_it_is_known() {
+    fn the_author_of_a_change_is_shown_as_far_as_it_is_known() {
         let entry = |principal: &str, client: &str, host: &str| json!({"principal": principal, "client_id": client, "host": host, "because": null});
         for (entry, expected) in [
             (entry("User:a", "kafka-topics", "::1"), "User:a (kafka-topics, ::1): "),

@@ -50,14 +50,18 @@ pub(super) fn take_over(args: &TakeOverArgs) -> anyhow::Result<()> {
 
 async fn from_directories(settings: Settings, from: &[PathBuf], check: bool) -> anyhow::Result<()> {
     let found = KafkaQuorumCopies::read(from)?;
-    let judgement = migration_findings(&found, &settings, &[])?;
+    let findings_of_check = migration_findings(&found, &settings, &[])?;
     if check {
-        return print_line(match judgement.running.as_slice() {
+        return print_line(match findings_of_check.running.as_slice() {
             [] => "No obstacles found.",
             _ => "No obstacles found; stop all controllers before the migration.",
         });
     }
-    ensure!(judgement.running.is_empty(), "{}: stop it first", judgement.running.join(", "));
+    ensure!(
+        findings_of_check.running.is_empty(),
+        "{}: stop it first",
+        findings_of_check.running.join(", ")
+    );
     finish(settings, &found).await
 }
 
@@ -93,13 +97,13 @@ fn migration_findings(
     warnings: &[String],
 ) -> anyhow::Result<MigrationFindings> {
     print_line(&format_copies(found))?;
-    let judgement = check_migration(found, settings);
-    for warning in warnings.iter().chain(&judgement.warnings) {
+    let findings_of_check = check_migration(found, settings);
+    for warning in warnings.iter().chain(&findings_of_check.warnings) {
         print_line(&format!("Warning: {warning}."))?;
     }
-    ensure!(judgement.obstacles.is_empty(), "{}", judgement.obstacles.join("; "));
+    ensure!(findings_of_check.obstacles.is_empty(), "{}", findings_of_check.obstacles.join("; "));
     node::check_migration_target(settings, &found.best().owner.cluster_id)?;
-    Ok(judgement)
+    Ok(findings_of_check)
 }
 
 async fn finish(settings: Settings, found: &KafkaQuorumCopies) -> anyhow::Result<()> {

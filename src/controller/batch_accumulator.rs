@@ -37,7 +37,7 @@ pub(super) enum Rejected {
     Unencodable(String),
     /// It was encoded but cannot be applied. `ahead` is partly changed, so it must be discarded with the
     /// batch.
-    Spoilt(String),
+    BatchAborted(String),
 }
 
 impl BatchAccumulator {
@@ -82,7 +82,7 @@ impl BatchAccumulator {
         let (epoch, time) = (self.builder.epoch(), self.builder.time());
         let (offset, features_before) = (ahead.end_offset(), ahead.features().epoch());
         let applied = ahead.apply_read(offset, epoch, time, written, sessionless);
-        applied.map_err(|error| Rejected::Spoilt(error.to_string()))?;
+        applied.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
         // records must be the last ones.
         self.complete |= !sessionless.is_empty() || ahead.features().epoch() != features_before;
@@ -117,7 +117,7 @@ pub(super) fn control(
     let batch = Batch::control(ahead.end_offset(), epoch, time, records);
     let batch = batch.map_err(|error| Rejected::Unencodable(error.to_string()))?;
     let applied = ahead.apply_batch(&batch, &[]);
-    applied.map_err(|error| Rejected::Spoilt(error.to_string()))?;
+    applied.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
     let origins = vec![(records.len() as u32, RecordOrigin::background_task(BackgroundTask::Term))];
     Ok(AccumulatedBatch { batch, sessionless: Vec::new(), origins })
 }
@@ -193,6 +193,6 @@ mod tests {
         let mut twice = topic("t", 1);
         twice.extend(topic("t", 1));
         let added = draft.add(&twice, &[], &origin("a"), &mut ahead);
-        assert!(matches!(added, Err(Rejected::Spoilt(_))));
+        assert!(matches!(added, Err(Rejected::BatchAborted(_))));
     }
 }

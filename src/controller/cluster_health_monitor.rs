@@ -33,7 +33,7 @@ pub const DESCRIBE_QUORUM_VERSION: i16 = 2;
 /// Interval at which nodes exchange their conditions.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(5);
 /// Longest wait for the leader.
-const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A condition or a list that is older than this does not count any more.
 const VALID_MS: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
@@ -104,7 +104,7 @@ impl HealthMonitor {
             body: request,
             caller: Arc::new(Caller::internal()),
         };
-        let answer = tokio::time::timeout(LEADER_PATIENCE, leader.ask_remote_leader(&call)).await;
+        let answer = tokio::time::timeout(LEADER_TIMEOUT, leader.ask_remote_leader(&call)).await;
         let Ok(Ok(body)) = answer else {
             let mut health = self.judge();
             health.add_unreachable_leader();

@@ -24,7 +24,7 @@ use crate::rules::mutation_quota::QuotaBuckets;
 use crate::time_and_random::Clock;
 
 /// Most requests taken from a mailbox at a time, before quorum events are polled again.
-const ASKS_PER_TURN_MAX: usize = 64;
+const REQUESTS_PER_POLL_MAX: usize = 64;
 
 /// The loop and its inputs.
 pub struct ControllerLoop {
@@ -105,7 +105,7 @@ impl ControllerLoop {
         let mut from_clients = Vec::new();
         loop {
             let wake = self.wake();
-            let takes_asks = self.core.takes_asks();
+            let takes_requests = self.core.takes_requests();
             tokio::select! {
                 biased;
                 event = self.events.recv() => match event {
@@ -117,10 +117,10 @@ impl ControllerLoop {
                     self.step_touches();
                     self.step(ControllerEvent::Disconnected(gone));
                 }
-                taken = self.brokers.recv_many(&mut from_brokers, ASKS_PER_TURN_MAX), if takes_asks => {
+                taken = self.brokers.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if taken == 0 { return }
                     self.step_touches();
-                    self.step_asks(std::mem::take(&mut from_brokers));
+                    self.step_requests(std::mem::take(&mut from_brokers));
                 }
                 () = wake => {
                     let in_slices = self.core.busy();
@@ -132,9 +132,9 @@ impl ControllerLoop {
                         tokio::task::yield_now().await;
                     }
                 }
-                taken = self.clients.recv_many(&mut from_clients, ASKS_PER_TURN_MAX), if takes_asks => {
+                taken = self.clients.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if taken == 0 { return }
-                    self.step_asks(std::mem::take(&mut from_clients));
+                    self.step_requests(std::mem::take(&mut from_clients));
                 }
             }
         }
@@ -172,10 +172,11 @@ impl ControllerLoop {
 
     /// Passes on what the logs of brokers have shown, while diverged brokers can block registrations or a
     /// request needs to know the followers.
-    fn step_heard(&mut self, asks: &[QueuedRequest]) {
+    fn step_broker_logs(&mut self, asks: &[QueuedRequest]) {
         let diverged_brokers = self.observers.diverged_brokers().all();
-        let looks_at_followers = asks.iter().any(|ask| ask.request.looks_at_followers());
-        if diverged_brokers.is_empty() && !self.is_warned && !looks_at_followers {
+        let needs_observer_positions =
+            asks.iter().any(|ask| ask.request.needs_observer_positions());
+        if diverged_brokers.is_empty() && !self.is_warned && !needs_observer_positions {
             return;
         }
         self.is_warned = !diverged_brokers.is_empty();
@@ -191,8 +192,8 @@ impl ControllerLoop {
         }));
     }
 
-    fn step_asks(&mut self, mut asks: Vec<QueuedRequest>) {
-        self.step_heard(&asks);
+    fn step_requests(&mut self, mut asks: Vec<QueuedRequest>) {
+        self.step_broker_logs(&asks);
         asks.iter_mut().for_each(|ask| self.meter.note_dequeued(ask));
         self.step(ControllerEvent::Requests(asks));
     }

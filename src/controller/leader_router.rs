@@ -33,7 +33,7 @@ pub use super::forwarded_request_codec::KafkaRequest;
 
 /// How long a response of the leader waits until this node has applied the write. The write is committed by
 /// then, so the response is a success even if this node lags longer.
-const APPLY_PATIENCE: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The context for reads of this caller in this request version.
 pub fn view<'a>(
@@ -138,11 +138,11 @@ impl LeaderRouter {
             return self.change_here(change, caller);
         }
         // The leader may know a topic that this node has not applied yet.
-        let is_news = matches!(&change, YaktRequest::CreatePartition(it) if now.image.topic(it.topic_id).is_none());
+        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(it) if now.image.topic(it.topic_id).is_none());
         let may = match self.is_leader_remote() {
             false if now.is_transferred() => Err(refusal::quorum_handed_over()),
             false => Err(refusal::not_controller(now.quorum.leader)),
-            true if is_news => Ok(()),
+            true if is_unknown_topic => Ok(()),
             // The leader checks the ACLs, but leaders of older versions trust their followers, so this node
             // checks them too.
             true => change.check(&view(&now, &self.settings, &caller, 0)),
@@ -228,7 +228,7 @@ impl LeaderRouter {
             match answer.await.and_then(take) {
                 Ok((offset, result)) => {
                     let there = published.wait_for(|now| now.image.end_offset() >= offset);
-                    let _ = tokio::time::timeout(APPLY_PATIENCE, there).await;
+                    let _ = tokio::time::timeout(APPLY_TIMEOUT, there).await;
                     RequestResult { result, offset, times: RequestTimes::default() }
                 }
                 Err(error) => {

@@ -85,8 +85,8 @@ struct LeaderState {
     live: LeaderSoftState,
     parked: VecDeque<DeferredAnswers>,
     plans: MultiBatchOperations,
-    timetable: TaskSchedule,
-    settling: Option<Resync>,
+    schedule: TaskSchedule,
+    pending_resync: Option<Resync>,
     last_step: Ticks,
     /// After a background task failed, none is started until then.
     tasks_paused_until: Ticks,
@@ -174,9 +174,9 @@ impl QuorumController {
 
     /// Whether to take requests from the mailbox. During a resync or with too many proposals in flight, the
     /// leader leaves them there. A node that does not lead, or that has resigned, takes them to refuse them.
-    pub fn takes_asks(&self) -> bool {
-        self.lead.as_ref().is_none_or(|lead| match &lead.settling {
-            Some(settling) => settling.given_up,
+    pub fn takes_requests(&self) -> bool {
+        self.lead.as_ref().is_none_or(|lead| match &lead.pending_resync {
+            Some(pending_resync) => pending_resync.given_up,
             None => lead.parked.len() < PROPOSALS_IN_FLIGHT_MAX,
         })
     }
@@ -189,27 +189,27 @@ impl QuorumController {
     /// When the next [`ControllerEvent::Tick`] is due: an exact deadline, not a polling interval.
     pub fn wake_at(&self) -> Option<Ticks> {
         let lead = self.lead.as_ref()?;
-        if let Some(settling) = &lead.settling {
-            let retry =
-                (!settling.barrier_asked && lead.parked.is_empty()).then_some(settling.retry_at);
-            return retry.into_iter().chain([settling.resign_at]).min();
+        if let Some(pending_resync) = &lead.pending_resync {
+            let retry = (!pending_resync.barrier_asked && lead.parked.is_empty())
+                .then_some(pending_resync.retry_at);
+            return retry.into_iter().chain([pending_resync.resign_at]).min();
         }
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
         let expiry = lead.live.next_expiry(timeout_ms);
         // While there are sessions, regular steps make a pause of the controller distinguishable from silent
         // brokers.
-        let sign_of_life = expiry.map(|_| lead.last_step.plus_ms((timeout_ms / 16).max(1)));
+        let wake_up_by = expiry.map(|_| lead.last_step.plus_ms((timeout_ms / 16).max(1)));
         let fence = lead.next_fence(timeout_ms);
-        let task = fence.into_iter().chain(lead.timetable.next_due(lead.may_begin_slice())).min();
+        let task = fence.into_iter().chain(lead.schedule.next_due(lead.may_begin_slice())).min();
         let task = task.map(|at| at.max(lead.tasks_paused_until));
-        task.into_iter().chain(sign_of_life).min()
+        task.into_iter().chain(wake_up_by).min()
     }
 
     /// Whether the next slice of a multi-batch operation can be decided now, so that a
     /// [`ControllerEvent::Tick`] should follow at once.
     pub fn busy(&self) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
-            lead.settling.is_none() && !lead.plans.is_empty() && lead.may_begin_slice()
+            lead.pending_resync.is_none() && !lead.plans.is_empty() && lead.may_begin_slice()
         })
     }
 

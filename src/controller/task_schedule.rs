@@ -7,7 +7,7 @@ use crate::time_and_random::Ticks;
 
 /// Pause before the next run of a task that had more work than one run may do (the immediate reschedule of
 /// `PeriodicTaskFlag`, 4.3.1).
-const GO_ON_MS: i64 = 10;
+const RESCHEDULE_MS: i64 = 10;
 
 /// How often internal topics that need more replicas are checked. There are at most three.
 const INTERNAL_TOPICS_MS: i64 = 5_000;
@@ -109,7 +109,7 @@ impl TaskSchedule {
 
     /// Notes that leaders were elected for partitions without one. `next`: where to continue.
     pub(super) fn elected_leaderless(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.leaderless = next.map(|from| (now.plus_ms(GO_ON_MS), from));
+        self.leaderless = next.map(|from| (now.plus_ms(RESCHEDULE_MS), from));
     }
 
     /// Notes that preferred leaders were elected. `next`: where to continue.
@@ -195,7 +195,7 @@ impl Periodic {
 
     fn done(&mut self, more: bool, now: Ticks) {
         if more {
-            self.at = now.plus_ms(GO_ON_MS);
+            self.at = now.plus_ms(RESCHEDULE_MS);
         }
     }
 }
@@ -218,30 +218,30 @@ mod tests {
 
     /// The schedule of a leader that has finished its initial tasks.
     fn under_way(settings: &Settings) -> TaskSchedule {
-        let mut timetable = TaskSchedule::new(settings, ms(0));
-        assert_eq!(timetable.next_due(true), Some(ms(0)));
+        let mut schedule = TaskSchedule::new(settings, ms(0));
+        assert_eq!(schedule.next_due(true), Some(ms(0)));
         assert_eq!(
-            timetable.take_due(None, true, ms(0)),
+            schedule.take_due(None, true, ms(0)),
             Some(DueTask::Leaderless(PartitionCursor::default()))
         );
-        timetable.elected_leaderless(Some(midway()), ms(0));
+        schedule.elected_leaderless(Some(midway()), ms(0));
         assert_eq!(
-            timetable.take_due(None, true, ms(GO_ON_MS)),
+            schedule.take_due(None, true, ms(RESCHEDULE_MS)),
             Some(DueTask::Leaderless(midway()))
         );
-        timetable.elected_leaderless(None, ms(GO_ON_MS));
-        timetable
+        schedule.elected_leaderless(None, ms(RESCHEDULE_MS));
+        schedule
     }
 
     #[test]
     fn a_log_is_idle_only_after_its_last_write() {
         let settings = Settings { metadata_max_idle_interval_ms: 500, ..Settings::default() };
-        let mut timetable = under_way(&settings);
-        timetable.note_write(ms(400));
-        assert_eq!(timetable.take_due(None, true, ms(899)), None);
-        assert_eq!(timetable.take_due(None, true, ms(900)), Some(DueTask::Idle));
-        assert_eq!(timetable.take_due(None, true, ms(900)), None, "it is put off");
-        assert_eq!(timetable.next_due(true), Some(ms(1_400)));
+        let mut schedule = under_way(&settings);
+        schedule.note_write(ms(400));
+        assert_eq!(schedule.take_due(None, true, ms(899)), None);
+        assert_eq!(schedule.take_due(None, true, ms(900)), Some(DueTask::Idle));
+        assert_eq!(schedule.take_due(None, true, ms(900)), None, "it is put off");
+        assert_eq!(schedule.next_due(true), Some(ms(1_400)));
     }
 
     #[test]
@@ -251,17 +251,17 @@ mod tests {
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
-        let mut timetable = under_way(&settings);
+        let mut schedule = under_way(&settings);
         let over = Some(ms(1_999));
-        assert_eq!(timetable.take_due(over, true, ms(2_000)), Some(DueTask::Expiry));
+        assert_eq!(schedule.take_due(over, true, ms(2_000)), Some(DueTask::Expiry));
         let begin = PartitionCursor::default();
-        assert_eq!(timetable.take_due(None, true, ms(2_000)), Some(DueTask::Balance(begin)));
-        timetable.balanced(Some(midway()), ms(2_000));
-        assert_eq!(timetable.next_due(true), Some(ms(2_000 + GO_ON_MS)));
-        assert_eq!(timetable.take_due(None, true, ms(2_010)), Some(DueTask::Balance(midway())));
-        assert_eq!(timetable.next_due(true), Some(ms(4_010)));
+        assert_eq!(schedule.take_due(None, true, ms(2_000)), Some(DueTask::Balance(begin)));
+        schedule.balanced(Some(midway()), ms(2_000));
+        assert_eq!(schedule.next_due(true), Some(ms(2_000 + RESCHEDULE_MS)));
+        assert_eq!(schedule.take_due(None, true, ms(2_010)), Some(DueTask::Balance(midway())));
+        assert_eq!(schedule.next_due(true), Some(ms(4_010)));
         assert_eq!(
-            timetable.take_due(None, true, ms(4_010)),
+            schedule.take_due(None, true, ms(4_010)),
             Some(DueTask::Balance(begin)),
             "that one failed"
         );
@@ -276,10 +276,10 @@ mod tests {
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
-        let mut timetable = under_way(&settings);
+        let mut schedule = under_way(&settings);
         let late = ms(1_000_000_000);
-        assert_eq!(timetable.take_due(None, true, late), Some(DueTask::InternalTopics));
-        assert_eq!(timetable.take_due(None, true, late), None);
-        assert_eq!(timetable.next_due(true), Some(late.plus_ms(INTERNAL_TOPICS_MS)));
+        assert_eq!(schedule.take_due(None, true, late), Some(DueTask::InternalTopics));
+        assert_eq!(schedule.take_due(None, true, late), None);
+        assert_eq!(schedule.next_due(true), Some(late.plus_ms(INTERNAL_TOPICS_MS)));
     }
 }

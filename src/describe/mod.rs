@@ -36,7 +36,7 @@ const UP: &str = "up";
 const NO_LEADER: &str = "no broker";
 
 /// Routine changes by brokers, which are shown only on request.
-const CHATTER: [&str; 4] =
+const ROUTINE_ACTIONS: [&str; 4] =
     ["partition.isr", "partition.elr", "partition.directory", "producer_ids.allocate"];
 
 /// What was done to one thing.
@@ -71,7 +71,7 @@ impl ChangeDescription {
 
 /// Whether changes with this action are shown only on request.
 pub fn is_routine(action: &str) -> bool {
-    CHATTER.contains(&action)
+    ROUTINE_ACTIONS.contains(&action)
 }
 
 /// Deleted objects by id.

@@ -131,13 +131,13 @@ impl FetchServer {
             FetchDecision::AwaitSnapshot(_, _, end) => {
                 published.awaited_snapshots.add(replica.0, *end, asked.now);
             }
-            FetchDecision::Ahead(_, _, parting) => {
+            FetchDecision::Ahead(_, _, diverges_at) => {
                 let diverged_broker = DivergedBroker {
                     broker: replica.0,
                     directory_id: replica.1,
                     end_offset: partition.fetch_offset,
                     last_epoch: partition.last_fetched_epoch,
-                    divergence_offset: parting.offset,
+                    divergence_offset: diverges_at.offset,
                 };
                 if asked.trust != fetch::DivergenceStatus::Admitted
                     && diverged_brokers.add(diverged_broker)

@@ -37,7 +37,7 @@ type Replica = (BrokerId, Uuid);
 #[derive(Debug, Default)]
 pub struct DivergedBrokers {
     known: Mutex<KnownDivergence>,
-    outgrown: watch::Sender<Epoch>,
+    epoch_to_exceed: watch::Sender<Epoch>,
 }
 
 #[derive(Debug, Default)]
@@ -84,9 +84,9 @@ impl DivergedBrokers {
             divergence_offset: diverged_broker.divergence_offset.min(before.divergence_offset),
             ..diverged_broker
         };
-        let is_news = *before != again;
+        let has_changed = *before != again;
         *before = again;
-        is_news
+        has_changed
     }
 
     /// Removes this replica, because its log agrees with this one.
@@ -121,14 +121,14 @@ impl DivergedBrokers {
         if now.ms_since(first) >= CLAIMED_MS_MIN {
             known.claim = None;
             drop(known);
-            self.outgrown.send_replace(epoch);
+            self.epoch_to_exceed.send_replace(epoch);
         }
     }
 
     /// Epochs that brokers keep reporting although the quorum is in an earlier one. They follow no leader
     /// until there is a later epoch.
     pub fn later_epoch(&self) -> watch::Receiver<Epoch> {
-        self.outgrown.subscribe()
+        self.epoch_to_exceed.subscribe()
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_is_known_until_it_agrees_or_is_let_in() {
+    fn a_diverged_broker_is_tracked_until_it_agrees_or_is_admitted() {
         let diverged_brokers = DivergedBrokers::default();
         assert!(diverged_brokers.add(diverged_broker(1, 9)));
         assert!(
@@ -185,18 +185,18 @@ mod tests {
     #[test]
     fn only_who_insists_is_believed_to_know_a_later_epoch() {
         let diverged_brokers = DivergedBrokers::default();
-        let outgrown = |claims: &[(Epoch, i64)]| {
+        let epoch_to_exceed = |claims: &[(Epoch, i64)]| {
             claims.iter().for_each(|(epoch, ms)| {
                 diverged_brokers.report_later_epoch(*epoch, Ticks(ms * 1_000))
             });
             *diverged_brokers.later_epoch().borrow()
         };
-        assert_eq!(outgrown(&[(9, 0), (9, 500), (9, 1_000)]), 0);
+        assert_eq!(epoch_to_exceed(&[(9, 0), (9, 500), (9, 1_000)]), 0);
         assert_eq!(
-            outgrown(&[(9, 9_000), (8, 10_000), (9, 11_000)]),
+            epoch_to_exceed(&[(9, 9_000), (8, 10_000), (9, 11_000)]),
             0,
             "it was silent, and changed its mind"
         );
-        assert_eq!(outgrown(&[(9, 12_000), (9, 13_000)]), 9);
+        assert_eq!(epoch_to_exceed(&[(9, 12_000), (9, 13_000)]), 9);
     }
 }

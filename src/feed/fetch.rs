@@ -42,7 +42,7 @@ pub const WAIT_MS_MAX: i64 = 60_000;
 /// Requests contain the replica's high watermark from this version on.
 const VERSION_WITH_HIGH_WATERMARK: i16 = 18;
 /// The default of that field, which older versions have.
-const HIGH_WATERMARK_NOT_SAID: Offset = i64::MAX;
+const HIGH_WATERMARK_NOT_SENT: Offset = i64::MAX;
 
 /// The sender of a request, and other input of the decision.
 #[derive(Clone, Copy, Debug)]
@@ -167,7 +167,7 @@ pub fn decide(
             return FetchDecision::Hold(answer.error(error), wait_ms.min(hold_ms));
         }
     }
-    if asker.0 >= 0 && knows_more(partition, published, asked) {
+    if asker.0 >= 0 && is_ahead_of_quorum(partition, published, asked) {
         return FetchDecision::Ahead(
             answer.nothing(),
             wait_ms.min(HOLD_MS),
@@ -252,7 +252,7 @@ fn valid(
         let defers_high_watermark = broker_catch_up::may_be_starting(
             &answer.published.image,
             replica(request, answer.asked.version).0,
-            said_high_watermark(partition, answer.asked),
+            sent_high_watermark(partition, answer.asked),
         );
         let offset = partition.fetch_offset;
         return FetchDecision::Records { response, offset, bytes_max, defers_high_watermark };
@@ -265,7 +265,7 @@ fn valid(
 /// Whether the replica gets no records, because it would mark replicas of topics as stray that this log
 /// lacks. An admitted replica is served from its next start on, because a running broker deletes what a
 /// snapshot does not contain.
-fn knows_more(
+fn is_ahead_of_quorum(
     partition: &FetchPartition,
     published: &PublishedState,
     asked: &FetchContext<'_>,
@@ -279,7 +279,7 @@ fn knows_more(
         DivergenceStatus::Admitted => {
             offset > 0
                 && !is_ours
-                && said_high_watermark(partition, asked).is_some_and(|it| it >= 0)
+                && sent_high_watermark(partition, asked).is_some_and(|it| it >= 0)
         }
     }
 }
@@ -290,9 +290,9 @@ fn end_of_common_log(partition: &FetchPartition, published: &PublishedState) -> 
 }
 
 /// The replica's high watermark; -1 if it does not know one yet. `None`: its version does not send it.
-fn said_high_watermark(partition: &FetchPartition, asked: &FetchContext<'_>) -> Option<Offset> {
+fn sent_high_watermark(partition: &FetchPartition, asked: &FetchContext<'_>) -> Option<Offset> {
     let says = asked.version >= VERSION_WITH_HIGH_WATERMARK;
-    Some(partition.high_watermark).filter(|it| says && *it != HIGH_WATERMARK_NOT_SAID)
+    Some(partition.high_watermark).filter(|it| says && *it != HIGH_WATERMARK_NOT_SENT)
 }
 
 /// The position of a replica's log relative to this one.
@@ -334,7 +334,7 @@ fn position(published: &PublishedState, offset: Offset, last_epoch: Epoch) -> Po
 /// Whether a replica may be told to truncate to this end, which must not be below its high watermark.
 /// Versions that do not send it may truncate only before their first fetch in this term.
 fn may_truncate(partition: &FetchPartition, end: EpochEnd, asked: &FetchContext<'_>) -> bool {
-    match said_high_watermark(partition, asked) {
+    match sent_high_watermark(partition, asked) {
         Some(high_watermark) => end.offset >= high_watermark,
         None => end.offset >= partition.fetch_offset || !asked.fetched_before,
     }

@@ -48,7 +48,7 @@ pub(super) fn check_leader(
 ) -> LeaderCheck {
     let quorum = &published.quorum;
     let refuses = |error, hold_ms| LeaderCheck::Refuses { error, hold_ms };
-    let told = told_epoch(published);
+    let told = reported_epoch(published);
     if published.is_transferred() && published.successor.is_none() {
         // The log of this quorum has ended, so every node can answer for its last leader.
         return match epoch.cmp(&told) {
@@ -66,7 +66,7 @@ pub(super) fn check_leader(
     if leads && !quorum.active && told == quorum.epoch {
         return LeaderCheck::BeforeBarrier;
     }
-    let in_charge = || published.is_in_charge(now, fetch_timeout_ms);
+    let in_charge = || published.leads_with_quorum(now, fetch_timeout_ms);
     if leads && quorum.active && !in_charge() || quorum.leader.is_none() && !quorum.votes() {
         return LeaderCheck::OutOfContact;
     }
@@ -86,7 +86,7 @@ pub(super) fn check_leader(
 /// The newest epoch that responses may contain. A leader is named only after its first record, because the
 /// log before it may contain the migration to Kafka's controllers, and then the epoch belongs to one of
 /// those.
-fn told_epoch(published: &PublishedState) -> Epoch {
+fn reported_epoch(published: &PublishedState) -> Epoch {
     match published.successor {
         Some(_) => published.quorum.epoch,
         None => published.quorum.epoch.min(published.log.last_epoch()),
@@ -108,7 +108,7 @@ pub(super) struct NamedLeader<'a> {
 /// without a known endpoint is not named, because a broker that gets an id without an address ends its
 /// process.
 pub(super) fn named_leader<'a>(published: &'a PublishedState, listener: &str) -> NamedLeader<'a> {
-    let epoch = told_epoch(published);
+    let epoch = reported_epoch(published);
     let leader = published.quorum.leader_voter().filter(|_| epoch == published.quorum.epoch);
     let endpoint = leader.and_then(|voter| {
         let same = voter.endpoints.iter().find(|endpoint| endpoint.name == listener);

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_late_disturbs_no_new_term() {
+    fn a_fetch_of_an_older_term_does_not_change_the_new_term() {
         let observers = Observers::default();
         observers.fetched(4, REPLICA, 10, 10, at(0));
         observers.fetched(3, REPLICA, 5, 5, at(1));

@@ -61,14 +61,14 @@ impl PublishedState {
     /// nodes do not matter any more. Until the new controllers have a leader, it is the last leader of this
     /// quorum, in the epoch in which the quorum ended.
     pub fn show_transferred_leader(&mut self) {
-        let Some(giver) = self.image.features().handed_over_by() else {
+        let Some(last_leader) = self.image.features().handed_over_by() else {
             self.successor = None;
             return;
         };
         let quorum = &mut self.quorum;
         quorum.active = false;
         quorum.replicas = Arc::default();
-        (quorum.epoch, quorum.leader) = (self.image.last_epoch(), Some(giver));
+        (quorum.epoch, quorum.leader) = (self.image.last_epoch(), Some(last_leader));
         if let Some(SuccessorQuorum { epoch, leader, voters }) = &self.successor {
             (quorum.epoch, quorum.leader) = (*epoch, Some(*leader));
             quorum.voters = Arc::clone(voters);
@@ -93,7 +93,7 @@ impl PublishedState {
 
     /// Whether this node can answer brokers as their leader: it has passed the barrier of its term, and a
     /// majority has responded recently. A single voter needs no responses.
-    pub fn is_in_charge(&self, now: Ticks, fetch_timeout_ms: i64) -> bool {
+    pub fn leads_with_quorum(&self, now: Ticks, fetch_timeout_ms: i64) -> bool {
         let me = self.quorum.node_id;
         let alone = matches!(self.quorum.voters.as_slice(), [voter] if voter.id.0 == me);
         self.quorum.active && (alone || self.contact.is_fresh(now, fetch_timeout_ms))
@@ -101,7 +101,7 @@ impl PublishedState {
 
     /// This state for users: a leader that its quorum does not answer is no leader.
     pub fn for_users(self: Arc<Self>, now: Ticks, fetch_timeout_ms: i64) -> Arc<Self> {
-        if !self.quorum.leads() || self.is_in_charge(now, fetch_timeout_ms) {
+        if !self.quorum.leads() || self.leads_with_quorum(now, fetch_timeout_ms) {
             return self;
         }
         let mut shown = Self::clone(&self);

@@ -63,11 +63,11 @@ pub enum BackgroundTask {
 impl RecordOrigin {
     /// The origin of records that the controller writes without a request.
     pub fn background_task(task: BackgroundTask) -> Self {
-        let nobody = Arc::<str>::default;
+        let empty_text = Arc::<str>::default;
         Self {
-            principal: nobody(),
-            client_id: nobody(),
-            host: nobody(),
+            principal: empty_text(),
+            client_id: empty_text(),
+            host: empty_text(),
             source: ChangeSource::BackgroundTask(task),
         }
     }

@@ -74,7 +74,7 @@ pub fn format(
     now: Millis,
     random: &RandomSource,
 ) -> anyhow::Result<Vec<String>> {
-    refuse_doubts(settings)?;
+    check_formation_errors(settings)?;
     ensure!(
         meta_properties::is_cluster_id(&ask.cluster_id),
         "--cluster-id {:?}: it must be text, for example what yakt random-uuid prints",
@@ -123,7 +123,7 @@ pub fn format(
 
 /// Fails if the directories of these settings cannot be formatted for a node of this cluster.
 pub fn check_can_format(settings: &Settings, cluster_id: &str) -> anyhow::Result<()> {
-    refuse_doubts(settings)?;
+    check_formation_errors(settings)?;
     let cluster_id = cluster_id.to_owned();
     let ask = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
     empty_directories(settings, &ask).map(drop)
@@ -131,15 +131,15 @@ pub fn check_can_format(settings: &Settings, cluster_id: &str) -> anyhow::Result
 
 /// Refuses to create a cluster with a configuration that has formation errors. An existing cluster continues
 /// with a warning.
-fn refuse_doubts(settings: &Settings) -> anyhow::Result<()> {
+fn check_formation_errors(settings: &Settings) -> anyhow::Result<()> {
     let directory = &settings.metadata_log_dir;
     if settings.formation_errors.is_empty() {
         return Ok(());
     }
-    let doubts = settings.formation_errors.join(". And ");
-    ensure!(MetaProperties::read(directory)?.is_some(), "{doubts}");
+    let error_texts = settings.formation_errors.join(". And ");
+    ensure!(MetaProperties::read(directory)?.is_some(), "{error_texts}");
     tracing::warn!(
-        "{doubts}. {} was formatted before and continues to work, but a new directory would be refused: correct the \
+        "{error_texts}. {} was formatted before and continues to work, but a new directory would be refused: correct the \
          configuration",
         directory.display()
     );
@@ -313,7 +313,7 @@ pub fn open(
     random: &RandomSource,
 ) -> anyhow::Result<OpenedDirectory> {
     let directory = settings.metadata_log_dir.clone();
-    refuse_doubts(settings)?;
+    check_formation_errors(settings)?;
     let lock = LockedDirectory::take(&directory)?;
     let mut lines = Vec::new();
     if MetaProperties::read(&directory)?.is_none() {

@@ -113,7 +113,7 @@ async fn connection(
         host: peer.ip().to_canonical().to_string(),
         certificate: OnceLock::new(),
     });
-    let at_the_door = Arc::clone(&connection_info);
+    let info_for_handshake = Arc::clone(&connection_info);
     let stopping = ShutdownSignal(stop.clone());
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -130,7 +130,7 @@ async fn connection(
     let stream = IdentifiedStream {
         stream: security.accept(stream),
         security,
-        connection_info: at_the_door,
+        connection_info: info_for_handshake,
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

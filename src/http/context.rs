@@ -207,11 +207,11 @@ impl HttpContext {
     pub(super) async fn wait_for_offset(
         &self,
         offset: Offset,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Option<Arc<PublishedState>> {
         let mut published = self.published.clone();
         let there = published.wait_for(|now| now.image.end_offset() >= offset);
-        let now = tokio::time::timeout(patience, there).await.ok()?.ok()?;
+        let now = tokio::time::timeout(time_limit, there).await.ok()?.ok()?;
         Some(now.clone())
     }
 }

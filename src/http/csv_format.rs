@@ -121,7 +121,7 @@ pub(super) const ACLS: &CsvFormat = &CsvFormat {
 impl CsvFormat {
     /// Converts the response to CSV, if the client asked for that.
     pub(super) async fn pass(
-        State(sheet): State<&'static Self>,
+        State(csv_table): State<&'static Self>,
         request: Request,
         next: Next,
     ) -> Response {
@@ -137,7 +137,7 @@ impl CsvFormat {
         let (mut parts, body) = response.into_parts();
         let read = to_bytes(body, ANSWER_BYTES_MAX).await.map_err(anyhow::Error::from);
         let answer = read.and_then(|body| Ok(serde_json::from_slice::<Value>(&body)?));
-        let written = answer.and_then(|answer| Ok((sheet.write(&answer)?, answer)));
+        let written = answer.and_then(|answer| Ok((csv_table.write(&answer)?, answer)));
         let Ok((text, answer)) = written else {
             return HttpError::from(refusal::internal()).into_response();
         };
@@ -206,15 +206,15 @@ const FORMULAS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 const ENDS: [char; 4] = [';', '\t', '\r', '\n'];
 
 fn without_formulas(text: &str) -> String {
-    let mut defused = String::with_capacity(text.len() + 1);
+    let mut escaped_text = String::with_capacity(text.len() + 1);
     for part in text.split_inclusive(ENDS) {
         // Some programs skip blanks, and quotes that open nothing.
         if part.trim_start_matches([' ', '"']).starts_with(FORMULAS) {
-            defused.push('\'');
+            escaped_text.push('\'');
         }
-        defused.push_str(part);
+        escaped_text.push_str(part);
     }
-    if text.starts_with(ENDS) { format!("'{defused}") } else { defused }
+    if text.starts_with(ENDS) { format!("'{escaped_text}") } else { escaped_text }
 }
 
 #[cfg(test)]

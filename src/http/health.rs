@@ -63,7 +63,7 @@ async fn check(context: &HttpContext) -> Result<(), HttpError> {
         ));
     }
     let fetch_timeout_ms = context.settings.controller_quorum_fetch_timeout_ms;
-    if quorum.leads() && !now.is_in_charge(context.clock.ticks(), fetch_timeout_ms) {
+    if quorum.leads() && !now.leads_with_quorum(context.clock.ticks(), fetch_timeout_ms) {
         return Err(unready(
             "This node leads, but a majority of the voters does not respond.".to_owned(),
         ));

@@ -29,7 +29,7 @@ pub(super) struct Route {
     /// Whether it never changes anything.
     only_reads: bool,
     /// Whether its response is also available as CSV.
-    is_sheet: bool,
+    has_csv: bool,
     example: Option<&'static str>,
     answer: RouteResponse,
 }
@@ -87,7 +87,7 @@ impl Route {
             parameters: Vec::new(),
             required: &[],
             only_reads: method == "get",
-            is_sheet: false,
+            has_csv: false,
             example: None,
             answer: RouteResponse::Bytes("text/plain"),
         }
@@ -149,7 +149,7 @@ impl Route {
     /// Adds CSV as a format of the response.
     pub(super) fn or_csv(mut self, sheet: &'static CsvFormat) -> Self {
         self.handler = self.handler.layer(middleware::from_fn_with_state(sheet, CsvFormat::pass));
-        self.is_sheet = true;
+        self.has_csv = true;
         self.takes(FORMAT)
     }
     /// Sets an example of the request body.
@@ -202,7 +202,7 @@ impl Route {
                 json!({*content_type: {"schema": {"type": "string"}}})
             }
         };
-        if self.is_sheet {
+        if self.has_csv {
             content["text/csv"] = json!({"schema": {"type": "string"}});
         }
         let mut operation = json!({

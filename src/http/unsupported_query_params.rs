@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_wants_a_consistent_answer_gets_one() {
+    fn the_consistent_parameter_is_recognized_in_all_spellings() {
         for (query, wanted) in [
             ("consistent=true", true),
             ("a=b&consistent=True", true),

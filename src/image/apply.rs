@@ -85,8 +85,8 @@ impl Image {
         match records {
             // Only the last batch before a migration to Kafka has two voter sets: the old voters, the leader
             // first, and the new ones.
-            [ControlRecord::KRaftVoters(givers), ControlRecord::KRaftVoters(_)] => {
-                self.features.handed_over_by = givers.first().map(|leader| leader.id);
+            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(_)] => {
+                self.features.handed_over_by = old_voters.first().map(|leader| leader.id);
             }
             [ControlRecord::LeaderChange { .. }, ..] => self.features.handed_over_by = None,
             _ => {}

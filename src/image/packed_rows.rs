@@ -125,7 +125,7 @@ impl PartitionRow {
     }
 
     /// Whether the leader, if there is one, is a replica. Only unusual records violate this.
-    pub(super) fn is_led_from_within(&self) -> bool {
+    pub(super) fn is_leader_a_replica(&self) -> bool {
         self.leader == BrokerNumber::NONE || self.position(self.leader).is_some()
     }
 
@@ -232,7 +232,7 @@ pub(super) struct Run {
 
 impl Run {
     /// Whether a partition with this index and position continues the run.
-    pub(super) fn goes_on_with(&self, index: PartitionIndex, slot: u32) -> bool {
+    pub(super) fn is_continued_by(&self, index: PartitionIndex, slot: u32) -> bool {
         i64::from(self.index) + i64::from(self.count) == i64::from(index)
             && self.slot + self.count == slot
     }

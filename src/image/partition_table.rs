@@ -309,7 +309,7 @@ impl PartitionTable {
                 *place = positions;
             }
         }
-        let ordinary = before.is_led_from_within() && after.is_led_from_within();
+        let ordinary = before.is_leader_a_replica() && after.is_leader_a_replica();
         Ok(ordinary.then_some((*before, after)))
     }
 
@@ -357,7 +357,7 @@ impl PartitionTable {
                 role(*number, true, row.leader == *number);
             }
         }
-        if !row.is_led_from_within() {
+        if !row.is_leader_a_replica() {
             role(row.leader, false, true);
         }
         self.tally(&PartitionHealth::of(&row), step);

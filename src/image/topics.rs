@@ -243,7 +243,7 @@ impl TopicsImage {
         }
         let at = runs.partition_point(|run| run.index < index);
         match at.checked_sub(1).map(|at| &mut runs[at]) {
-            Some(run) if run.goes_on_with(index, slot) => run.count += 1,
+            Some(run) if run.is_continued_by(index, slot) => run.count += 1,
             _ => runs.insert(at, Run { index, slot, count: 1 }),
         }
     }

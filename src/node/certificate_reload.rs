@@ -20,7 +20,7 @@ use crate::tls::StoreEvent;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const DAY_MS: Millis = 24 * 3_600_000;
 /// A certificate that expires within this time is logged once a day.
-pub(super) const TOLD_BEFORE_MS: Millis = 30 * DAY_MS;
+pub(super) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
 
 /// Runs until the node stops.
 pub(super) async fn watch(
@@ -45,7 +45,7 @@ pub(super) async fn watch(
         if let Some((ends_at, listener)) = security.ends_at() {
             metrics.certificate_ends_ms.set(ends_at);
             let is_due = told_at.is_none_or(|told| now - told >= DAY_MS);
-            if is_due && ends_at - now <= TOLD_BEFORE_MS {
+            if is_due && ends_at - now <= EXPIRY_WARNING_MS {
                 told_at = Some(now);
                 tracing::warn!("{}", warning(listener, ends_at - now));
             }

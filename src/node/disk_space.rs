@@ -45,7 +45,7 @@ pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
         metrics.disk_free_bytes.set(gauge(space.map(|it| it.free)));
         metrics.disk_size_bytes.set(gauge(space.map(|it| it.size)));
         if let Some(DiskSpace { free, size }) = space
-            && is_news(&mut told, free, low_disk_bytes(Some(size)))
+            && should_warn(&mut told, free, low_disk_bytes(Some(size)))
         {
             tracing::warn!(
                 "{} has {} MiB of disk left; this node stops when the disk is full",
@@ -58,16 +58,16 @@ pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
 }
 
 /// Whether this much free space needs a warning, after the last one. Less than `low` is little.
-fn is_news(told: &mut Option<u64>, free: u64, low: u64) -> bool {
+fn should_warn(told: &mut Option<u64>, free: u64, low: u64) -> bool {
     if free >= low {
         *told = None;
         return false;
     }
-    let is_news = told.is_none_or(|told| free < told && free <= told / 2);
-    if is_news {
+    let should_warn = told.is_none_or(|told| free < told && free <= told / 2);
+    if should_warn {
         *told = Some(free);
     }
-    is_news
+    should_warn
 }
 
 #[derive(Clone, Copy)]
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn little_room_is_told_once_until_it_has_halved() {
         let mut told = None;
-        let mut news = |mib: u64| is_news(&mut told, mib << 20, 1 << 30);
+        let mut news = |mib: u64| should_warn(&mut told, mib << 20, 1 << 30);
         assert!(!news(2_000));
         assert!(news(1_000) && !news(900) && !news(501));
         assert!(news(500) && news(0) && !news(2_000) && news(1_000));

@@ -12,7 +12,7 @@ use tokio::net::lookup_host;
 
 use super::super::client::kafka_client;
 use super::super::client::kafka_client::KafkaClient;
-use super::certificate_reload::{TOLD_BEFORE_MS, warning};
+use super::certificate_reload::{EXPIRY_WARNING_MS, warning};
 use super::disk_space;
 use super::remote::status;
 use crate::format::meta_properties::MetaProperties;
@@ -111,12 +111,14 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
 
 fn configuration(found: &mut Findings, settings: &Settings, is_formatted: bool) {
     const ABOUT: &str = "configuration";
-    for doubt in &settings.formation_errors {
+    for formation_error in &settings.formation_errors {
         match is_formatted {
-            true => found.add_warning(ABOUT, doubt),
+            true => found.add_warning(ABOUT, formation_error),
             false => found.add_error(
                 ABOUT,
-                format!("{doubt}; a new cluster cannot be created with this configuration"),
+                format!(
+                    "{formation_error}; a new cluster cannot be created with this configuration"
+                ),
             ),
         }
     }
@@ -336,7 +338,7 @@ fn certificates(found: &mut Findings, settings: &Settings) -> Option<ConnectionS
         let left = ends_at - now;
         match left {
             _ if left <= 0 => found.add_error(ABOUT, warning(listener, left)),
-            _ if left <= TOLD_BEFORE_MS => found.add_warning(ABOUT, warning(listener, left)),
+            _ if left <= EXPIRY_WARNING_MS => found.add_warning(ABOUT, warning(listener, left)),
             _ if are_taken => found.add_passed(ABOUT, "they are valid for more than 30 days"),
             _ => {}
         }

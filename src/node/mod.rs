@@ -91,10 +91,10 @@ pub struct ProcessHooks<'a> {
 pub async fn run(
     settings: Settings,
     opened: OpenedDirectory,
-    surroundings: ProcessHooks<'_>,
+    process_hooks: ProcessHooks<'_>,
     is_up: impl FnOnce(&StartedNode<'_>),
 ) -> anyhow::Result<()> {
-    let ProcessHooks { manager, reload } = surroundings;
+    let ProcessHooks { manager, reload } = process_hooks;
     let manager = Arc::new(manager);
     let hangup = reload.map(|_| signal(SignalKind::hangup())).transpose();
     let hangup = hangup.context("cannot listen for SIGHUP")?;
@@ -185,9 +185,9 @@ impl RunningNode {
             .with_metrics(Arc::clone(&metrics))
             .with_observers(Arc::clone(feed.observers()));
         quorum.fault().spawn_vital("the controller", controller.run());
-        let outgrowing =
+        let epoch_raiser =
             exceed_seen_epochs(quorum.clone(), feed.observers().diverged_brokers().later_epoch());
-        quorum.fault().spawn_vital("the epoch check", outgrowing);
+        quorum.fault().spawn_vital("the epoch check", epoch_raiser);
         let health = Arc::new(HealthMonitor::new(
             feed.clone(),
             published.clone(),
@@ -237,13 +237,13 @@ impl RunningNode {
         let own_end_points = quorum.own_end_points();
         let registration = controller_registration::run(leader, own_end_points);
         quorum.fault().spawn_vital("the registration", registration);
-        let signpost = redirect_after_migration::run(
+        let redirect_task = redirect_after_migration::run(
             quorum.clone(),
             published.clone(),
             security.clone(),
             Arc::clone(&settings),
         );
-        quorum.fault().spawn_vital("the redirect to new controllers", signpost);
+        quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
         if !settings.earlier_controllers.is_empty() {
             let earlier = watch_old_controllers::watch(
                 Arc::clone(&settings),

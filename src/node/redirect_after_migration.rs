@@ -40,9 +40,9 @@ pub(super) async fn run(
             continue;
         }
         if known.is_none()
-            && let Some(giver) = now.quorum.leader_voter()
+            && let Some(last_leader) = now.quorum.leader_voter()
         {
-            let last = (giver, now.quorum.epoch);
+            let last = (last_leader, now.quorum.epoch);
             let successors = now.image.features().voters();
             end_quorum_epoch::end_epoch(&security, &settings.cluster_id, last, successors).await;
         }

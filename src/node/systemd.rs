@@ -29,7 +29,7 @@ const READY_WITHIN: Duration = Duration::from_secs(20);
 pub struct ServiceManager {
     socket: Option<UnixDatagram>,
     /// The service manager kills a process that is silent for longer.
-    patience: Option<Duration>,
+    watchdog_timeout: Option<Duration>,
     /// Whether `READY=1` was sent.
     is_ready: AtomicBool,
 }
@@ -52,10 +52,10 @@ impl ServiceManager {
             let refused = |error| tracing::warn!("sd_notify failed: {error}");
             connect(address).map_err(refused).ok()
         });
-        let patience = variable("WATCHDOG_USEC").and_then(|text| text.parse().ok());
+        let watchdog_timeout = variable("WATCHDOG_USEC").and_then(|text| text.parse().ok());
         Self {
             socket,
-            patience: patience.map(Duration::from_micros),
+            watchdog_timeout: watchdog_timeout.map(Duration::from_micros),
             is_ready: AtomicBool::new(false),
         }
     }
@@ -116,7 +116,10 @@ impl ServiceManager {
                     self.notify("READY=1");
                 }
             }
-            if self.patience.is_some_and(|patience| alive_at.elapsed() >= patience / 3) {
+            if self
+                .watchdog_timeout
+                .is_some_and(|watchdog_timeout| alive_at.elapsed() >= watchdog_timeout / 3)
+            {
                 alive_at = Instant::now();
                 self.notify("WATCHDOG=1");
             }

@@ -18,7 +18,7 @@ use crate::takeover::detect_returned_controller::leader_at;
 /// Interval between requests to each address.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Interval between repeated errors while one of them is active.
-const SAY_EVERY: Duration = Duration::from_secs(600);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs until the node stops.
 pub(super) async fn watch(
@@ -43,7 +43,7 @@ pub(super) async fn watch(
                 tracing::info!("the old Kafka controllers are inactive again");
             }
             Some(((host, port), (leader, old_epoch)))
-                if said.is_none_or(|said| said.elapsed() >= SAY_EVERY) =>
+                if said.is_none_or(|said| said.elapsed() >= LOG_REPEAT_INTERVAL) =>
             {
                 said = Some(Instant::now());
                 tracing::error!(

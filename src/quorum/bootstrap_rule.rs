@@ -22,7 +22,7 @@ pub enum VoterState {
 
 /// Why the voters must not begin a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hindrance {
+pub enum BootstrapObstacle {
     /// A voter has a log.
     HasLog,
     /// The empty voters are no majority.
@@ -32,17 +32,17 @@ pub enum Hindrance {
 }
 
 /// Whether the voters may begin a log. `voters` includes this node.
-pub fn may_begin(voters: &[VoterState]) -> Result<(), Hindrance> {
+pub fn may_begin(voters: &[VoterState]) -> Result<(), BootstrapObstacle> {
     let count = |fits: fn(&VoterState) -> bool| voters.iter().filter(|it| fits(it)).count();
     let is_majority = |count: usize| count > voters.len() / 2;
     if count(|it| matches!(it, VoterState::HasLog)) > 0 {
-        Err(Hindrance::HasLog)
+        Err(BootstrapObstacle::HasLog)
     } else if !is_majority(count(|it| matches!(it, VoterState::Empty { .. }))) {
-        Err(Hindrance::TooFew)
+        Err(BootstrapObstacle::TooFew)
     } else if count(|it| matches!(it, VoterState::Missing)) > 0
         && !is_majority(count(|it| matches!(it, VoterState::Empty { is_formatted: true })))
     {
-        Err(Hindrance::Missing)
+        Err(BootstrapObstacle::Missing)
     } else {
         Ok(())
     }

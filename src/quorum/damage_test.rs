@@ -322,7 +322,7 @@ async fn the_floor_of_history_never_falls() {
 
 /// A node that died when it had installed a snapshot, and not yet removed its own older one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_before_a_gap_is_offered_to_nobody() {
+async fn a_snapshot_before_a_gap_is_not_offered() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let ends = |history_floor| {

@@ -213,7 +213,7 @@ impl Divergence {
         let position = report.map(|report| report.position).or_else(|| before?.position);
         let is_formatted = report.is_some_and(|report| report.is_formatted);
         let is_cut_off = report.is_some_and(|report| report.is_cut_off);
-        let is_news = relation_before != Some(relation);
+        let has_changed = relation_before != Some(relation);
         if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node) {
             return relation;
         }
@@ -222,7 +222,7 @@ impl Divergence {
             from.node,
             PeerLog { directory, relation, position, is_formatted, is_cut_off, heard },
         );
-        if is_news {
+        if has_changed {
             if relation == Relation::Diverged
                 && let Some(sentence) = self.sentence(&peers)
             {

@@ -282,11 +282,11 @@ impl RemoteLeader for Quorum {
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<Result<Bytes>> {
         let settings = &self.0.settings;
         let there = settings.controller_quorum_request_timeout_ms.unsigned_abs();
-        let patience =
+        let time_limit =
             there.saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
-        let patience =
-            if key == CHANGE_KEY { PLANNED_WITHIN } else { Duration::from_millis(patience) };
-        Box::pin(self.0.forwarder.send_apart(key, body, patience))
+        let time_limit =
+            if key == CHANGE_KEY { PLANNED_WITHIN } else { Duration::from_millis(time_limit) };
+        Box::pin(self.0.forwarder.send_apart(key, body, time_limit))
     }
 }
 

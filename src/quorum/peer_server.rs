@@ -33,7 +33,7 @@ pub(super) struct PeerServer(Arc<PeerServerInner>);
 
 struct PeerServerInner {
     raft: Raft<TypeConfig, StateMachine>,
-    intake: ReplicationReceiver,
+    replication: ReplicationReceiver,
     identities: PeerIdentities,
     log: RaftLog,
     level: LogFormatVersion,
@@ -55,7 +55,7 @@ impl PeerServer {
         fault: FaultHandler,
     ) -> Self {
         Self(Arc::new(PeerServerInner {
-            intake: ReplicationReceiver::new(
+            replication: ReplicationReceiver::new(
                 raft.clone(),
                 directory,
                 identities.divergence().clone(),
@@ -132,7 +132,7 @@ impl PeerServer {
                     shared.identities.divergence().set_diverged(address.from);
                     return Ok(self.refuse(PeerStatus::Refused, address));
                 }
-                let Ok(response) = shared.intake.append(request).await else {
+                let Ok(response) = shared.replication.append(request).await else {
                     return Ok(self.refuse(PeerStatus::Stopping, address));
                 };
                 Ok(self.fine(|out| peer_messages::put_appended(out, &response)))
@@ -152,7 +152,7 @@ impl PeerServer {
                         return Ok(self.refuse(PeerStatus::Refused, address));
                     }
                 }
-                match shared.intake.receive(address.from.node, step).await {
+                match shared.replication.receive(address.from.node, step).await {
                     Ok(vote) => Ok(self.fine(|out| raft_values::put_vote(out, &vote))),
                     Err(error) => {
                         if error.is::<NewerFormatError>() {
@@ -258,7 +258,8 @@ impl PeerServer {
     }
 
     fn is_plausible(&self, vote: &Vote) -> bool {
-        let plausible = PeerIdentities::is_plausible(vote, self.0.intake.vote().leader_id.term);
+        let plausible =
+            PeerIdentities::is_plausible(vote, self.0.replication.vote().leader_id.term);
         if !plausible {
             tracing::error!("refused a request with the implausible term {}", vote.leader_id.term);
         }

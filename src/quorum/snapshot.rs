@@ -39,7 +39,7 @@ use file_pair::SnapshotFilePair;
 pub(crate) use raft_state_file::RaftStateFile;
 use retention::KeptSnapshots;
 pub(crate) use retention::KeptStates;
-use startup_check::{FoundSnapshots, inspect, tidy};
+use startup_check::{FoundSnapshots, clean_up_files, inspect};
 pub(crate) use transfer::{IncomingSnapshot, RaftSnapshot, SnapshotFiles};
 
 /// Minimum number of snapshots that are kept.
@@ -106,7 +106,7 @@ impl SnapshotStore {
         history_floor: u64,
         publisher: Publisher,
     ) -> Result<()> {
-        tidy(&self.0.directory, &self.0.found)?;
+        clean_up_files(&self.0.directory, &self.0.found)?;
         *lock(&self.0.log) = Some(log);
         *lock(&self.0.publisher) = Some(publisher);
         self.0.history_floor.store(history_floor, Ordering::Release);

@@ -56,44 +56,57 @@ impl Quorum {
         clock: Arc<dyn Clock>,
         voters: Vec<Voter>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
-        let (ground, told, published) = RaftEnvironment::open(settings, security, clock).await?;
-        let raft = ground.start_raft().await?;
-        skip_used_terms::go_on_alone(&raft, ground.identities.me().node, ground.clock.now())
-            .await?;
-        let initial = quorum_bootstrap::initial_members(&ground.settings, &voters);
-        ground.know_members(&raft).await?;
-        let log = ground.store.log.clone();
+        let (raft_environment, told, published) =
+            RaftEnvironment::open(settings, security, clock).await?;
+        let raft = raft_environment.start_raft().await?;
+        skip_used_terms::raise_term_of_single_voter(
+            &raft,
+            raft_environment.identities.me().node,
+            raft_environment.clock.now(),
+        )
+        .await?;
+        let initial = quorum_bootstrap::initial_members(&raft_environment.settings, &voters);
+        raft_environment.know_members(&raft).await?;
+        let log = raft_environment.store.log.clone();
         let level = log.level().clone();
         let members = VoterManager::new(
             raft.clone(),
-            ground.identities.clone(),
+            raft_environment.identities.clone(),
             log,
-            Arc::clone(&ground.settings),
+            Arc::clone(&raft_environment.settings),
         );
-        let peer = ground.peer(&raft, &members, quorum_bootstrap::voters_text(&initial));
-        let heartbeat = Duration::from_millis(ground.settings.raft_heartbeat_ms);
+        let peer = raft_environment.peer(&raft, &members, quorum_bootstrap::voters_text(&initial));
+        let heartbeat = Duration::from_millis(raft_environment.settings.raft_heartbeat_ms);
         let handover = Arc::new(LeadershipTransfer::new(raft.clone(), heartbeat));
-        let quorum_check = ground.quorum_check(&raft, &handover);
-        let proposer =
-            Proposer::new(raft.clone(), ground.pending.clone(), level, ground.events.clone());
-        let patience_ms = ground.settings.controller_quorum_fetch_timeout_ms as u64;
+        let quorum_check = raft_environment.quorum_check(&raft, &handover);
+        let proposer = Proposer::new(
+            raft.clone(),
+            raft_environment.pending.clone(),
+            level,
+            raft_environment.events.clone(),
+        );
+        let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
         let (forwarder, forwarding) = Forwarder::start(
-            ground.publisher.clone(),
-            ground.identities.security().clone(),
-            Duration::from_millis(patience_ms),
-            &ground.fault,
+            raft_environment.publisher.clone(),
+            raft_environment.identities.security().clone(),
+            Duration::from_millis(time_limit_ms),
+            &raft_environment.fault,
         );
         let mut tasks = vec![forwarding];
-        tasks.extend(ground.look_after(&raft, &members, &quorum_check));
-        if ground.settings.yakt_crash_detection_enable {
+        tasks.extend(raft_environment.spawn_background_tasks(&raft, &members, &quorum_check));
+        if raft_environment.settings.yakt_crash_detection_enable {
             let watch = LeaderWatch {
                 raft: raft.clone(),
-                identities: ground.identities.clone(),
+                identities: raft_environment.identities.clone(),
                 heartbeat,
             };
-            tasks.push(ground.fault.spawn_vital("the check of the leader's process", watch.run()));
+            tasks.push(
+                raft_environment
+                    .fault
+                    .spawn_vital("the check of the leader's process", watch.run()),
+            );
         }
-        tasks.extend(ground.form_or_join(&raft, initial));
+        tasks.extend(raft_environment.form_or_join(&raft, initial));
         let inner = QuorumInner {
             handover,
             raft,
@@ -102,14 +115,14 @@ impl Quorum {
             peer,
             members,
             quorum_check,
-            leadership: ground.leadership,
-            publisher: ground.publisher,
-            events: ground.events,
-            fault: ground.fault,
-            settings: ground.settings,
+            leadership: raft_environment.leadership,
+            publisher: raft_environment.publisher,
+            events: raft_environment.events,
+            fault: raft_environment.fault,
+            settings: raft_environment.settings,
             running: Mutex::new(Some(Running {
-                store: ground.store,
-                memory: ground.memory,
+                store: raft_environment.store,
+                memory: raft_environment.memory,
                 tasks,
             })),
         };
@@ -151,7 +164,7 @@ impl RaftEnvironment {
         let left_behind = settings.left_behind.clone();
         let configured = configured_addresses::configured_members(&settings);
         let identities = PeerIdentities::new(settings.cluster_id.clone(), me, security, configured);
-        let ground = Self {
+        let raft_environment = Self {
             memory: PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone()),
             identities,
             history: StoredLogHistory::new(store.entries.clone(), snapshots.states()),
@@ -165,12 +178,14 @@ impl RaftEnvironment {
             store,
             snapshots,
         };
-        let (publisher, is_formatted) =
-            (ground.publisher.clone(), ground.settings.is_formatted_by_administrator);
-        ground.identities.divergence().compare_with(publisher, me.node, is_formatted);
+        let (publisher, is_formatted) = (
+            raft_environment.publisher.clone(),
+            raft_environment.settings.is_formatted_by_administrator,
+        );
+        raft_environment.identities.divergence().compare_with(publisher, me.node, is_formatted);
         let left_behind = left_behind.iter().map(|(id, directory)| (raft_id(*id), *directory));
-        ground.identities.leave_behind(left_behind);
-        Ok((ground, told, published))
+        raft_environment.identities.set_excluded_directories(left_behind);
+        Ok((raft_environment, told, published))
     }
 
     pub(super) async fn start_raft(&self) -> Result<Raft<TypeConfig, StateMachine>> {
@@ -253,7 +268,7 @@ impl RaftEnvironment {
     }
 
     /// Starts the tasks that run until the node stops.
-    fn look_after(
+    fn spawn_background_tasks(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
         members: &VoterManager,
@@ -266,7 +281,7 @@ impl RaftEnvironment {
             self.fault.clone(),
             Duration::from_millis(self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs()),
         );
-        let upkeep = LogRetention {
+        let retention_task = LogRetention {
             raft: raft.clone(),
             settings: Arc::clone(&self.settings),
             clock: Arc::clone(&self.clock),
@@ -295,7 +310,7 @@ impl RaftEnvironment {
             fault.spawn_vital("the file of hard states", self.memory.clone().write_periodically()),
             fault.spawn_vital("the check of raft's state", watching),
             fault.spawn_vital("the leader's quorum check", quorum_check.clone().run()),
-            fault.spawn_vital("log retention", upkeep.run()),
+            fault.spawn_vital("log retention", retention_task.run()),
             fault.spawn_vital("the check of the voter set", in_order),
             fault.spawn_vital("the check of the data directory", watching_directory),
             fault.spawn_vital("log format negotiation", agreeing),

@@ -66,8 +66,8 @@ impl BrokerLogDirs {
     fn add(&mut self, directory: &Path) -> Result<()> {
         let other = MetaProperties::read(directory)?;
         let other = other.with_context(|| format!("it has no {}", meta_properties::FILE))?;
-        let whose = |meta: &MetaProperties| (meta.cluster_id.clone(), meta.node_id);
-        ensure!(whose(&other) == whose(&self.owner), "it is another broker's: {other}");
+        let owner_ids = |meta: &MetaProperties| (meta.cluster_id.clone(), meta.node_id);
+        ensure!(owner_ids(&other) == owner_ids(&self.owner), "it is another broker's: {other}");
         let unused = UnusedDirectory::check(directory)?;
         self.unused.push(unused.context("its broker is running: stop it first")?);
         for entry in fs::read_dir(directory)? {

@@ -71,7 +71,7 @@ const DENY: i8 = 2;
 /// An entry that allows.
 const ALLOW: i8 = 3;
 /// Entries for this principal apply to all principals, of any type.
-const EVERYBODY: &str = "User:*";
+const WILDCARD_PRINCIPAL: &str = "User:*";
 
 impl AclOperation {
     /// Whether permission for this operation includes the other one.
@@ -205,7 +205,7 @@ enum AuthorizerMode {
     /// Nothing, but the result is logged.
     Super,
     /// Everything.
-    Judged,
+    ByAcls,
 }
 
 impl<'a> RequestAuthorizer<'a> {
@@ -217,7 +217,7 @@ impl<'a> RequestAuthorizer<'a> {
         } else if settings.super_users.contains(&*caller.principal) {
             AuthorizerMode::Super
         } else {
-            AuthorizerMode::Judged
+            AuthorizerMode::ByAcls
         };
         let address = match mode {
             AuthorizerMode::Free => None,
@@ -229,7 +229,7 @@ impl<'a> RequestAuthorizer<'a> {
 
     /// Whether everything is allowed.
     pub fn allows_everything(&self) -> bool {
-        self.mode != AuthorizerMode::Judged
+        self.mode != AuthorizerMode::ByAcls
     }
 
     /// Whether the caller may do this. A denial is logged as one.
@@ -311,7 +311,7 @@ impl<'a> RequestAuthorizer<'a> {
         let rule = match self.mode {
             AuthorizerMode::Free => return true,
             AuthorizerMode::Super => MatchingRule::SuperUser,
-            AuthorizerMode::Judged => self.rule(operation, resource),
+            AuthorizerMode::ByAcls => self.rule(operation, resource),
         };
         self.note(operation, resource, rule, weight);
         rule.allows()
@@ -349,7 +349,7 @@ impl<'a> RequestAuthorizer<'a> {
     /// The principals in entries that apply to the caller.
     fn principals(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let caller: &'a Caller = self.caller;
-        [&*caller.principal, EVERYBODY].into_iter()
+        [&*caller.principal, WILDCARD_PRINCIPAL].into_iter()
     }
 
     fn is_from_here(&self, entry: &AccessControlEntryRecord) -> bool {

@@ -55,19 +55,19 @@ mod tests {
     use super::*;
     use crate::rules::test_cluster::TestCluster;
 
-    fn diverged_broker(broker: i32, parting: Offset) -> DivergedBroker {
+    fn diverged_broker(broker: i32, diverges_at: Offset) -> DivergedBroker {
         let (broker, directory_id) = (BrokerId(broker), Uuid::from_u128(broker as u128));
         DivergedBroker {
             broker,
             directory_id,
             end_offset: 900,
             last_epoch: 7,
-            divergence_offset: parting,
+            divergence_offset: diverges_at,
         }
     }
 
     #[test]
-    fn while_somebody_knows_more_only_those_come_in_that_followed_since() {
+    fn during_a_divergence_only_brokers_that_followed_past_it_may_register() {
         let fixture = TestCluster::new().brokers(2).begin();
         let against = |heard: &BrokerLogPositions, broker: i32| {
             let found = heard.registration_blocker(

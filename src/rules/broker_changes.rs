@@ -76,7 +76,7 @@ pub fn slice(
     from: PlanCursor,
     records_max: usize,
 ) -> PlanSlice {
-    let electorate = plan.electorate(ctx);
+    let eligibility = plan.eligibility(ctx);
     let mut records = Vec::with_capacity(records_max.min(ctx.image.replica_count(plan.broker)));
     let mut looked_at = 0;
     let mut cursor = from;
@@ -90,7 +90,7 @@ pub fn slice(
             cursor.at = view.next();
             if plan.touches(view, cursor.eligible) {
                 view.copy_to(&mut partition);
-                if let Some(change) = plan.change(&electorate, view.topic(), &partition) {
+                if let Some(change) = plan.change(&eligibility, view.topic(), &partition) {
                     records.push(change.into());
                 }
             }
@@ -173,7 +173,7 @@ impl BrokerChangePlan {
         Some(plan)
     }
 
-    fn electorate<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
+    fn eligibility<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
         match self.kind {
             PlanKind::Unfence => LeaderEligibility::of(ctx).with(self.broker),
             _ => LeaderEligibility::of(ctx).without(self.broker),
@@ -197,11 +197,11 @@ impl BrokerChangePlan {
 
     fn change(
         &self,
-        electorate: &LeaderEligibility<'_>,
+        eligibility: &LeaderEligibility<'_>,
         topic: TopicView<'_>,
         partition: &Partition,
     ) -> Option<PartitionChangeRecord> {
-        electorate.change(topic, partition, |change| {
+        eligibility.change(topic, partition, |change| {
             if self.kind != PlanKind::Unfence {
                 change.leave_isr(self.broker);
             }
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_struck_off_is_not_waited_for() {
+    fn an_unregistered_broker_is_removed_from_the_elr() {
         let eligible = three().fenced(&[1]).partition("a", 0, &[2], 2, &[1]);
         check(
             eligible
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_moves_to_a_broker_on_its_way_out() {
+    fn leadership_does_not_move_to_a_broker_that_is_being_fenced() {
         let mut fixture = three().begin();
         fixture.live.apply(begun(2, PlanKind::Fence, &[]));
         let written = carried_out(&mut fixture, BrokerChangePlan::fence);
@@ -383,7 +383,7 @@ mod tests {
 
     /// The slices that are already written may have skipped the partition.
     #[test]
-    fn whoever_is_being_unfenced_is_elected_by_others_decisions_too() {
+    fn a_broker_that_is_being_unfenced_can_be_elected_by_other_decisions() {
         let mut fixture = three().fenced(&[2, 3]).partition("a", 0, &[1], 1, &[2, 3]).begin();
         fixture.live.apply(begun(2, PlanKind::Unfence, &[]));
         let written = carried_out(&mut fixture, BrokerChangePlan::fence);
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_moves_into_a_directory_that_fails() {
+    fn leadership_does_not_move_into_a_failing_directory() {
         let mut fixture = three().partition("a", 0, &[1, 2, 3], 1, &[]).begin();
         let directory = crate::rules::test_cluster::directory_id(2);
         fixture.live.apply(begun(2, PlanKind::DirectoriesOffline, &[directory]));

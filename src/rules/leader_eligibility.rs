@@ -18,7 +18,7 @@ pub struct LeaderEligibility<'a> {
     metadata_version: i16,
     elr: bool,
     leaving: Option<BrokerId>,
-    coming: Option<BrokerId>,
+    unfencing: Option<BrokerId>,
     /// The configuration layers below the topics, read when a first partition needs them.
     layers: OnceCell<ConfigLayers<'a>>,
     /// The last topic, because consecutive partitions often belong to the same one.
@@ -43,7 +43,7 @@ impl<'a> LeaderEligibility<'a> {
             metadata_version: metadata_version(ctx.image),
             elr: features.elr_enabled(),
             leaving: None,
-            coming: None,
+            unfencing: None,
             layers: OnceCell::new(),
             last_topic: Cell::new(None),
         }
@@ -57,7 +57,7 @@ impl<'a> LeaderEligibility<'a> {
 
     /// Includes this broker, although it is still fenced.
     pub fn with(mut self, broker: BrokerId) -> Self {
-        self.coming = Some(broker);
+        self.unfencing = Some(broker);
         self
     }
 
@@ -122,9 +122,9 @@ impl<'a> LeaderEligibility<'a> {
         };
         let live = self.ctx.soft_state;
         let is_online = |id| is_online(registration, id) && !live.is_failing(broker, id);
-        let is_coming = self.coming == Some(broker) || live.is_unfencing(broker);
+        let is_being_unfenced = self.unfencing == Some(broker) || live.is_unfencing(broker);
         partition.directory(broker).is_none_or(is_online)
-            && (is_coming || is_active_as(self.ctx, registration))
+            && (is_being_unfenced || is_active_as(self.ctx, registration))
     }
 }
 
@@ -223,13 +223,13 @@ mod tests {
             fixture.image.partition(topic_id("a"), 0).expect("the fixture has it").to_owned();
         partition.directories[2] = Uuid::from_u128(777);
         let ctx = fixture.ctx(0);
-        let accepted = |electorate: &LeaderEligibility<'_>| {
-            [1, 2, 3, 4, 9].map(|id| electorate.accepts(BrokerId(id), &partition))
+        let accepted = |eligibility: &LeaderEligibility<'_>| {
+            [1, 2, 3, 4, 9].map(|id| eligibility.accepts(BrokerId(id), &partition))
         };
         let as_they_are = accepted(&LeaderEligibility::of(&ctx));
         assert_eq!(as_they_are, [true, false, false, true, false]);
-        let coming = accepted(&LeaderEligibility::of(&ctx).with(BrokerId(2)));
-        assert_eq!(coming, [true, true, false, true, false]);
+        let unfencing = accepted(&LeaderEligibility::of(&ctx).with(BrokerId(2)));
+        assert_eq!(unfencing, [true, true, false, true, false]);
         let leaving = accepted(&LeaderEligibility::of(&ctx).without(BrokerId(1)));
         assert_eq!(leaving, [false, false, false, true, false]);
     }

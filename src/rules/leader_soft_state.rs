@@ -332,11 +332,11 @@ impl LeaderSoftState {
             Some(offset) => offset >= 0,
             None => image.is_sessionless(broker.id),
         };
-        let knows_more = |session: &BrokerSession| {
+        let is_ahead_of_leader = |session: &BrokerSession| {
             (image.end_offset()..OFFSET_OF_NO_LOG_MIN).contains(&session.metadata_offset)
         };
         image.brokers().any(|broker| !broker.fenced && follows(broker))
-            && !self.brokers.values().any(knows_more)
+            && !self.brokers.values().any(is_ahead_of_leader)
             && self.broker_logs.unresolved_divergence(image).is_none()
     }
 
@@ -588,7 +588,7 @@ mod tests {
 
     /// After a failover every unfenced broker has a full session, and fenced ones have none.
     #[test]
-    fn a_new_leader_fences_nobody() {
+    fn a_new_leader_fences_no_broker() {
         let fixture = crate::rules::test_cluster::TestCluster::new().brokers(3).fenced(&[2]);
         let live = LeaderSoftState::begin(&fixture.image, ms(100_000));
         let sessions = [1, 2, 3].map(|id| {

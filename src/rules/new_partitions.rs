@@ -21,7 +21,7 @@ use crate::refusal::Refusal;
 pub struct RacksMark {
     registrations: Registrations,
     /// Leaving brokers.
-    going: BTreeSet<BrokerId>,
+    leaving_ids: BTreeSet<BrokerId>,
     decommissions: String,
 }
 
@@ -30,13 +30,15 @@ pub struct RacksMark {
 /// considers only the heartbeats of leaving brokers. YAKt also considers the registration while the broker is
 /// unfenced, because it remains after a change of leader, and leaves out brokers that are being decommissioned.
 pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
-    let going = ctx.soft_state.leaving_brokers();
+    let leaving_ids = ctx.soft_state.leaving_brokers();
     let mark = RacksMark {
         registrations: ctx.image.registrations(),
-        going: going.clone(),
+        leaving_ids: leaving_ids.clone(),
         decommissions: stored_decommissions(ctx.image).to_owned(),
     };
-    ctx.soft_state.racks.get(mark, || racks_of(ctx.image, |broker| !going.contains(&broker.id)))
+    ctx.soft_state
+        .racks
+        .get(mark, || racks_of(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
 }
 
 /// The brokers whose new replicas are in sync at once: [`racks`] without fenced brokers.
@@ -178,7 +180,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn nobody_is_sent_to_a_broker_that_is_cordoned_as_a_whole() {
+    fn a_manual_assignment_to_a_fully_cordoned_broker_is_refused() {
         let mut fixture = TestCluster::new().brokers(2);
         let broker = fixture.image.broker(BrokerId(2)).expect("it is there").clone();
         let cordoned = |cordoned_log_dirs| BrokerRegistrationChangeRecord {

@@ -65,9 +65,9 @@ pub fn elect_leaderless(
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    let worth = |electorate: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
+    let worth = |eligibility: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
         partition.leader().is_none()
-            && (could_lead(ctx, partition) || could_lead_unclean(ctx, electorate, partition))
+            && (could_lead(ctx, partition) || could_lead_unclean(ctx, eligibility, partition))
     };
     elect(ctx, from, None, worth)
 }
@@ -92,8 +92,8 @@ pub fn elect_unclean(
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    elect(ctx, from, None, |electorate, partition| {
-        partition.leader().is_none() && could_lead_unclean(ctx, electorate, partition)
+    elect(ctx, from, None, |eligibility, partition| {
+        partition.leader().is_none() && could_lead_unclean(ctx, eligibility, partition)
     })
 }
 
@@ -106,7 +106,7 @@ fn elect(
     election: Option<Election>,
     worth: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
 ) -> Decision<Option<PartitionCursor>> {
-    let electorate = LeaderEligibility::of(ctx);
+    let eligibility = LeaderEligibility::of(ctx);
     let mut records: Vec<Record> = Vec::new();
     let mut at = from;
     for (looked_at, view) in ctx.image.partitions_from(from).enumerate() {
@@ -114,9 +114,9 @@ fn elect(
             return Decision::write(records, Some(at));
         }
         at = view.next();
-        if worth(&electorate, view) {
+        if worth(&eligibility, view) {
             let partition = view.to_owned();
-            let change = electorate.change(view.topic(), &partition, |change| {
+            let change = eligibility.change(view.topic(), &partition, |change| {
                 change.election = election.unwrap_or(change.election);
             });
             records.extend(change.map(Record::from));
@@ -145,10 +145,10 @@ fn could_lead(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) -> bool {
 /// Whether this partition can have a leader through an unclean election that its topic allows.
 fn could_lead_unclean(
     ctx: &DecisionContext<'_>,
-    electorate: &LeaderEligibility<'_>,
+    eligibility: &LeaderEligibility<'_>,
     partition: PartitionView<'_>,
 ) -> bool {
-    is_any_active(ctx, &partition.replicas()) && electorate.topic(partition.topic()).unclean
+    is_any_active(ctx, &partition.replicas()) && eligibility.topic(partition.topic()).unclean
 }
 
 fn is_any_active(ctx: &DecisionContext<'_>, brokers: &[BrokerId]) -> bool {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_of_nobody_ends_without_a_word() {
+    fn the_session_of_a_fenced_broker_expires_without_records() {
         let mut fixture = TestCluster::new().brokers(2).fenced(&[1]).begin();
         fixture.advance_ms(9_001);
         let decision = fence_silent(&fixture.ctx(0)).expect("its session is over");
@@ -222,7 +222,7 @@ mod tests {
 
     /// The previous controller had already made the broker a leader while unfencing it, and then both failed.
     #[test]
-    fn whoever_leads_is_missed_although_it_was_never_unfenced() {
+    fn the_session_of_a_partition_leader_expires_although_it_was_never_unfenced() {
         let fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
         let mut fixture = fixture.partition("a", 0, &[1], 1, &[2]).fenced(&[1]).begin();
         fixture.live = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_can_lead_a_partition_without_a_leader_does() {
+    fn an_eligible_replica_is_elected_for_a_leaderless_partition() {
         let mut fixture = TestCluster::new()
             .brokers(3)
             .topic("a", &[&[1, 2], &[2, 3], &[1, 3]])

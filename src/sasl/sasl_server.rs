@@ -61,20 +61,20 @@ enum SaslServerState {
     /// ApiVersions or a mechanism may follow.
     New,
     /// ApiVersions was answered.
-    Greeted,
+    ApiVersionsAnswered,
     /// The mechanism was chosen. Tokens have headers, or none after SaslHandshake v0.
     Proving {
         proving: MechanismExchange,
         is_raw: bool,
     },
     /// The re-authentication uses another mechanism than the login.
-    Misled,
+    MechanismMismatch,
     In,
     Ended,
 }
 
 /// The result of a token.
-enum Judged {
+enum TokenOutcome {
     More(Vec<u8>, MechanismExchange),
     Again(MechanismExchange),
     In(Vec<u8>, AuthenticatedPrincipal, i64),
@@ -144,7 +144,7 @@ impl SaslServer {
             SaslServerState::Proving { proving, is_raw: true } => {
                 self.take_raw(proving, &frame, users, now)
             }
-            SaslServerState::Misled => self.later(
+            SaslServerState::MechanismMismatch => self.later(
                 None,
                 LoginFailure::Changed,
                 "it re-authenticated with another mechanism".to_owned(),
@@ -187,7 +187,7 @@ impl SaslServer {
                 self.later(self.out_of_turn(&head, api, body), LoginFailure::Malformed, why)
             }
             (SaslServerState::New, ApiKey::ApiVersions) => self.answer_api_versions(&head, body),
-            (SaslServerState::Greeted, ApiKey::ApiVersions) => {
+            (SaslServerState::ApiVersionsAnswered, ApiKey::ApiVersions) => {
                 at_once(LoginFailure::Malformed, "it sent ApiVersions twice")
             }
             (_, ApiKey::SaslHandshake) => self.handshake(&head, body, now),
@@ -210,7 +210,8 @@ impl SaslServer {
         };
         // In every version the error code follows the correlation id.
         let is_good = answer.get(4..6) == Some(&[0, 0]);
-        self.state = if is_good { SaslServerState::Greeted } else { SaslServerState::New };
+        self.state =
+            if is_good { SaslServerState::ApiVersionsAnswered } else { SaslServerState::New };
         SaslServerStep::Send(answer)
     }
 
@@ -250,7 +251,7 @@ impl SaslServer {
             self.renewed = Some(now.ticks);
         }
         self.state = match &self.who {
-            Some(who) if who.mechanism != mechanism => SaslServerState::Misled,
+            Some(who) if who.mechanism != mechanism => SaslServerState::MechanismMismatch,
             _ => SaslServerState::Proving {
                 proving: MechanismExchange::new(mechanism),
                 is_raw: head.version == 0,
@@ -279,15 +280,15 @@ impl SaslServer {
         };
         let mechanism = proving.mechanism;
         let (token, admitted) = match self.verify(proving, &request.auth_bytes, users, now) {
-            Ok(Judged::More(token, proving)) => {
+            Ok(TokenOutcome::More(token, proving)) => {
                 self.state = SaslServerState::Proving { proving, is_raw: false };
                 (token, None)
             }
-            Ok(Judged::Again(proving)) => {
+            Ok(TokenOutcome::Again(proving)) => {
                 self.state = SaslServerState::Proving { proving, is_raw: false };
                 return SaslServerStep::Again;
             }
-            Ok(Judged::In(token, identity, lifetime)) => (token, Some((identity, lifetime))),
+            Ok(TokenOutcome::In(token, identity, lifetime)) => (token, Some((identity, lifetime))),
             Err(refused) => {
                 let text = refused.text.unwrap_or_else(|| self.failed(mechanism));
                 let response = SaslAuthenticateResponse::default()
@@ -318,15 +319,17 @@ impl SaslServer {
         now: ClockReading,
     ) -> SaslServerStep {
         match self.verify(proving, token, users, now) {
-            Ok(Judged::More(token, proving)) => {
+            Ok(TokenOutcome::More(token, proving)) => {
                 self.state = SaslServerState::Proving { proving, is_raw: true };
                 SaslServerStep::Send(token.into())
             }
-            Ok(Judged::Again(proving)) => {
+            Ok(TokenOutcome::Again(proving)) => {
                 self.state = SaslServerState::Proving { proving, is_raw: true };
                 SaslServerStep::Again
             }
-            Ok(Judged::In(token, identity, _)) => self.set_authenticated(token.into(), identity),
+            Ok(TokenOutcome::In(token, identity, _)) => {
+                self.set_authenticated(token.into(), identity)
+            }
             Err(refused) => self.later(None, refused.reason, refused.why),
         }
     }
@@ -337,19 +340,19 @@ impl SaslServer {
         token: &[u8],
         users: &dyn CredentialStore,
         now: ClockReading,
-    ) -> Result<Judged, LoginRejection> {
+    ) -> Result<TokenOutcome, LoginRejection> {
         let (keys, common) = (&self.keys, &self.common);
         let signing_keys = self.signing_keys.as_deref();
         let mechanism = proving.mechanism;
         let is_controller_client = self.is_controller_client;
-        let world =
+        let verification =
             VerificationContext { keys, common, signing_keys, users, now, is_controller_client };
-        match proving.take(token, &world)? {
-            MechanismStep::More(answer, proving) => Ok(Judged::More(answer, proving)),
-            MechanismStep::Again(proving) => Ok(Judged::Again(proving)),
+        match proving.take(token, &verification)? {
+            MechanismStep::More(answer, proving) => Ok(TokenOutcome::More(answer, proving)),
+            MechanismStep::Again(proving) => Ok(TokenOutcome::Again(proving)),
             MechanismStep::Done(answer, proven) => {
                 let (identity, lifetime) = self.identify(mechanism, proven, now)?;
-                Ok(Judged::In(answer, identity, lifetime))
+                Ok(TokenOutcome::In(answer, identity, lifetime))
             }
         }
     }

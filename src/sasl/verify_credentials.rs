@@ -75,7 +75,7 @@ enum MechanismState {
     /// SCRAM's proof follows.
     Proof(Box<ScramChallenge>),
     /// The server has replied that its token is invalid, and must acknowledge that.
-    Excuse(LoginRejection),
+    AwaitingErrorAck(LoginRejection),
 }
 
 /// The result of a step.
@@ -109,37 +109,45 @@ impl MechanismExchange {
     pub(super) fn take(
         self,
         token: &[u8],
-        world: &VerificationContext<'_>,
+        verification: &VerificationContext<'_>,
     ) -> Result<MechanismStep, LoginRejection> {
         let mechanism = self.mechanism;
-        let enabled = world.keys.of(mechanism);
+        let enabled = verification.keys.of(mechanism);
         let enabled =
             enabled.ok_or_else(|| LoginRejection::without_text("it is not enabled".to_owned()))?;
         let more = |answer, pending| Ok(MechanismStep::More(answer, Self { mechanism, pending }));
         let challenge = |hash| {
-            let (challenge, answer) = ScramChallenge::begin(hash, token, enabled, world)?;
+            let (challenge, answer) = ScramChallenge::begin(hash, token, enabled, verification)?;
             more(answer, MechanismState::Proof(Box::new(challenge)))
         };
         let is_first = matches!(self.pending, MechanismState::Nothing);
         match (self.pending, mechanism) {
-            (MechanismState::Excuse(refused), _) => Err(refused),
+            (MechanismState::AwaitingErrorAck(refused), _) => Err(refused),
             (MechanismState::Proof(challenge), _) => {
-                let (answer, proven) = challenge.finish(token, world)?;
+                let (answer, proven) = challenge.finish(token, verification)?;
                 Ok(MechanismStep::Done(answer, proven))
             }
-            (_, Mechanism::Plain) => plain::check(token, enabled, world.is_controller_client)
-                .map(|proven| MechanismStep::Done(Vec::new(), proven)),
+            (_, Mechanism::Plain) => {
+                plain::check(token, enabled, verification.is_controller_client)
+                    .map(|proven| MechanismStep::Done(Vec::new(), proven))
+            }
             (_, Mechanism::ScramSha256) => challenge(derive_scram_keys::ScramHash::Sha256),
             (_, Mechanism::ScramSha512) => challenge(derive_scram_keys::ScramHash::Sha512),
             (_, Mechanism::OauthBearer) => {
-                match oauth::check(token, enabled.oauth.as_ref(), world.signing_keys, world.now) {
+                match oauth::check(
+                    token,
+                    enabled.oauth.as_ref(),
+                    verification.signing_keys,
+                    verification.now,
+                ) {
                     Ok(proven) => Ok(MechanismStep::Done(Vec::new(), proven)),
                     Err(refused) if refused.lacks_key && is_first => {
                         Ok(MechanismStep::Again(Self { mechanism, pending: MechanismState::Again }))
                     }
-                    Err(refused) if refused.text.as_deref() == Some(oauth::INVALID) => {
-                        more(oauth::INVALID.as_bytes().to_vec(), MechanismState::Excuse(refused))
-                    }
+                    Err(refused) if refused.text.as_deref() == Some(oauth::INVALID) => more(
+                        oauth::INVALID.as_bytes().to_vec(),
+                        MechanismState::AwaitingErrorAck(refused),
+                    ),
                     Err(refused) => Err(refused),
                 }
             }

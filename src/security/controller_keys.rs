@@ -119,11 +119,11 @@ impl ConnectionSecurity {
         };
         tokio::select! {
             () = found => {}
-            () = self.none_has_it(&controllers) => {}
+            () = self.wait_until_no_holder_found(&controllers) => {}
         }
     }
 
-    async fn none_has_it(&self, controllers: &[Vec<Endpoint>]) {
+    async fn wait_until_no_holder_found(&self, controllers: &[Vec<Endpoint>]) {
         let came = Instant::now();
         if !self.ask_for_keys(came, controllers).await {
             sleep_until(came + WAITED_WITHIN).await;

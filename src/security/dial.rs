@@ -20,7 +20,7 @@ use crate::sockets::{self, ConnectionStream};
 use crate::time_and_random::secure_random_bytes;
 
 /// Time limit for TLS and the login, in addition to that for the connection.
-const GREETED_WITHIN: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
@@ -53,10 +53,11 @@ pub(super) async fn connect(
         }
         (None, keys) => keys.as_ref().and_then(|keys| SaslClient::new(keys, secure_random_bytes())),
     };
-    let greeting = timeout(GREETED_WITHIN, authenticate(security, host, socket, login)).await;
-    let greeted =
-        greeting.unwrap_or_else(|_| Err(anyhow!("it accepts connections but does not answer")));
-    greeted.with_context(|| format!("{} refuses this node", join(host, *port)))
+    let handshake_result =
+        timeout(HANDSHAKE_TIMEOUT, authenticate(security, host, socket, login)).await;
+    let authenticated = handshake_result
+        .unwrap_or_else(|_| Err(anyhow!("it accepts connections but does not answer")));
+    authenticated.with_context(|| format!("{} refuses this node", join(host, *port)))
 }
 
 async fn authenticate(

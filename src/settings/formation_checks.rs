@@ -43,12 +43,12 @@ pub(super) fn missing_controller_keys(
     given: &GivenKeys,
     kafkas: KafkaKeys<'_>,
 ) -> Option<String> {
-    let slips: Vec<(&str, &str)> = given
+    let misspellings: Vec<(&str, &str)> = given
         .keys()
         .filter(|key| !kafkas.contains(key))
         .filter_map(|key| Some((key.as_str(), closest_name(key, DESCRIBE)?)))
         .collect();
-    if slips.is_empty() && !DESCRIBE.iter().any(|key| described.contains_key(*key)) {
+    if misspellings.is_empty() && !DESCRIBE.iter().any(|key| described.contains_key(*key)) {
         return None;
     }
     let has = |key: &str| given.get(key).is_some_and(|value| !value.trim().is_empty());
@@ -70,7 +70,7 @@ pub(super) fn missing_controller_keys(
         return None;
     }
     let mut text = format!("{source} describes a controller without {}", lacking.join(", "));
-    for (typed, meant) in slips {
+    for (typed, meant) in misspellings {
         text.push_str(&format!("; it has {typed}, which is no key: {meant} is"));
     }
     if given.contains_key("zookeeper.connect") {
@@ -89,11 +89,11 @@ fn has_random_port(given: &GivenKeys) -> bool {
 /// Values that are probably mistakes.
 pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
     let given = &settings.given;
-    let mut doubts = Vec::new();
+    let mut error_texts = Vec::new();
     for key in ADDRESSES {
         let value = given.get(key).map_or("", |value| value.trim());
         if !value.is_empty() && value.split(',').any(|entry| entry.trim().is_empty()) {
-            doubts.push(format!(
+            error_texts.push(format!(
                 "{key}={value}: it has an empty entry; if more was to follow in the next line, the backslash \
                  must be the last character of this one"
             ));
@@ -103,7 +103,7 @@ pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
     for (place, (id, host, port)) in voters.iter().enumerate() {
         let same = voters[..place].iter().find(|other| (&other.1, other.2) == (host, *port));
         if let Some((other, ..)) = same {
-            doubts.push(format!(
+            error_texts.push(format!(
                 "controller.quorum.voters: {} and {} have the same address, {host}:{port}",
                 other.0, id.0
             ));
@@ -113,9 +113,9 @@ pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
         let directories = given.get(key).into_iter().flat_map(|value| value.split(','));
         let why =
             |directory| Some(format!("{key}={directory}: {}", implausible_directory(directory)?));
-        doubts.extend(directories.map(str::trim).filter_map(why));
+        error_texts.extend(directories.map(str::trim).filter_map(why));
     }
-    doubts
+    error_texts
 }
 
 /// Why this directory name is probably a mistake. As in Kafka, names are used literally.

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_taken_where_the_key_says_so_and_by_default_from_whoever_is_known() {
+    fn writes_are_accepted_as_configured_and_by_default_after_a_login_or_on_loopback() {
         let writes = |has_logged_in: bool, listeners: &str| {
             let text = format!("yakt.http.listeners={listeners}\nssl.keystore.location=k");
             let settings = settings(&text).expect("valid");

@@ -55,7 +55,7 @@ impl Settings {
         }
         let mut given = in_file.clone();
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
-        let slips = misspelled_variables(&environment, kafkas);
+        let misspellings = misspelled_variables(&environment, kafkas);
         given.extend(from_environment(environment.clone(), kafkas));
         let described = given.clone();
         for text in overrides {
@@ -71,7 +71,11 @@ impl Settings {
         let lacking = formation_checks::missing_controller_keys(
             &source, &described, &given, kafkas,
         )
-        .map(|lacking| slips.iter().fold(lacking, |lacking, slip| format!("{lacking}; {slip}")));
+        .map(|lacking| {
+            misspellings
+                .iter()
+                .fold(lacking, |lacking, misspelling| format!("{lacking}; {misspelling}"))
+        });
         let mut settings = Self::typed(given)?;
         // Missing keys are the likely cause of the error, so they are reported first.
         if let Err(error) = settings.check(connects) {
@@ -84,7 +88,7 @@ impl Settings {
         settings.formation_errors.extend(lacking);
         settings.formation_errors.extend(formation_checks::implausible_values(&settings));
         settings.add_startup_notes(kafkas);
-        settings.notes.extend(slips);
+        settings.notes.extend(misspellings);
         Ok(settings)
     }
 
@@ -151,14 +155,14 @@ fn misspelled_variables(
     kafkas: KafkaKeys<'_>,
 ) -> Vec<String> {
     let ours = environment.keys().filter(|it| it.starts_with("KAFKA_") || it.starts_with("YAKT_"));
-    let slip = |name: &String| {
+    let misspelling = |name: &String| {
         let variable = supported_keys::environment_name(closest_name(name, kafkas.all())?);
         let sets = variable == *name || variable.replacen("KAFKA_", "KAFKA_CFG_", 1) == *name;
         (!sets).then(|| {
             format!("{name} in the environment has no effect; the name must be {variable}")
         })
     };
-    ours.filter_map(slip).collect()
+    ours.filter_map(misspelling).collect()
 }
 
 /// The known keys in the environment, with the names of Apache's container image (`KAFKA_NODE_ID`) or

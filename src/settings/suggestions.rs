@@ -6,7 +6,7 @@ use super::supported_keys;
 /// between the words.
 pub fn closest_name<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let typed = letters(typed);
-    names.into_iter().find(|name| differ_in_one_slip(&typed, &letters(name)))
+    names.into_iter().find(|name| differ_in_one_typo(&typed, &letters(name)))
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
@@ -18,7 +18,7 @@ fn letters(name: &str) -> Vec<u8> {
 }
 
 /// Whether one letter is added, missing or different, or two are swapped.
-fn differ_in_one_slip(a: &[u8], b: &[u8]) -> bool {
+fn differ_in_one_typo(a: &[u8], b: &[u8]) -> bool {
     let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
     let (a, b) = (&a[before..], &b[before..]);
     let behind = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();

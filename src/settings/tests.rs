@@ -140,7 +140,7 @@ fn the_election_timeout_gives_rafts_three_times() {
 }
 
 #[test]
-fn whoever_delays_elections_as_in_kafka_is_told_which_key_does() {
+fn a_long_fetch_timeout_gets_a_note_that_names_the_election_timeout() {
     let settings = load("controller.quorum.fetch.timeout.ms=20000", &[], &[]).expect("valid");
     let expected = "controller.quorum.fetch.timeout.ms=20000: unlike in Kafka it does not delay \
      elections, which begin after 200 to 350 ms without a heartbeat; see \
@@ -190,7 +190,7 @@ fn an_authorizer_is_kafkas_own_or_none() {
 }
 
 #[test]
-fn who_is_a_super_user_is_only_what_the_file_says() {
+fn super_users_are_only_those_in_the_file() {
     let settings = |file: &str| {
         let file = format!(
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n{file}"

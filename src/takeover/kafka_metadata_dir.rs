@@ -51,17 +51,25 @@ impl KafkaMetadataDir {
         ensure!(folder.is_dir(), "{shown} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
         let unused = UnusedDirectory::check(directory)?;
         let path = folder.join(kafka_quorum_state::FILE);
-        let promise = match fs::read(&path) {
+        let quorum_state_file = match fs::read(&path) {
             // Strimzi's start script deletes the file, and Kafka may not have written it again.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Ok(KafkaQuorumState::default())
             }
             text => text.map_err(Into::into).and_then(|text| KafkaQuorumState::parse(&text)),
         };
-        let promise = promise.with_context(|| format!("cannot read {}", path.display()))?;
+        let quorum_state_file =
+            quorum_state_file.with_context(|| format!("cannot read {}", path.display()))?;
         let mut log = KafkaLog::find(&folder)?;
         let end = log.end()?;
-        Ok(Self { directory: directory.to_owned(), owner, quorum_state: promise, end, log, unused })
+        Ok(Self {
+            directory: directory.to_owned(),
+            owner,
+            quorum_state: quorum_state_file,
+            end,
+            log,
+            unused,
+        })
     }
 
     fn of_backup(backup: Backup) -> Result<Self> {
@@ -72,8 +80,8 @@ impl KafkaMetadataDir {
         let mut log = KafkaLog::find(&directory)?;
         let end = log.end()?;
         let owner = MetaProperties::new(cluster_id, NO_BROKER, Uuid::nil());
-        let promise = KafkaQuorumState { epoch, voters: Vec::new() };
-        Ok(Self { directory, owner, quorum_state: promise, end, log, unused })
+        let quorum_state_file = KafkaQuorumState { epoch, voters: Vec::new() };
+        Ok(Self { directory, owner, quorum_state: quorum_state_file, end, log, unused })
     }
 
     /// The state at the end of the log. Blocks.

@@ -23,7 +23,7 @@ use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
 /// A running controller accepts or refuses a connection within this time.
-const KNOCKED_WITHIN: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A controller that still reads the log sends two requests in this time. A leader without followers
 /// continues for three times as long.
 const STILL_FOR: Duration = Duration::from_secs(1);
@@ -159,18 +159,18 @@ impl<'a> LogFollower<'a> {
 
     /// The voters that accept connections, or never did although they may fetch from the leader.
     async fn running(&mut self) -> Vec<BrokerId> {
-        let knocks = self.quorum.voters.iter().map(|voter| async move {
+        let probes = self.quorum.voters.iter().map(|voter| async move {
             let Ok(address) = address(voter) else { return (voter.id, true) };
-            let knock = timeout(KNOCKED_WITHIN, TcpStream::connect(address));
+            let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(address));
             // A controller that neither accepts nor refuses may be running.
-            (voter.id, !matches!(knock.await, Ok(Err(_))))
+            (voter.id, !matches!(probe.await, Ok(Err(_))))
         });
-        let knocked = join_all(knocks).await;
-        self.seen.extend(knocked.iter().filter(|(_, runs)| *runs).map(|(id, _)| *id));
+        let probe_results = join_all(probes).await;
+        self.seen.extend(probe_results.iter().filter(|(_, runs)| *runs).map(|(id, _)| *id));
         let is_there = |(id, runs): &(BrokerId, bool)| {
             *runs || !(self.seen.contains(id) || self.silent.contains(id))
         };
-        knocked.into_iter().filter(is_there).map(|(id, _)| id).collect()
+        probe_results.into_iter().filter(is_there).map(|(id, _)| id).collect()
     }
 
     /// The addresses of the controllers.

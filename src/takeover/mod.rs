@@ -119,12 +119,12 @@ impl KafkaQuorumCopies {
 
     /// The owner of this copy, as messages name it.
     pub fn owner_name(&self, copy: &KafkaMetadataDir) -> String {
-        keeper(&copy.owner, self.is_brokers(copy))
+        describe_owner(&copy.owner, self.is_brokers(copy))
     }
 }
 
 /// The owner of a copy, as messages name it.
-pub fn keeper(owner: &MetaProperties, is_brokers: bool) -> String {
+pub fn describe_owner(owner: &MetaProperties, is_brokers: bool) -> String {
     match owner.node_id {
         NO_BROKER => "backup".to_owned(),
         BrokerId(id) if is_brokers => format!("broker {id}"),

@@ -39,7 +39,7 @@ impl ActiveTlsConfig {
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let server = server.with_protocol_versions(&versions).map_err(text)?;
         // If no certificate can be checked, no client must be accepted.
-        let judges = keys.client_auth == ClientAuth::None || trust.is_some();
+        let can_verify_clients = keys.client_auth == ClientAuth::None || trust.is_some();
         let server = match &trust {
             Some(trust) if keys.client_auth != ClientAuth::None => {
                 let must = keys.client_auth == ClientAuth::Required;
@@ -49,7 +49,7 @@ impl ActiveTlsConfig {
             }
             _ => server.with_no_client_auth(),
         };
-        let server = match own.as_ref().filter(|_| judges) {
+        let server = match own.as_ref().filter(|_| can_verify_clients) {
             Some(own) => server.with_cert_resolver(own.shown.clone()),
             None => server.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())),
         };

@@ -28,7 +28,7 @@ const INTERMEDIATES_MAX: usize = 8;
 const SIGNATURES_MAX: usize = 32;
 /// Extensions that are checked here, or that have no effect without a required policy: key usage, alternative
 /// names, basic constraints, name constraints, policies, extended key usage.
-const HEEDED: [&str; 6] =
+const SUPPORTED_EXTENSIONS: [&str; 6] =
     ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.32", "2.5.29.37"];
 
 /// What a certificate is used for.
@@ -90,14 +90,14 @@ fn may_sign(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     if certificate.version() != X509Version::V3 {
         return Ok(());
     }
-    let whose = subject(certificate.subject());
+    let subject_name = subject(certificate.subject());
     if !certificate.is_ca() {
-        return Err(refused(format!("its issuer {whose} is no authority (CA:TRUE)")));
+        return Err(refused(format!("its issuer {subject_name} is no authority (CA:TRUE)")));
     }
     match certificate.key_usage() {
         Ok(usage) if usage.as_ref().is_none_or(|it| it.value.key_cert_sign()) => Ok(()),
         _ => Err(refused(format!(
-            "the keyUsage of its issuer {whose} does not allow that (keyCertSign)"
+            "the keyUsage of its issuer {subject_name} does not allow that (keyCertSign)"
         ))),
     }
 }
@@ -232,7 +232,9 @@ fn check_each(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Error> 
         if is_double || is_unread {
             return Err(CertificateError::BadEncoding.into());
         }
-        if extension.critical && !HEEDED.contains(&extension.oid.to_id_string().as_str()) {
+        if extension.critical
+            && !SUPPORTED_EXTENSIONS.contains(&extension.oid.to_id_string().as_str())
+        {
             return Err(CertificateError::UnhandledCriticalExtension.into());
         }
     }

@@ -114,7 +114,7 @@ impl ConnectionAuthenticator {
                 None => inbox.next_frame(longest)?,
             };
             let Some(frame) = frame else { return Ok(AuthStep::Nothing) };
-            session.memory.give_back(arrived.saturating_sub(inbox.len()));
+            session.memory.release_bytes(arrived.saturating_sub(inbox.len()));
             let published = Arc::clone(&context.published.borrow());
             let secret_key = context.settings.delegation_token_secret_key.as_ref();
             let known = ImageCredentials { image: &published.image, secret_key };

@@ -42,22 +42,22 @@ pub(super) fn with_authorization(context: WireContext) -> WireContext {
     WireContext { feed: guarded(&context.feed), leader, ..context }
 }
 
-/// Checks whether the caller may send this request, if `is_judged` is true for the published state.
+/// Checks whether the caller may send this request, if `is_checked_here` is true for the published state.
 pub(super) fn check(
     context: &WireContext,
     row: &SupportedApi,
     call: &KafkaRequest,
-    is_judged: impl FnOnce(&PublishedState) -> bool,
+    is_checked_here: impl FnOnce(&PublishedState) -> bool,
 ) -> Result<(), Refusal> {
     if !context.settings.authorizer_is_set {
         return Ok(());
     }
     let published = Arc::clone(&context.published.borrow());
-    if is_judged(&published) { row.check(&view(context, &published, call)) } else { Ok(()) }
+    if is_checked_here(&published) { row.check(&view(context, &published, call)) } else { Ok(()) }
 }
 
 /// Whether the ACLs are known: before any metadata is loaded, they are not.
-pub(super) fn can_judge(context: &WireContext, call: &KafkaRequest) -> bool {
+pub(super) fn are_acls_known(context: &WireContext, call: &KafkaRequest) -> bool {
     let published = Arc::clone(&context.published.borrow());
     published.image.end_offset() > 0
         || RequestAuthorizer::of(&view(context, &published, call), call.api).allows_everything()
@@ -72,7 +72,7 @@ pub(super) fn refused(context: &WireContext, call: &KafkaRequest) -> Option<Opti
     let published = Arc::clone(&context.published.borrow());
     let view = view(context, &published, call);
     // Without known ACLs, the caller can neither be allowed nor be denied permanently.
-    if !can_judge(context, call) {
+    if !are_acls_known(context, call) {
         return Some(None);
     }
     let refusal = row.check(&view).err()?;

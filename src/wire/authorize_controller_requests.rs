@@ -69,7 +69,7 @@ impl ControllerAccess {
     pub(super) fn check(
         &self,
         context: &WireContext,
-        complaints: &RejectionLog,
+        rejection_logger: &RejectionLog,
         session: &mut ClientSession,
     ) -> Result<(), CloseReason> {
         if session.is_controller() || !context.settings.authorizer_is_set {
@@ -101,7 +101,7 @@ impl ControllerAccess {
                  its password for {who} is not in the metadata log. Set it with kafka-configs, \
                  and add {who} to super.users"
             );
-            complaints.log_failed_authentication(session, &why);
+            rejection_logger.log_failed_authentication(session, &why);
             return Err(CloseReason::Peer);
         }
         let api = ApiKey::Envelope;
@@ -111,9 +111,9 @@ impl ControllerAccess {
         let Err(refusal) = authorization::check(context, row, &call, |_| true) else {
             return Ok(());
         };
-        complaints.note_false_controller(session, &refusal);
+        rejection_logger.note_false_controller(session, &refusal);
         // Before the ACLs are known only `super.users` applies, and no refusal is final.
-        Err(if authorization::can_judge(context, &call) {
+        Err(if authorization::are_acls_known(context, &call) {
             CloseReason::Peer
         } else {
             CloseReason::NotNow

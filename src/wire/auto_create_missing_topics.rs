@@ -29,7 +29,7 @@ use super::context::{WireContext, view};
 const UNDER_WAY_MAX: usize = 1_000;
 
 /// How long a client waits for a topic before the response says that it does not exist yet.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The names of the topics that are being created for clients of this node.
 #[derive(Default)]
@@ -80,7 +80,7 @@ impl PendingTopicCreations {
         let (request, call) = creation(topics, call)?;
         let created = context.leader.write(call, erase(request));
         Some(Box::pin(async move {
-            let _ = tokio::time::timeout(PATIENCE, created).await;
+            let _ = tokio::time::timeout(WAIT_TIMEOUT, created).await;
             drop(begun);
         }))
     }
@@ -92,7 +92,7 @@ fn creation(
     call: &KafkaRequest,
 ) -> Option<(CreateTopicsRequest, KafkaRequest)> {
     let (request, version) = auto_topic_creation::auto_creation_request(topics);
-    let request = request.with_timeout_ms(PATIENCE.as_millis() as i32);
+    let request = request.with_timeout_ms(WAIT_TIMEOUT.as_millis() as i32);
     let mut body = BytesMut::new();
     request.encode(&mut body, version).ok()?;
     let caller = match request.topics.iter().all(|topic| topic_names::is_internal(&topic.name)) {

@@ -56,7 +56,7 @@ const TURNS_KEPT: usize = 4;
 thread_local! {
     /// The read buffer, one per thread and not per connection, because the number of bytes is unknown before
     /// the read.
-    static ARRIVALS: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
     /// The response buffer, for the next connection of this thread that needs one.
     static SPARE: RefCell<BytesMut> = RefCell::default();
 }
@@ -189,7 +189,7 @@ impl ConnectionTask {
             let begun = self.inbox.next_frame(self.dispatcher.frame_bytes_max).and_then(|frame| {
                 let Some(frame) = frame else { return Ok(None) };
                 let Self { session, dispatcher, inbox, .. } = self;
-                session.memory.give_back(arrived.saturating_sub(inbox.len()));
+                session.memory.release_bytes(arrived.saturating_sub(inbox.len()));
                 session.permit.note_request(dispatcher.context.clock.ticks());
                 catch_unwind(AssertUnwindSafe(|| dispatcher.begin(session, frame)))
                     .unwrap_or(Err(CloseReason::Failed))
@@ -234,7 +234,7 @@ impl ConnectionTask {
             if self.out.capacity() == 0 {
                 self.out = SPARE.take();
             }
-            self.session.memory.give_back(turn.memory);
+            self.session.memory.release_bytes(turn.memory);
             let caller = self.session.who();
             self.dispatcher.rejections.note(&turn, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
@@ -312,8 +312,8 @@ impl ConnectionTask {
         if taken > 0 {
             let now = self.dispatcher.context.clock.ticks();
             self.session.permit.note_request(now);
-            give_back(std::mem::take(&mut self.out));
-            self.session.memory.give_back(std::mem::take(&mut self.charged));
+            release_bytes(std::mem::take(&mut self.out));
+            self.session.memory.release_bytes(std::mem::take(&mut self.charged));
         }
         Ok(taken)
     }
@@ -327,8 +327,8 @@ impl ConnectionTask {
         {
             return Ok(false);
         }
-        ARRIVALS.with_borrow_mut(|arrivals| {
-            let mut arrived = ReadBuf::new(arrivals);
+        READ_BUFFER.with_borrow_mut(|read_buffer| {
+            let mut arrived = ReadBuf::new(read_buffer);
             match pin!(&mut self.stream).poll_read(cx, &mut arrived) {
                 Poll::Ready(Ok(())) if arrived.filled().is_empty() => Err(CloseReason::ByClient),
                 Poll::Ready(Ok(())) => {
@@ -368,7 +368,7 @@ fn is_closed_by_client(error: &io::Error) -> bool {
 }
 
 /// Keeps an empty buffer for the thread unless it is too large.
-fn give_back(mut out: BytesMut) {
+fn release_bytes(mut out: BytesMut) {
     if !out.try_reclaim(SPARE_BYTES_MAX + 1) {
         SPARE.set(out);
     }

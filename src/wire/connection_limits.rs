@@ -85,7 +85,7 @@ impl ConnectionLimits {
 
 /// All connections of this node's Kafka listeners.
 pub struct ConnectionRegistry {
-    seats: ConnectionLimits,
+    class_limits: ConnectionLimits,
     clock: Arc<dyn Clock>,
     connections: Mutex<ConnectionTable>,
     /// Notified when a connection closes while the node stops.
@@ -129,7 +129,7 @@ struct ConnectionEntry {
     /// Whether it still counts for its class. An evicted connection stops counting at once.
     counted: AtomicBool,
     /// [`STAY`], [`FINISH`], or [`LEAVE`] and a [`CloseReason`].
-    duty: AtomicU8,
+    close_command: AtomicU8,
     waker: AtomicWaker,
 }
 
@@ -146,20 +146,20 @@ impl ConnectionEntry {
         self.command(LEAVE.saturating_add(why as u8));
     }
 
-    fn command(&self, duty: u8) {
-        self.duty.store(duty, Ordering::Release);
+    fn command(&self, close_command: u8) {
+        self.close_command.store(close_command, Ordering::Release);
         self.waker.wake();
     }
 
     fn is_leaving(&self) -> bool {
-        self.duty.load(Ordering::Acquire) >= LEAVE
+        self.close_command.load(Ordering::Acquire) >= LEAVE
     }
 }
 
 impl ConnectionRegistry {
     /// A registry without connections.
-    pub fn new(seats: ConnectionLimits, clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { seats, clock, connections: Mutex::default(), gone: Notify::new() })
+    pub fn new(class_limits: ConnectionLimits, clock: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self { class_limits, clock, connections: Mutex::default(), gone: Notify::new() })
     }
 
     /// Registers a new connection. If the class of clients is full, its longest idle connection is closed,
@@ -171,7 +171,7 @@ impl ConnectionRegistry {
             waiting: AtomicBool::new(false),
             proven: AtomicBool::new(proven),
             since: self.clock.ticks(),
-            duty: AtomicU8::new(STAY),
+            close_command: AtomicU8::new(STAY),
             counted: AtomicBool::new(true),
             waker: AtomicWaker::new(),
         });
@@ -179,7 +179,7 @@ impl ConnectionRegistry {
         if connections.stopping {
             return None;
         }
-        connections.make_room(ConnectionClass::Client, &self.seats);
+        connections.make_room(ConnectionClass::Client, &self.class_limits);
         let id = connections.next;
         connections.next = id.wrapping_add(1);
         connections.all.insert(id, Arc::clone(&entry));
@@ -251,8 +251,8 @@ impl ConnectionRegistry {
 }
 
 impl ConnectionTable {
-    fn make_room(&mut self, class: ConnectionClass, seats: &ConnectionLimits) {
-        if self.count.get(class as usize).is_some_and(|count| *count >= seats.of(class)) {
+    fn make_room(&mut self, class: ConnectionClass, class_limits: &ConnectionLimits) {
+        if self.count.get(class as usize).is_some_and(|count| *count >= class_limits.of(class)) {
             self.evict(class);
         }
     }
@@ -316,7 +316,7 @@ impl ConnectionPermit {
         if !self.entry.counted.load(Ordering::Relaxed) {
             return;
         }
-        connections.make_room(class, &self.registry.seats);
+        connections.make_room(class, &self.registry.class_limits);
         self.entry.class.store(class as u8, Ordering::Relaxed);
         connections.change(before, -1);
         connections.change(class, 1);
@@ -325,7 +325,7 @@ impl ConnectionPermit {
     /// The current command. The task is woken when it changes.
     pub fn command(&self, cx: &Context<'_>) -> ConnectionCommand {
         self.entry.waker.register(cx.waker());
-        match self.entry.duty.load(Ordering::Acquire) {
+        match self.entry.close_command.load(Ordering::Acquire) {
             STAY => ConnectionCommand::Continue,
             FINISH => ConnectionCommand::Finish,
             code => {
@@ -359,54 +359,54 @@ mod tests {
 
     const EVICTED: ConnectionCommand = Close(CloseReason::Evicted);
 
-    fn duties(seats: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
+    fn duties(permits: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
         let cx = Context::from_waker(std::task::Waker::noop());
-        seats.iter().map(|permit| permit.command(&cx)).collect()
+        permits.iter().map(|permit| permit.command(&cx)).collect()
     }
 
     #[test]
     fn the_longest_silent_stranger_makes_room() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(SEATS, clock.clone());
-        let mut seats: Vec<ConnectionPermit> = Vec::new();
+        let mut permits: Vec<ConnectionPermit> = Vec::new();
         for _ in 0..3 {
-            seats.push(registry.admit(true).unwrap());
+            permits.push(registry.admit(true).unwrap());
             clock.advance_ms(1);
         }
-        seats[0].note_request(clock.ticks());
-        seats.push(registry.admit(true).unwrap());
-        assert_eq!(duties(&seats), [Continue, EVICTED, Continue, Continue]);
+        permits[0].note_request(clock.ticks());
+        permits.push(registry.admit(true).unwrap());
+        assert_eq!(duties(&permits), [Continue, EVICTED, Continue, Continue]);
         // The connection is still open, but a further one evicts another connection and not this one again.
-        seats.push(registry.admit(true).unwrap());
-        assert_eq!(duties(&seats)[2], EVICTED);
-        seats.truncate(0);
+        permits.push(registry.admit(true).unwrap());
+        assert_eq!(duties(&permits)[2], EVICTED);
+        permits.truncate(0);
         assert!(registry.is_empty());
         assert_eq!(registry.lock().count, [0; 3]);
     }
 
     #[test]
-    fn many_who_say_not_who_they_are_make_room_first_and_few_as_everybody() {
+    fn unauthenticated_connections_are_evicted_first_only_if_they_are_many() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(SEATS, clock.clone());
         let admit = |proven| {
             clock.advance_ms(1);
             registry.admit(proven).unwrap()
         };
-        let seats = [admit(true), admit(true), admit(false), admit(true)];
+        let permits = [admit(true), admit(true), admit(false), admit(true)];
         assert_eq!(
-            duties(&seats),
+            duties(&permits),
             [EVICTED, Continue, Continue, Continue],
             "one is just coming in"
         );
         let more = [admit(false), admit(false)];
-        assert_eq!(duties(&seats), [EVICTED, EVICTED, EVICTED, Continue], "they are many now");
+        assert_eq!(duties(&permits), [EVICTED, EVICTED, EVICTED, Continue], "they are many now");
         let _next = admit(true);
         assert_eq!(duties(&more), [EVICTED, Continue]);
-        assert_eq!(duties(&seats[3..]), [Continue]);
+        assert_eq!(duties(&permits[3..]), [Continue]);
     }
 
     #[test]
-    fn who_registers_or_is_a_peer_does_not_compete_with_strangers() {
+    fn brokers_and_controllers_are_not_evicted_for_clients() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(SEATS, clock.clone());
         let broker = registry.admit(true).unwrap();
@@ -419,7 +419,8 @@ mod tests {
         let clients: Vec<ConnectionPermit> =
             (0..50).map(|_| registry.admit(true).unwrap()).collect();
         assert_eq!(duties(&[broker, peer]), [Continue, Continue]);
-        let evicted = duties(&clients).iter().filter(|duty| **duty == EVICTED).count();
+        let evicted =
+            duties(&clients).iter().filter(|close_command| **close_command == EVICTED).count();
         assert_eq!(evicted, 47);
     }
 
@@ -427,25 +428,25 @@ mod tests {
     fn idle_ones_go_unless_they_wait_for_us() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(SEATS, clock.clone());
-        let seats = [true, true, true].map(|proven| registry.admit(proven).unwrap());
-        seats[1].set_waiting(true);
+        let permits = [true, true, true].map(|proven| registry.admit(proven).unwrap());
+        permits[1].set_waiting(true);
         clock.advance_ms(600);
-        seats[2].note_request(clock.ticks());
+        permits[2].note_request(clock.ticks());
         clock.advance_ms(400);
         registry.close_idle(1000);
-        assert_eq!(duties(&seats), [Close(CloseReason::Idle), Continue, Continue]);
+        assert_eq!(duties(&permits), [Close(CloseReason::Idle), Continue, Continue]);
         registry.stop(ConnectionClass::Controller);
-        assert_eq!(duties(&seats), [Close(CloseReason::Idle), Finish, Finish]);
+        assert_eq!(duties(&permits), [Close(CloseReason::Idle), Finish, Finish]);
         assert!(registry.admit(true).is_none());
         registry.close_all();
-        assert_eq!(duties(&seats), [Close(CloseReason::Stopping); 3]);
+        assert_eq!(duties(&permits), [Close(CloseReason::Stopping); 3]);
     }
 
     #[test]
     fn seats_keep_a_share_for_brokers_and_peers_however_few_there_are() {
         let check = |total, clients, brokers, controllers| {
-            let seats = ConnectionLimits::within(total);
-            let got = (seats.clients, seats.brokers, seats.controllers);
+            let class_limits = ConnectionLimits::within(total);
+            let got = (class_limits.clients, class_limits.brokers, class_limits.controllers);
             assert_eq!(got, (clients, brokers, controllers), "{total}");
         };
         check(usize::MAX, 8_192, 4_096, 128);

@@ -136,15 +136,15 @@ impl Dispatcher {
             RequestTarget::Answered(outcome) => return Ok(RequestStage::Done(outcome)),
         };
         // Forwarded requests are not forwarded again, and brokers find the leader themselves.
-        let may_go_on = matches!(form.wrap, ResponseWrapper::Plain);
+        let may_forward = matches!(form.wrap, ResponseWrapper::Plain);
         Ok(match row.kind {
             ApiHandler::Read(decode) => {
                 let request = decode(call.body.clone(), call.version);
                 RequestStage::Read(request.map_err(|_| CloseReason::Malformed)?, call)
             }
-            ApiHandler::Write(write) => self.write(row, write, call, may_go_on, session)?,
+            ApiHandler::Write(write) => self.write(row, write, call, may_forward, session)?,
             ApiHandler::Feed => RequestStage::Serve(Arc::clone(&self.context.feed), call),
-            ApiHandler::Quorum if may_go_on && self.context.leader.is_leader_remote() => {
+            ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
                 let answer = self.context.leader.ask_leader(call).map(RequestOutcome::from);
                 RequestStage::Slow(Box::pin(answer), ShutdownPolicy::WaitFor)
             }
@@ -161,7 +161,7 @@ impl Dispatcher {
         row: &SupportedApi,
         decode: fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyWriteRequest>>,
         call: KafkaRequest,
-        may_go_on: bool,
+        may_forward: bool,
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
         if row.is(ApiFlag::ActiveLeaderOnly) && self.leads_without_quorum() {
@@ -169,19 +169,19 @@ impl Dispatcher {
         }
         let write = decode(call.body.clone(), call.version).map_err(|_| CloseReason::Malformed)?;
         let leader = &self.context.leader;
-        if may_go_on && !row.is(ApiFlag::SenderFindsLeader) && leader.is_leader_remote() {
+        if may_forward && !row.is(ApiFlag::SenderFindsLeader) && leader.is_leader_remote() {
             return Ok(leader.write(call, write).into());
         }
         // The leader checks ACLs when it decides. They are checked here if this node does not lead, so that
         // an unauthorized client is not redirected, and for heartbeats, which extend the session before the
         // decision.
-        let is_judged_first =
+        let is_authorized_first =
             |it: &PublishedState| !it.quorum.active || call.api == ApiKey::BrokerHeartbeat;
-        if let Err(refusal) = authorization::check(&self.context, row, &call, is_judged_first) {
+        if let Err(refusal) = authorization::check(&self.context, row, &call, is_authorized_first) {
             let answer = write.refuse(&refusal);
             return Ok(RequestStage::Done(RequestOutcome::Refused(refusal, answer)));
         }
-        if may_go_on
+        if may_forward
             && let (Some(watch), Some((broker, epoch))) = (&self.broker_watch, write.heartbeat())
         {
             watch.note_heartbeat(&mut session.heartbeats, session.address, broker, epoch);
@@ -195,6 +195,6 @@ impl Dispatcher {
         let published = self.context.published.borrow();
         let fetch_timeout_ms = self.context.settings.controller_quorum_fetch_timeout_ms;
         let now = self.context.clock.ticks();
-        published.quorum.active && !published.is_in_charge(now, fetch_timeout_ms)
+        published.quorum.active && !published.leads_with_quorum(now, fetch_timeout_ms)
     }
 }

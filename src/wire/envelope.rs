@@ -115,7 +115,7 @@ pub fn refused(code: ResponseError) -> EnvelopeResponse {
 }
 
 /// Why the embedded request gets no response. This is an error of the envelope.
-pub fn complaint(outcome: &RequestOutcome) -> Option<Refusal> {
+pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
     match outcome {
         RequestOutcome::Close(CloseReason::Malformed) => {
             Some(unreadable_inner_request("its body does not match its API and version"))
@@ -136,7 +136,7 @@ pub fn put(
         RequestOutcome::Refused(refusal, _) if refusal.code == ResponseError::NotController => {
             Some(ResponseError::NotController)
         }
-        other => complaint(other).map(|refusal| refusal.code),
+        other => error_reason(other).map(|refusal| refusal.code),
     };
     if let Some(code) = code {
         return refused(code).encode(out, 0);

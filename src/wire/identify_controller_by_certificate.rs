@@ -73,7 +73,7 @@ impl ControllerCheck {
             &dispatcher.context.published.borrow(),
             &dispatcher.context.settings,
         );
-        let whose = match listener.has_key(&self.key) {
+        let key_holder = match listener.has_key(&self.key) {
             true => Some("this node".to_owned()),
             false => {
                 let voter = dispatcher.security.holder_of(&self.key, &voters.known);
@@ -82,9 +82,9 @@ impl ControllerCheck {
         };
         let invites = dispatcher.security.holder_of(&self.key, &voters.to_join);
         session.set_may_invite(invites.is_some());
-        let Some(whose) = whose else { return false };
+        let Some(key_holder) = key_holder else { return false };
         session.set_controller();
-        dispatcher.rejections.note_controller(session, &whose, &dispatcher.context.settings);
+        dispatcher.rejections.note_controller(session, &key_holder, &dispatcher.context.settings);
         true
     }
 }

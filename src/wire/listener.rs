@@ -24,7 +24,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// Pause after accepting failed for lack of file descriptors or memory.
 const ACCEPT_REST: Duration = Duration::from_millis(20);
 /// How long a stop waits for pending responses.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A listener that is bound to its port, but accepts no connections yet.
 pub struct BoundListener {
@@ -59,7 +59,7 @@ impl KafkaListeners {
     /// Serves these listeners; see [`super::start`].
     pub fn start(
         bound: Vec<BoundListener>,
-        seats: ConnectionLimits,
+        class_limits: ConnectionLimits,
         dispatcher: Dispatcher,
     ) -> anyhow::Result<Self> {
         let listen = |BoundListener { name, port }| Ok(Listener { name, socket: port.listen()? });
@@ -67,7 +67,7 @@ impl KafkaListeners {
             bound.into_iter().map(listen).collect::<anyhow::Result<_>>()?;
         let addresses: io::Result<_> =
             listeners.iter().map(|listener| listener.socket.local_addr()).collect();
-        let registry = ConnectionRegistry::new(seats, Arc::clone(&dispatcher.context.clock));
+        let registry = ConnectionRegistry::new(class_limits, Arc::clone(&dispatcher.context.clock));
         let idle_ms = dispatcher.context.settings.connections_max_idle_ms;
         let mut tasks = vec![tokio::spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
         let dispatcher = Arc::new(dispatcher);
@@ -108,7 +108,7 @@ impl KafkaListeners {
             task.abort();
             let _ = task.await;
         }
-        let _ = tokio::time::timeout(STOP_PATIENCE, self.registry.wait_until_closed(up_to)).await;
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.registry.wait_until_closed(up_to)).await;
     }
 }
 

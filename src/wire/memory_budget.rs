@@ -87,7 +87,7 @@ impl MemoryReservation {
     }
 
     /// Releases this many bytes.
-    pub fn give_back(&mut self, bytes: usize) {
+    pub fn release_bytes(&mut self, bytes: usize) {
         self.held = self.held.saturating_sub(bytes);
         let counted = if self.held > SMALL_BYTES_MAX { self.held } else { 0 };
         let less = self.counted.saturating_sub(counted);
@@ -100,7 +100,7 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.give_back(self.held);
+        self.release_bytes(self.held);
     }
 }
 
@@ -123,10 +123,10 @@ mod tests {
         assert!(take(&mut one, 200_000 - SMALL_BYTES_MAX - 1) && left() == 100_000);
         assert!(!take(&mut two, 100_001) && left() == 100_000);
         assert!(take(&mut two, 100_000) && left() == 0);
-        one.give_back(130_000);
+        one.release_bytes(130_000);
         assert_eq!(left(), 130_000);
         drop(two);
-        one.give_back(10_000);
+        one.release_bytes(10_000);
         assert_eq!(left(), 300_000);
         assert!(take(&mut one, 240_000));
         drop(one);

@@ -72,6 +72,6 @@ pub fn start(
     security: ConnectionSecurity,
 ) -> anyhow::Result<KafkaListeners> {
     let max_connections = usize::try_from(context.settings.max_connections).unwrap_or(usize::MAX);
-    let seats = connection_limits::ConnectionLimits::allowed(max_connections);
-    KafkaListeners::start(listeners, seats, dispatch::Dispatcher::new(context, security))
+    let class_limits = connection_limits::ConnectionLimits::allowed(max_connections);
+    KafkaListeners::start(listeners, class_limits, dispatch::Dispatcher::new(context, security))
 }

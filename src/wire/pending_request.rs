@@ -124,11 +124,11 @@ impl PendingRequest {
                         return Poll::Pending;
                     }
                 },
-                RequestStage::Slow(mut slow, patience) => match slow.poll_unpin(cx) {
+                RequestStage::Slow(mut slow, shutdown_policy) => match slow.poll_unpin(cx) {
                     Poll::Ready(outcome) => return Poll::Ready(outcome),
                     Poll::Pending => {
                         self.spent = RequestTiming::Waiting;
-                        self.stage = RequestStage::Slow(slow, patience);
+                        self.stage = RequestStage::Slow(slow, shutdown_policy);
                         return Poll::Pending;
                     }
                 },
@@ -162,10 +162,10 @@ impl PendingRequest {
 
     /// A refusal to log: the request came from a broker, or claimed to, and no broker of this cluster sends
     /// such a request. The controller logs refusals of its own decisions.
-    pub(super) fn complaint(&self, outcome: &RequestOutcome) -> Option<Refusal> {
+    pub(super) fn error_reason(&self, outcome: &RequestOutcome) -> Option<Refusal> {
         match (&self.form.wrap, outcome) {
             (ResponseWrapper::Plain, RequestOutcome::Refused(refusal, _)) => Some(refusal.clone()),
-            (ResponseWrapper::Envelope(_), outcome) => envelope::complaint(outcome),
+            (ResponseWrapper::Envelope(_), outcome) => envelope::error_reason(outcome),
             _ => None,
         }
     }

@@ -23,7 +23,7 @@ use super::pending_request::{RequestStage, ShutdownPolicy};
 const FIRST_ASKED: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 
 /// How long they wait for a leader and the first feature levels.
-const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Responses that may contain more topics and partitions than this are created on a blocking thread, because
 /// a busy worker would delay brokers, other controllers and elections.
@@ -83,7 +83,7 @@ impl ReadHandler {
             if must_wait {
                 let mut published = context.published.clone();
                 let known = published.wait_for(|now| is_begun(now));
-                let _ = tokio::time::timeout(LEADER_PATIENCE, known).await;
+                let _ = tokio::time::timeout(LEADER_TIMEOUT, known).await;
             }
             if let Some(creation) = creation {
                 creation.await;

@@ -20,7 +20,7 @@ use super::session::ClientSession;
 /// Maximum length of a client id that is remembered and logged.
 const CLIENT_ID_SHOWN_MAX: usize = 100;
 /// Maximum number of principals that are logged as controllers.
-const CONTROLLERS_TOLD_MAX: usize = 1_000;
+const LOGGED_CONTROLLERS_MAX: usize = 1_000;
 
 /// Recently refused clients.
 #[derive(Default)]
@@ -40,14 +40,14 @@ impl RejectionLog {
             return;
         }
         let mut refused = lock(&self.refused);
-        let complaint = turn.complaint(outcome);
-        if complaint.is_none() && refused.is_empty() {
+        let error_reason = turn.error_reason(outcome);
+        if error_reason.is_none() && refused.is_empty() {
             return;
         }
         let client = caller.client_id.as_deref().unwrap_or_default();
         let client: String = client.chars().take(CLIENT_ID_SHOWN_MAX).collect();
         let who = (caller.host.clone(), client.clone());
-        match complaint {
+        match error_reason {
             Some(refusal) => {
                 let shown = format_args!("client {client:?} at {}", caller.host);
                 refused.note(who, turn.api, shown, &refusal);
@@ -86,7 +86,7 @@ impl RejectionLog {
     pub(super) fn note_controller(
         &self,
         session: &ClientSession,
-        whose: &str,
+        key_holder: &str,
         settings: &Settings,
     ) {
         let Caller { principal, host, .. } = session.who();
@@ -94,11 +94,11 @@ impl RejectionLog {
             return;
         }
         let mut told = lock(&self.controllers);
-        if told.len() < CONTROLLERS_TOLD_MAX && told.insert(principal.to_string()) {
+        if told.len() < LOGGED_CONTROLLERS_MAX && told.insert(principal.to_string()) {
             let principal = principal.escape_debug();
             tracing::info!(
                 "{principal} at {host} is accepted as a controller without an entry in \
-                 super.users, because its certificate has the key of {whose}"
+                 super.users, because its certificate has the key of {key_holder}"
             );
         }
     }

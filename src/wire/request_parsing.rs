@@ -43,7 +43,7 @@ pub(super) enum RequestTarget {
 /// Parses a frame after its header. After an error the connection closes.
 pub(super) fn open(
     context: &WireContext,
-    complaints: &RejectionLog,
+    rejection_logger: &RejectionLog,
     access: &ControllerAccess,
     session: &mut ClientSession,
     head: &RequestFrameHeader,
@@ -51,19 +51,19 @@ pub(super) fn open(
 ) -> Result<ParsedRequest, CloseReason> {
     if head.key < PEER_KEY_MIN {
         if session.is_controller_only() && head.key != ApiKey::ApiVersions as i16 {
-            complaints.log_failed_authentication(
+            rejection_logger.log_failed_authentication(
                 session,
                 "it logged in with a password that is only in the sasl.jaas.config of controllers, \
                  which is not sufficient for Kafka's requests",
             );
             return Err(CloseReason::Login);
         }
-        complaints.log_foreign_controller(session, head.key);
+        rejection_logger.log_foreign_controller(session, head.key);
         return open_request(context, session, head, body);
     }
     // A controller that adds this node to its quorum sends Raft requests only.
     if !(session.may_invite() && head.key < forwarded_request_codec::CALL_KEY) {
-        access.check(context, complaints, session)?;
+        access.check(context, rejection_logger, session)?;
     }
     match head.key {
         forwarded_request_codec::CALL_KEY => open_forwarded(context, session, head, body),

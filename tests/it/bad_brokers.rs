@@ -16,15 +16,15 @@
 //! | stale leader epoch | FENCED_LEADER_EPOCH, and the leader | nothing: brokers get over it | |
 //! | leader epoch to come | UNKNOWN_LEADER_EPOCH | nothing | |
 //! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `a_broker_that_knows_more_is_told_nothing` |
-//! | … by a replica that somebody let in | where to truncate, once it starts | | `who_was_let_in_is_told_where_to_truncate_when_it_starts` |
-//! | others that register meanwhile | INVALID_REGISTRATION | the broker that knows more | `nobody_comes_in_while_a_broker_knows_more` |
+//! | … by a replica that somebody let in | where to truncate, once it starts | | `an_admitted_broker_is_told_where_to_truncate_when_it_starts` |
+//! | others that register meanwhile | INVALID_REGISTRATION | the broker that knows more | `registrations_are_refused_while_a_broker_has_diverged` |
 //! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `a_replica_is_where_its_broker_says` |
 //! | unknown directory, said to have failed | none | nothing | |
 //! | envelope with a broken inner frame, an unknown API, no principal | UNSUPPORTED_VERSION, PRINCIPAL_DESERIALIZATION_FAILURE | the broker that passes it on | `envelopes_that_cannot_be_opened_say_why` |
-//! | observer that never reads | its connection waits, then is closed | | `a_client_that_does_not_read_is_held_up_and_harms_nobody`, `whoever_never_reads_its_answers_is_closed`, `compat/cases/crowd` |
+//! | observer that never reads | its connection waits, then is closed | | `a_client_that_does_not_read_is_paused_and_does_not_affect_others`, `a_client_that_never_reads_its_responses_is_closed`, `compat/cases/crowd` |
 //! | ten thousand fetches at once | each gets its own | | `compat/cases/crowd` |
-//! | leader that has just won | fetches are held, nothing is said that may be taken back | who leads | `a_leader_before_its_barrier_says_nothing_real`, `a_fetch_held_at_the_barrier_goes_on_behind_it`, `a_leader_that_cannot_settle_keeps_nobody_waiting` |
-//! | isolated leader | brokers' connections are closed, writes refused | out of contact | `a_leader_without_its_quorum_closes`, `a_leader_that_is_cut_off_closes_brokers_and_nobody_else`, `a_leader_without_its_quorum_is_not_in_charge`, `a_leader_out_of_contact_keeps_nobody_waiting`, `compat/cases/brokers-three` |
+//! | leader that has just won | fetches are held, nothing is said that may be taken back | who leads | `a_leader_before_its_barrier_says_nothing_real`, `a_fetch_held_at_the_barrier_goes_on_behind_it`, `a_leader_that_cannot_resync_answers_waiting_requests` |
+//! | isolated leader | brokers' connections are closed, writes refused | out of contact | `a_leader_without_its_quorum_closes`, `a_leader_that_is_cut_off_closes_only_connections_of_brokers`, `a_leader_without_its_quorum_is_not_in_charge`, `a_leader_out_of_contact_answers_all_requests_at_once`, `compat/cases/brokers-three` |
 //! | election in progress | NOT_LEADER_OR_FOLLOWER, NOT_CONTROLLER, held for a moment; Metadata waits a second for a leader | who leads | `errors_about_leadership_are_held_unless_they_are_news`, `a_held_error_becomes_news_when_a_leader_is_elected`, `metadata_waits_for_a_leader` |
 
 use std::path::Path;

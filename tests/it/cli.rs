@@ -164,7 +164,7 @@ fn a_taken_port_is_one_sentence() {
 }
 
 #[test]
-fn nobody_has_to_read_the_log() {
+fn an_unread_stderr_does_not_block_the_node() {
     const REQUESTS: usize = 1_000;
     /// ApiVersions of version 0, without a client id.
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];

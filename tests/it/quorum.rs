@@ -53,7 +53,7 @@ async fn one_node_leads_commits_and_remembers() {
     assert!((since_2026 - 60..=since_2026 + 1).contains(&i64::from(epoch)), "{epoch}");
     assert_eq!(image.end_offset(), 0);
     assert!(node.published.borrow().quorum.active);
-    assert!(node.is_in_charge());
+    assert!(node.leads_with_quorum());
 
     let mut decider = Decider::new(epoch, image);
     for name in ["a", "b", "c"] {
@@ -212,7 +212,7 @@ fn form_a_quorum_and_hold_the_same(size: usize) {
         assert_eq!(quorum.leader, Some(BrokerId(leader as i32 + 1)));
         assert_eq!(quorum.voters.len(), size);
         assert_eq!(quorum.active, at == leader);
-        assert!(at == leader || !node.is_in_charge());
+        assert!(at == leader || !node.leads_with_quorum());
     }
     cluster.until_in_charge(leader);
 }

@@ -243,7 +243,7 @@ fn a_controller_of_the_old_quorum_that_comes_back_is_named_once() {
 }
 
 #[test]
-fn a_log_that_kafka_began_on_yakts_directory_is_set_aside_if_nobody_needs_it() {
+fn a_log_that_kafka_began_on_yakts_directory_is_set_aside_if_it_is_not_needed() {
     let root = directory();
     let data = root.path().join("data");
     let log = data.join("__cluster_metadata-0");

@@ -255,7 +255,7 @@ fn run_with_c() {
 }
 
 #[test]
-fn directories_nobody_meant() {
+fn mistyped_log_dirs_are_refused_with_the_cause() {
     for (typed, why) in [
         ("\"/var/lib/yakt\"", "quotes are part of the name; leave them out"),
         ("~/kafka-data", "no shell replaces ~ and $ here; write the whole path"),

@@ -103,7 +103,7 @@ fn a_report_is_refused_for_kafkas_reasons() {
 }
 
 #[test]
-fn whoever_is_fenced_or_leaving_does_not_get_in_sync() {
+fn fenced_or_leaving_brokers_cannot_join_the_isr() {
     let fenced = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3]]).fenced(&[3]);
     Report::on(fenced.begin(), &[1, 2, 3]).check(107, &[]);
     Report::of(&[1, 2, 3])

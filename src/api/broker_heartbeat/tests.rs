@@ -87,7 +87,7 @@ fn a_broker_stops_when_all_have_read_that_it_leads_nothing() {
 
 /// A sessionless broker never reads the log.
 #[test]
-fn nobody_waits_for_a_broker_without_a_session() {
+fn a_controlled_shutdown_does_not_wait_for_a_broker_without_a_session() {
     let mut fixture = fixture();
     fixture.live.apply(SoftStateChange::Forgotten { broker: BrokerId(3) });
     check(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);

@@ -3,7 +3,7 @@
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::*;
 
-use super::{NOT_LEADER, code, tell_each};
+use super::{NOT_LEADER, code, fill_each};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -15,7 +15,7 @@ impl ReadRequest for ProduceRequest {
     fn answer(&self, view: &ReadContext<'_>) -> ProduceResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Produce);
         let mut answer = ProduceResponse::default();
-        tell_each(&self.topic_data, &mut answer.responses, |asked, topic| {
+        fill_each(&self.topic_data, &mut answer.responses, |asked, topic| {
             // Newer clients send only the topic id. For an unknown id, the result does not show whether the
             // topic exists.
             let by_id = || view.image.topic(asked.topic_id).map_or("", |topic| topic.name());
@@ -24,7 +24,7 @@ impl ReadRequest for ProduceRequest {
                 code(&authorizer, AclOperation::Write, AclResource::Topic(name), NOT_LEADER);
             topic.name = asked.name.clone();
             topic.topic_id = asked.topic_id;
-            tell_each(&asked.partition_data, &mut topic.partition_responses, |asked, partition| {
+            fill_each(&asked.partition_data, &mut topic.partition_responses, |asked, partition| {
                 partition.index = asked.index;
                 partition.error_code = error;
                 partition.base_offset = -1;
@@ -48,11 +48,11 @@ macro_rules! not_leader {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
                 let mut answer = <Self::Response>::default();
-                tell_each(&self.topics, &mut answer.topics, |asked, topic| {
+                fill_each(&self.topics, &mut answer.topics, |asked, topic| {
                     topic.$topic = asked.$topic.clone();
                     let name = AclResource::Topic(&asked.$topic);
                     let error = code(&authorizer, AclOperation::$operation, name, NOT_LEADER);
-                    tell_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
+                    fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
                         partition.$index = asked.$index;
                         partition.error_code = error;
                         $(partition.$field = $value;)?
@@ -84,9 +84,9 @@ pub(in crate::api) fn refuse_directories(
 ) -> AlterReplicaLogDirsResponse {
     let mut answer = AlterReplicaLogDirsResponse::default();
     for directory in &request.dirs {
-        tell_each(&directory.topics, &mut answer.results, |asked, topic| {
+        fill_each(&directory.topics, &mut answer.results, |asked, topic| {
             topic.topic_name = asked.name.clone();
-            tell_each(&asked.partitions, &mut topic.partitions, |index, partition| {
+            fill_each(&asked.partitions, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });
@@ -106,11 +106,11 @@ pub(in crate::api) fn refuse_markers(
     error: i16,
 ) -> WriteTxnMarkersResponse {
     let mut answer = WriteTxnMarkersResponse::default();
-    tell_each(&request.markers, &mut answer.markers, |asked, marker| {
+    fill_each(&request.markers, &mut answer.markers, |asked, marker| {
         marker.producer_id = asked.producer_id;
-        tell_each(&asked.topics, &mut marker.topics, |asked, topic| {
+        fill_each(&asked.topics, &mut marker.topics, |asked, topic| {
             topic.name = asked.name.clone();
-            tell_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
+            fill_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });
@@ -122,11 +122,11 @@ impl ReadRequest for DescribeProducersRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeProducersResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeProducers);
         let mut answer = DescribeProducersResponse::default();
-        tell_each(&self.topics, &mut answer.topics, |asked, topic| {
+        fill_each(&self.topics, &mut answer.topics, |asked, topic| {
             let error =
                 code(&authorizer, AclOperation::Read, AclResource::Topic(&asked.name), NOT_LEADER);
             topic.name = asked.name.clone();
-            tell_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
+            fill_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });

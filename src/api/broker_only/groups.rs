@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use super::{NOT_COORDINATOR, code, tell_each};
+use super::{NOT_COORDINATOR, code, fill_each};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -42,7 +42,7 @@ macro_rules! none_is_here {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
                 let mut answer = <Self::Response>::default();
-                tell_each(&self.$asked, &mut answer.$rows, |id, row| {
+                fill_each(&self.$asked, &mut answer.$rows, |id, row| {
                     let resource = AclResource::$kind(id);
                     row.error_code = code(&authorizer, AclOperation::$operation, resource, NOT_COORDINATOR);
                     row.$id = id.clone();
@@ -66,7 +66,7 @@ impl ReadRequest for DescribeShareGroupOffsetsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeShareGroupOffsetsResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeShareGroupOffsets);
         let mut answer = DescribeShareGroupOffsetsResponse::default();
-        tell_each(&self.groups, &mut answer.groups, |asked, row| {
+        fill_each(&self.groups, &mut answer.groups, |asked, row| {
             let group = AclResource::Group(&asked.group_id);
             row.error_code = code(&authorizer, AclOperation::Describe, group, NOT_COORDINATOR);
             row.group_id = asked.group_id.clone();
@@ -103,9 +103,9 @@ impl ReadRequest for OffsetCommitRequest {
             NOT_COORDINATOR,
         );
         let mut answer = OffsetCommitResponse::default();
-        tell_each(&self.topics, &mut answer.topics, |asked, topic| {
+        fill_each(&self.topics, &mut answer.topics, |asked, topic| {
             topic.name = asked.name.clone();
-            tell_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
+            fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
                 partition.partition_index = asked.partition_index;
                 partition.error_code = error;
             });
@@ -126,9 +126,9 @@ impl ReadRequest for OffsetFetchRequest {
         match view.version {
             ..=1 => {
                 let topics = self.topics.as_deref().unwrap_or_default();
-                tell_each(topics, &mut answer.topics, |asked, topic| {
+                fill_each(topics, &mut answer.topics, |asked, topic| {
                     topic.name = asked.name.clone();
-                    tell_each(&asked.partition_indexes, &mut topic.partitions, |index, row| {
+                    fill_each(&asked.partition_indexes, &mut topic.partitions, |index, row| {
                         (row.partition_index, row.committed_offset) = (*index, -1);
                         row.metadata = Some("".into());
                         row.error_code = error(&self.group_id);
@@ -136,7 +136,7 @@ impl ReadRequest for OffsetFetchRequest {
                 });
             }
             2..=7 => answer.error_code = error(&self.group_id),
-            _ => tell_each(&self.groups, &mut answer.groups, |asked, group| {
+            _ => fill_each(&self.groups, &mut answer.groups, |asked, group| {
                 group.group_id = asked.group_id.clone();
                 group.error_code = error(&asked.group_id);
             }),

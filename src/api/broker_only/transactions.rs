@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use super::{NOT_COORDINATOR, code, tell_each};
+use super::{NOT_COORDINATOR, code, fill_each};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -46,7 +46,7 @@ impl ReadRequest for AddPartitionsToTxnRequest {
         } else if let Err(refusal) = authorizer.check_cluster(AclOperation::ClusterAction) {
             answer.error_code = refusal.code();
         } else {
-            tell_each(&self.transactions, &mut answer.results_by_transaction, |asked, row| {
+            fill_each(&self.transactions, &mut answer.results_by_transaction, |asked, row| {
                 row.transactional_id = asked.transactional_id.clone();
                 refuse(&asked.topics, &mut row.topic_results, NOT_COORDINATOR);
             });
@@ -60,9 +60,9 @@ fn refuse(
     rows: &mut Vec<add_partitions_to_txn_response::AddPartitionsToTxnTopicResult>,
     error: i16,
 ) {
-    tell_each(asked, rows, |asked, topic| {
+    fill_each(asked, rows, |asked, topic| {
         topic.name = asked.name.clone();
-        tell_each(&asked.partitions, &mut topic.results_by_partition, |index, row| {
+        fill_each(&asked.partitions, &mut topic.results_by_partition, |index, row| {
             (row.partition_index, row.partition_error_code) = (*index, error);
         });
     });
@@ -73,9 +73,9 @@ impl ReadRequest for TxnOffsetCommitRequest {
         let authorizer = RequestAuthorizer::of(view, ApiKey::TxnOffsetCommit);
         let error = of_transaction(&authorizer, &self.transactional_id, Some(&self.group_id));
         let mut answer = TxnOffsetCommitResponse::default();
-        tell_each(&self.topics, &mut answer.topics, |asked, topic| {
+        fill_each(&self.topics, &mut answer.topics, |asked, topic| {
             topic.name = asked.name.clone();
-            tell_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
+            fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
                 partition.partition_index = asked.partition_index;
                 partition.error_code = error;
             });

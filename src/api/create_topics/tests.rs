@@ -283,7 +283,7 @@ fn huge_requests_are_refused_as_a_whole() {
 }
 
 #[test]
-fn who_created_too_much_of_late_is_refused_or_has_to_wait() {
+fn creating_topics_above_the_mutation_quota_is_refused_or_throttled() {
     let mut fixture = TestCluster::new().brokers(1).mutation_rate(1.0);
     let dry = request(&["a 20/1"]).with_validate_only(true);
     let codes = |answer: &CreateTopicsResponse| -> Vec<(i16, bool)> {

@@ -277,7 +277,7 @@ fn an_answer_ends_where_it_has_told_enough() {
         results(&request, &fixture().ctx(4), bytes_max).map(|it| it.error_code).collect()
     };
     let thrice = ["1", "1", ""];
-    assert_eq!(codes(&thrice, true, TOLD_BYTES_MAX), [0, 0, 0], "named again or not");
+    assert_eq!(codes(&thrice, true, RESPONSE_BYTES_MAX), [0, 0, 0], "named again or not");
     assert_eq!(codes(&thrice, true, 1), [0, 44, 44]);
     // Synonyms are a large part of a response.
     assert_eq!(codes(&thrice, false, 20_000), [0, 0, 44]);
@@ -303,5 +303,5 @@ fn an_answer_is_encoded_as_it_is_made_and_80_000_topics_fit() {
     let layers = LazyCell::new(|| effective_layers(&view));
     let entries = super::describe(&view, &layers, &resource("t")).expect("it is there");
     let bytes: usize = entries.iter().map(|it| it.bytes(false)).sum();
-    assert!(bytes * 80_000 < TOLD_BYTES_MAX, "{bytes} bytes for each");
+    assert!(bytes * 80_000 < RESPONSE_BYTES_MAX, "{bytes} bytes for each");
 }

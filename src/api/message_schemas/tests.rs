@@ -362,7 +362,7 @@ fn refusals_name_the_field_and_the_place() {
 }
 
 #[test]
-fn a_broker_may_change_very_many_partitions_at_once_and_nobody_may_elect_millions_more() {
+fn a_large_alter_partition_fits_the_memory_budget_and_a_huge_elect_leaders_does_not() {
     use alter_partition_request::{BrokerState, PartitionData, TopicData};
     use elect_leaders_request::TopicPartitions;
 

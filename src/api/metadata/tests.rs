@@ -343,7 +343,7 @@ fn unhex(text: &str) -> Bytes {
 }
 
 #[test]
-fn topics_are_created_for_whoever_asks_as_by_a_broker() {
+fn a_metadata_request_creates_missing_topics_as_on_a_broker() {
     let created = |world: &World, request: &MetadataRequest, version| {
         let missing = request.topics_to_create(&world.view(version));
         let told = |it: &CreatableTopic| {

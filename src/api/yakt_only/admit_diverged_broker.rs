@@ -32,7 +32,7 @@ impl AdmitDivergedBroker {
     ) -> Result<Decision<YaktResponse>, Refusal> {
         let broker = BrokerId(self.broker_id);
         let strays = strays(ctx.image, broker, &self.holds);
-        let may_come = match &self.agreed {
+        let may_be_admitted = match &self.agreed {
             Some(agreed) if *agreed != strays => return Err(changed_since()),
             Some(_) => Some(SoftStateChange::DivergedBrokerAdmitted {
                 broker,
@@ -41,7 +41,7 @@ impl AdmitDivergedBroker {
             None => None,
         };
         let decision = Decision::answer(YaktResponse::StrayReplicas { strays });
-        Ok(may_come.into_iter().fold(decision, Decision::with_live))
+        Ok(may_be_admitted.into_iter().fold(decision, Decision::with_live))
     }
 }
 

@@ -24,7 +24,7 @@ use crate::image::ControllerRegistration;
 use crate::rules::{Decision, DecisionContext, moves};
 
 /// Most controllers in a request.
-const HEIRS_MAX: usize = 15;
+const NEW_CONTROLLERS_MAX: usize = 15;
 /// A controller is up to date if it had the whole log within this time; it fetches twice a second.
 const LEVEL_WITHIN_MS: Millis = 3_000;
 
@@ -55,7 +55,7 @@ impl MigrateToKafka {
         let mut obstacles = self.obstacles_to_all(ctx);
         let mut successors = Vec::new();
         let mut voters = Vec::new();
-        for id in self.to.iter().copied().take(HEIRS_MAX) {
+        for id in self.to.iter().copied().take(NEW_CONTROLLERS_MAX) {
             let candidate = ControllerCandidate::find(ctx, BrokerId(id));
             successors.push(candidate.describe(ctx));
             match candidate.to_voter(ctx) {
@@ -79,8 +79,8 @@ impl MigrateToKafka {
     fn obstacles_to_all(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
         let mut obstacles = Vec::new();
         let is_twice = |(at, id)| self.to.iter().take(at).any(|before| before == id);
-        if self.to.is_empty() || self.to.len() > HEIRS_MAX {
-            obstacles.push(format!("1 to {HEIRS_MAX} controllers have to be named"));
+        if self.to.is_empty() || self.to.len() > NEW_CONTROLLERS_MAX {
+            obstacles.push(format!("1 to {NEW_CONTROLLERS_MAX} controllers have to be named"));
         }
         if self.to.iter().enumerate().any(is_twice) {
             obstacles.push("a controller is named twice".to_owned());
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn controllers_that_follow_get_the_quorum_once_somebody_agrees() {
+    fn following_controllers_get_the_quorum_only_after_confirmation() {
         let fixture = fixture();
         assert_eq!(decide(&fixture, &[41, 42, 43], false), (Vec::new(), Vec::new()));
         let (obstacles, voters) = decide(&fixture, &[41, 42, 43], true);

@@ -239,7 +239,7 @@ impl AnyWriteRequest for YaktRequest {
     fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(YaktResponse::refused(refusal))
     }
-    fn looks_at_followers(&self) -> bool {
+    fn needs_observer_positions(&self) -> bool {
         matches!(self, Self::MigrateToKafka(_))
     }
 }

@@ -305,7 +305,7 @@ fn a_refusal_goes_there_and_back() {
 }
 
 #[test]
-fn where_the_door_asks_for_names_callers_need_what_kafkas_requests_need() {
+fn https_callers_need_the_acls_of_the_equivalent_kafka_requests() {
     let mut fixture = TestCluster::new().brokers(1).topic("t", &[&[1]]);
     fixture.settings.authorizer_is_set = true;
     let life = fixture.image.broker(1.into()).expect("it is there").incarnation_id;

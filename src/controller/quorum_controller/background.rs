@@ -9,19 +9,19 @@ use crate::refusal;
 use crate::rules::{Decision, SoftStateChange, periodic_tasks};
 
 /// Pause of all background tasks after one failed.
-const CHORES_REST_MS: i64 = 1_000;
+const FAILURE_BACKOFF_MS: i64 = 1_000;
 
 impl QuorumController {
     pub(super) fn on_tick(&mut self, now: StepTime, effects: &mut StepEffects) {
         let Some(lead) = &mut self.lead else { return };
-        if lead.settling.is_some() {
+        if lead.pending_resync.is_some() {
             self.resign_if_stuck(now, effects);
             self.continue_resync(now, effects);
             return;
         }
         self.write_voters(now, effects);
         self.run_plans(now, effects);
-        self.run_chores(now, effects);
+        self.run_background_tasks(now, effects);
     }
 
     /// Decides the next slice of the oldest multi-batch operation.
@@ -53,7 +53,7 @@ impl QuorumController {
                 return;
             }
         } else {
-            lead.tasks_paused_until = now.ticks.plus_ms(CHORES_REST_MS);
+            lead.tasks_paused_until = now.ticks.plus_ms(FAILURE_BACKOFF_MS);
             // The operation may have begun when the broker's session expired. Without a new session the
             // broker would never be fenced.
             if let Some(broker) = lead.ahead.broker(active.plan.broker) {
@@ -73,16 +73,16 @@ impl QuorumController {
 
     /// Runs all background tasks that are due. After a failure they pause, because the next attempt would
     /// fail too.
-    pub(super) fn run_chores(&mut self, now: StepTime, effects: &mut StepEffects) {
+    pub(super) fn run_background_tasks(&mut self, now: StepTime, effects: &mut StepEffects) {
         let expiry_ms = self.node.settings.broker_session_timeout_ms;
         while let Some(lead) = self
             .lead
             .as_mut()
-            .filter(|it| it.settling.is_none() && it.tasks_paused_until <= now.ticks)
+            .filter(|it| it.pending_resync.is_none() && it.tasks_paused_until <= now.ticks)
         {
             let expiry = lead.next_fence(expiry_ms);
             let may_walk = lead.may_begin_slice();
-            let Some(due) = lead.timetable.take_due(expiry, may_walk, now.ticks) else {
+            let Some(due) = lead.schedule.take_due(expiry, may_walk, now.ticks) else {
                 return;
             };
             self.run_periodic_task(due, now, effects);
@@ -92,9 +92,11 @@ impl QuorumController {
     /// Elects leaders among brokers that were unfenced in this step, also where only a changed configuration
     /// allows it.
     pub(super) fn elect_after_unfencing(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = self.lead.as_mut().filter(|it| it.settling.is_none()) else { return };
+        let Some(lead) = self.lead.as_mut().filter(|it| it.pending_resync.is_none()) else {
+            return;
+        };
         let may_walk = lead.may_begin_slice() && lead.tasks_paused_until <= now.ticks;
-        if let Some(due) = lead.timetable.take_unfenced(may_walk, now.ticks) {
+        if let Some(due) = lead.schedule.take_unfenced(may_walk, now.ticks) {
             self.run_periodic_task(due, now, effects);
         }
     }
@@ -123,7 +125,7 @@ impl QuorumController {
             done
         });
         if let Some(lead) = self.lead.as_mut().filter(|_| !done) {
-            lead.tasks_paused_until = now.ticks.plus_ms(CHORES_REST_MS);
+            lead.tasks_paused_until = now.ticks.plus_ms(FAILURE_BACKOFF_MS);
         }
     }
 
@@ -146,22 +148,22 @@ impl QuorumController {
             DueTask::Expiry => periodic_tasks::fence_silent(&ctx)?,
             DueTask::Leaderless(from) => {
                 let decision = periodic_tasks::elect_leaderless(&ctx, from);
-                lead.timetable.elected_leaderless(decision.response, now.ticks);
+                lead.schedule.elected_leaderless(decision.response, now.ticks);
                 decision.map(drop)
             }
             DueTask::Balance(from) => {
                 let decision = periodic_tasks::elect_preferred(&ctx, from);
-                lead.timetable.balanced(decision.response, now.ticks);
+                lead.schedule.balanced(decision.response, now.ticks);
                 decision.map(drop)
             }
             DueTask::Unclean(from) => {
                 let decision = periodic_tasks::elect_unclean(&ctx, from);
-                lead.timetable.elected_unclean(decision.response, now.ticks);
+                lead.schedule.elected_unclean(decision.response, now.ticks);
                 decision.map(drop)
             }
             DueTask::Tokens => {
                 let decision = periodic_tasks::expire_tokens(&ctx);
-                lead.timetable.expired_tokens(decision.response, now.ticks);
+                lead.schedule.expired_tokens(decision.response, now.ticks);
                 decision.map(drop)
             }
             DueTask::InternalTopics => {

@@ -45,8 +45,8 @@ impl QuorumController {
             live,
             parked: VecDeque::new(),
             plans: MultiBatchOperations::default(),
-            timetable: TaskSchedule::new(&self.node.settings, now.ticks),
-            settling: None,
+            schedule: TaskSchedule::new(&self.node.settings, now.ticks),
+            pending_resync: None,
             last_step: now.ticks,
             tasks_paused_until: now.ticks,
             refused: RefusalLog::default(),
@@ -97,9 +97,10 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
-        let mut givers = self.node.quorum.voters.to_vec();
-        givers.sort_by_key(|voter| voter.id != self.node.settings.node_id);
-        let records = [ControlRecord::KRaftVoters(givers), ControlRecord::KRaftVoters(successors)];
+        let mut old_voters = self.node.quorum.voters.to_vec();
+        old_voters.sort_by_key(|voter| voter.id != self.node.settings.node_id);
+        let records =
+            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(successors)];
         self.propose_control(&records, now, effects);
         let is_proposed =
             self.ahead().is_some_and(|ahead| ahead.features().handed_over_by().is_some());
@@ -124,7 +125,7 @@ impl QuorumController {
         effects: &mut StepEffects,
     ) {
         self.submit_batch(now, effects);
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.settling.is_none()) else {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.pending_resync.is_none()) else {
             return;
         };
         match batch_accumulator::control(&mut lead.ahead, lead.epoch, now.millis, records) {
@@ -135,7 +136,7 @@ impl QuorumController {
             Err(Rejected::Unencodable(error)) => {
                 tracing::error!(%error, "a control batch could not be written");
             }
-            Err(Rejected::Spoilt(error)) => self.abort_batch(false, &error, now, effects),
+            Err(Rejected::BatchAborted(error)) => self.abort_batch(false, &error, now, effects),
         }
     }
 
@@ -172,7 +173,7 @@ impl QuorumController {
     pub(super) fn write_voters(&mut self, now: StepTime, effects: &mut StepEffects) {
         let Some(lead) = &self.lead else { return };
         let records = self.unwritten_voters(&lead.ahead);
-        if lead.settling.is_none() && !records.is_empty() {
+        if lead.pending_resync.is_none() && !records.is_empty() {
             self.propose_control(&records, now, effects);
         }
     }

@@ -17,7 +17,7 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.settling.is_none()) else {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.pending_resync.is_none()) else {
             return Err(refusal::not_controller(None));
         };
         let mut elections = effects.elections;
@@ -32,7 +32,7 @@ impl QuorumController {
                 records.iter().for_each(|record| effects.fences.count(record, origin.source));
                 operator_log::own_passwords(records, &self.node.settings);
                 if records.iter().any(unfences) {
-                    lead.timetable.unfenced(now.ticks);
+                    lead.schedule.unfenced(now.ticks);
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
@@ -44,7 +44,7 @@ impl QuorumController {
                 self.submit_batch(now, effects);
                 return self.propose(records, sessionless, origin, now, effects);
             }
-            Err(Rejected::Spoilt(error)) => {
+            Err(Rejected::BatchAborted(error)) => {
                 self.abort_batch(!is_first, &error, now, effects);
                 return Err(refusal::internal());
             }
@@ -85,7 +85,7 @@ impl QuorumController {
             return;
         };
         parked.end = lead.ahead.end_offset();
-        lead.timetable.note_write(now.ticks);
+        lead.schedule.note_write(now.ticks);
         effects.proposals.push(Proposal {
             ticket: parked.ticket,
             epoch: lead.epoch,

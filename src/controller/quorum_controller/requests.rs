@@ -40,7 +40,7 @@ impl QuorumController {
         let Some(lead) = &mut self.lead else {
             return Err(refusal::not_controller(self.node.quorum.leader));
         };
-        if lead.settling.is_some() {
+        if lead.pending_resync.is_some() {
             return Err(refusal::not_controller(None));
         }
         match ask.request.timeout_ms() {

@@ -24,12 +24,12 @@ impl QuorumController {
     /// Stops deciding until the committed image is known.
     pub(super) fn begin_resync(&mut self, now: StepTime) {
         let Some(lead) = &mut self.lead else { return };
-        if lead.settling.is_none() {
-            let patience_ms = 2 * self.node.settings.raft_election_max_ms as i64;
-            lead.settling = Some(Resync {
+        if lead.pending_resync.is_none() {
+            let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
+            lead.pending_resync = Some(Resync {
                 barrier_asked: false,
                 retry_at: now.ticks,
-                resign_at: now.ticks.plus_ms(patience_ms),
+                resign_at: now.ticks.plus_ms(time_limit_ms),
                 given_up: false,
             });
         }
@@ -38,12 +38,12 @@ impl QuorumController {
     /// Asks for a barrier once no proposal is in flight.
     pub(super) fn continue_resync(&mut self, now: StepTime, effects: &mut StepEffects) {
         let Some(lead) = &mut self.lead else { return };
-        if let Some(settling) = &mut lead.settling
+        if let Some(pending_resync) = &mut lead.pending_resync
             && lead.parked.is_empty()
-            && !settling.barrier_asked
-            && settling.retry_at <= now.ticks
+            && !pending_resync.barrier_asked
+            && pending_resync.retry_at <= now.ticks
         {
-            settling.barrier_asked = true;
+            pending_resync.barrier_asked = true;
             effects.barrier = Some(lead.epoch);
         }
     }
@@ -56,15 +56,15 @@ impl QuorumController {
         effects: &mut StepEffects,
     ) {
         let Some(lead) = &mut self.lead else { return };
-        if lead.epoch != epoch || lead.settling.is_none() {
+        if lead.epoch != epoch || lead.pending_resync.is_none() {
             return;
         }
         let Some(image) = image else {
             // No majority responded. Retry after a pause; after the time limit, leadership is offered to
             // other voters.
-            if let Some(settling) = &mut lead.settling {
-                settling.barrier_asked = false;
-                settling.retry_at = now.ticks.plus_ms(BARRIER_RETRY_MS);
+            if let Some(pending_resync) = &mut lead.pending_resync {
+                pending_resync.barrier_asked = false;
+                pending_resync.retry_at = now.ticks.plus_ms(BARRIER_RETRY_MS);
             }
             return;
         };
@@ -72,7 +72,8 @@ impl QuorumController {
             self.drop_lead(effects);
             return self.stop_after_transfer();
         }
-        let was_given_up = lead.settling.take().is_some_and(|settling| settling.given_up);
+        let was_given_up =
+            lead.pending_resync.take().is_some_and(|pending_resync| pending_resync.given_up);
         lead.run += 1;
         lead.ahead = image;
         // Multi-batch operations begin again from the committed image: the broker is still silent, or repeats
@@ -89,7 +90,7 @@ impl QuorumController {
             lead.live.resync(&lead.ahead, now.ticks)
         };
         // The dropped operations may have left partitions without a leader.
-        lead.timetable.elected_leaderless(Some(PartitionCursor::default()), now.ticks);
+        lead.schedule.elected_leaderless(Some(PartitionCursor::default()), now.ticks);
         tracing::warn!(
             epoch,
             run = lead.run,
@@ -109,10 +110,10 @@ impl QuorumController {
             return;
         }
         self.begin_resync(now);
-        if let Some(LeaderState { settling: Some(settling), .. }) = &mut self.lead
-            && !settling.given_up
+        if let Some(LeaderState { pending_resync: Some(pending_resync), .. }) = &mut self.lead
+            && !pending_resync.given_up
         {
-            settling.resign_at = now.ticks;
+            pending_resync.resign_at = now.ticks;
             self.resign_if_stuck(now, effects);
         }
     }
@@ -121,12 +122,14 @@ impl QuorumController {
     /// with an unknown outcome.
     pub(super) fn resign_if_stuck(&mut self, now: StepTime, effects: &mut StepEffects) {
         let Some(lead) = &mut self.lead else { return };
-        let Some(settling) = lead.settling.as_mut().filter(|it| it.resign_at <= now.ticks) else {
+        let Some(pending_resync) =
+            lead.pending_resync.as_mut().filter(|it| it.resign_at <= now.ticks)
+        else {
             return;
         };
-        let patience_ms = 2 * self.node.settings.raft_election_max_ms as i64;
-        settling.resign_at = now.ticks.plus_ms(patience_ms);
-        settling.given_up = true;
+        let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
+        pending_resync.resign_at = now.ticks.plus_ms(time_limit_ms);
+        pending_resync.given_up = true;
         effects.resign = Some(lead.epoch);
         for waiting in lead.take_waiting() {
             effects.refuse(waiting, refusal::outcome_unknown());

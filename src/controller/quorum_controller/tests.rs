@@ -185,7 +185,7 @@ fn a_term_whose_first_batch_was_lost_begins_again() {
 }
 
 #[test]
-fn a_leader_that_cannot_settle_keeps_nobody_waiting() {
+fn a_leader_that_cannot_resync_answers_waiting_requests() {
     let fixture = fixture();
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
@@ -195,13 +195,13 @@ fn a_leader_that_cannot_settle_keeps_nobody_waiting() {
     let [stuck, lost] = std::mem::take(&mut leader.proposed).try_into().unwrap();
     leader.outcome(lost.ticket, ProposalOutcome::NotAppended);
     assert_eq!(leader.answers().len(), 1, "the lost one is answered");
-    assert!(!leader.core.takes_asks(), "others wait");
+    assert!(!leader.core.takes_requests(), "others wait");
     leader.pass_ms(2 * Settings::default().raft_election_max_ms as i64);
     assert!(leader.core.wake_at().is_some_and(|at| at <= leader.now.ticks));
     leader.step(ControllerEvent::Tick);
     assert_eq!(leader.effects.resign, Some(EPOCH));
     assert_eq!(leader.answers(), [Err(refusal::outcome_unknown())]);
-    assert!(leader.core.takes_asks(), "to send them elsewhere");
+    assert!(leader.core.takes_requests(), "to send them elsewhere");
     leader.request(producer_ids(&fixture));
     assert_eq!(leader.answers(), [Err(refusal::not_controller(None))]);
 
@@ -258,16 +258,17 @@ fn giving() -> Leader {
     leader.request(producer_ids(&fixture));
     assert_eq!(leader.answers(), [Err(refusal::not_controller(None))], "nothing comes behind it");
     let [last] = leader.control().try_into().unwrap();
-    let [ControlRecord::KRaftVoters(givers), ControlRecord::KRaftVoters(successors)] = &last[..]
+    let [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(successors)] =
+        &last[..]
     else {
         panic!("{last:?}")
     };
-    assert_eq!((givers, successors[0].id, successors.len()), (&voters(), BrokerId(41), 1));
+    assert_eq!((old_voters, successors[0].id, successors.len()), (&voters(), BrokerId(41), 1));
     leader
 }
 
 #[test]
-fn who_gave_the_quorum_away_never_leads_again() {
+fn a_controller_never_leads_again_after_the_quorum_transfer() {
     let mut leader = giving();
     let given = leader.proposed.last().unwrap().after.clone();
     leader.apply();
@@ -283,7 +284,7 @@ fn who_gave_the_quorum_away_never_leads_again() {
 }
 
 #[test]
-fn a_quorum_that_nobody_got_goes_on() {
+fn a_leader_continues_if_the_quorum_transfer_was_not_appended() {
     let mut leader = giving();
     let last = leader.proposed.pop().unwrap();
     let before = leader.proposed.last().unwrap().after.clone();
@@ -298,7 +299,7 @@ fn a_quorum_that_nobody_got_goes_on() {
 
 /// Proposals in flight may never end, and no further requests arrive.
 #[test]
-fn a_leader_out_of_contact_keeps_nobody_waiting() {
+fn a_leader_out_of_contact_answers_all_requests_at_once() {
     let fixture = fixture();
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
@@ -309,7 +310,7 @@ fn a_leader_out_of_contact_keeps_nobody_waiting() {
     leader.hear(QuorumEvent::OutOfContact { epoch });
     assert_eq!(leader.answers(), [Err(refusal::outcome_unknown())]);
     assert_eq!(leader.effects.resign, Some(epoch));
-    assert!(leader.core.takes_asks());
+    assert!(leader.core.takes_requests());
     leader.request(producer_ids(&fixture));
     assert_eq!(leader.answers(), [Err(refusal::not_controller(None))]);
     // The majority responds again.
@@ -385,7 +386,7 @@ fn long_plans_and_busy_clients_get_on_side_by_side() {
     leader.apply();
     leader.request(erase(UnregisterBrokerRequest::default().with_broker_id(BrokerId(2))));
     for _ in 0..2 * SLICES {
-        while leader.core.takes_asks() {
+        while leader.core.takes_requests() {
             leader.request(producer_ids(&fixture));
         }
         if leader.core.busy() {
@@ -400,7 +401,7 @@ fn long_plans_and_busy_clients_get_on_side_by_side() {
 
 /// This holds for any disk latency and any number of elections.
 #[test]
-fn elections_that_nobody_asked_for_leave_room_for_requests() {
+fn background_elections_leave_room_for_requests() {
     let replicas: Vec<&[i32]> = vec![&[1]; 5 * ELECTIONS_PER_RUN_MAX];
     let mut fixture = TestCluster::new().brokers(1).topic("a", &replicas);
     let topic = fixture.image.topic_by_name("a").expect("the fixture has it");
@@ -414,7 +415,7 @@ fn elections_that_nobody_asked_for_leave_room_for_requests() {
         leader.pass_ms(10);
         leader.step(ControllerEvent::Tick);
     }
-    assert!(leader.core.takes_asks());
+    assert!(leader.core.takes_requests());
     while leader.core.ahead().unwrap().counts().leaderless > 0 {
         assert!(!leader.proposed.is_empty(), "it goes on when something is written");
         leader.apply();

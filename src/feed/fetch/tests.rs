@@ -192,7 +192,7 @@ fn a_quorum_that_was_given_away_ends_as_it_was_and_then_shows_the_way() {
 }
 
 #[test]
-fn who_was_taken_out_and_hears_no_leader_sends_askers_away() {
+fn a_removed_voter_without_a_leader_closes_fetch_connections() {
     let mut nobody = follower(None);
     nobody.quorum.voters = std::sync::Arc::default();
     check(&nobody, AT_END, "close");
@@ -319,7 +319,7 @@ fn a_broker_that_knows_more_is_told_nothing() {
 }
 
 #[test]
-fn who_was_let_in_is_told_where_to_truncate_when_it_starts() {
+fn an_admitted_broker_is_told_where_to_truncate_when_it_starts() {
     let ask = |high_watermark| Ask { offset: 12, last_epoch: 2, high_watermark, ..AT_END };
     let truncates = "answer, error 0 hw 24 diverging 10@2 leader 3000@5";
     let waits = "ahead of 10@2 500, error 0 hw -1 leader 3000@5";

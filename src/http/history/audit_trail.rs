@@ -130,7 +130,7 @@ pub(crate) async fn audit(
         let from = log.offset_of(from.unwrap_or_else(|| OffsetOrTime::Offset(log.first())))?;
         let to = log.offset_of(to.unwrap_or_else(|| OffsetOrTime::Offset(log.end())))?;
         let found =
-            look_through(&log, &index, AuditRange { from, to, limit, is_rising, folds }, &filter);
+            search_log(&log, &index, AuditRange { from, to, limit, is_rising, folds }, &filter);
         anyhow::Ok((found?, log))
     };
     let answer = tokio::task::spawn_blocking(look).await.map_err(anyhow::Error::from).flatten();
@@ -152,7 +152,7 @@ pub(crate) async fn audit(
     Ok(JsonReply { body: answer, at })
 }
 
-fn look_through(
+fn search_log(
     log: &CommittedLog,
     index: &LogIndex,
     span: AuditRange,

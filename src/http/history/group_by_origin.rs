@@ -104,11 +104,11 @@ pub(super) fn describe_by_origin(
 pub fn audit_entries(logged: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
     let is_known = !logged.origins.is_empty();
     let count = u32::try_from(logged.batch.record_count()).unwrap_or(0);
-    let nobody = || LoggedBatch {
+    let without_origin = || LoggedBatch {
         origins: vec![(count, RecordOrigin::background_task(BackgroundTask::Unknown))],
         ..logged.clone()
     };
-    let logged = if is_known { Cow::Borrowed(logged) } else { Cow::Owned(nobody()) };
+    let logged = if is_known { Cow::Borrowed(logged) } else { Cow::Owned(without_origin()) };
     let told = entries(&logged, names, &ChangeFilter::default())?.into_iter().map(|mut entry| {
         entry.because = entry.because.filter(|_| is_known);
         Ok(serde_json::to_value(entry)?)

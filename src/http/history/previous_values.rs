@@ -18,7 +18,7 @@ use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource};
 
 /// After this time the remaining entries stay without previous values.
-const PATIENCE_MS: i64 = 2_000;
+const LOOKUP_TIMEOUT_MS: i64 = 2_000;
 
 /// What the states before the changes are read with.
 pub(super) struct PreviousValues<'a> {
@@ -49,7 +49,7 @@ impl PreviousValues<'_> {
         for entry in wanted {
             let is_there;
             (image, is_there) = replay(self.log, image, entry.offset, self.clock)?;
-            if !is_there || self.clock.ticks().ms_since(begun) > PATIENCE_MS {
+            if !is_there || self.clock.ticks().ms_since(begun) > LOOKUP_TIMEOUT_MS {
                 break;
             }
             for change in &mut entry.changes {

@@ -34,9 +34,9 @@ pub(in crate::http) use shared_reader::SharedLogReader;
 use shared_reader::{QuorumUpdate, WatchUpdate};
 
 /// How long a client waits before it reconnects.
-const COME_BACK: Duration = Duration::from_secs(2);
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The same if there are too many connections.
-const COME_BACK_LATER: Duration = Duration::from_secs(10);
+const OVERLOAD_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 /// Longest pause in a stream, because proxies close idle connections.
 const MARK_EVERY: Duration = Duration::from_secs(15);
 /// Longest wait until this node reaches a given offset.
@@ -81,7 +81,7 @@ pub(crate) async fn watch(
     let now = context.published_for_users();
     let (end, quorum) = (now.log.end(), QuorumUpdate::from(&*now));
     let at = after.unwrap_or(end);
-    let retry = if brief.is_some() { COME_BACK_LATER } else { COME_BACK };
+    let retry = if brief.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
     let hello = event("hello", at, &quorum);
     let news = looks.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
@@ -224,14 +224,14 @@ mod tests {
     /// A leader writes regularly, and a filter may remove all of it. Proxies must not take that for a dead
     /// connection, and a client that reconnects must not ask for the removed records again.
     #[tokio::test]
-    async fn whom_nothing_concerns_hears_how_far_it_is_all_the_same() {
+    async fn a_watcher_without_matching_changes_still_gets_the_offset() {
         let mark_every = Duration::from_millis(30);
-        let (teller, news) = news::channel(idle(7, 7));
+        let (update_sender, news) = news::channel(idle(7, 7));
         let mut watcher = watcher(news, mark_every);
         let committing = async {
             for end in 8.. {
                 tokio::time::sleep(mark_every / 10).await;
-                teller.send_replace(idle(end, end));
+                update_sender.send_replace(idle(end, end));
             }
         };
         let mark = tokio::select! {
@@ -245,8 +245,8 @@ mod tests {
 
     /// A part that was read for another client may end after the state that this stream knows.
     #[tokio::test]
-    async fn who_is_ahead_of_a_look_waits_for_the_next_one() {
-        let (teller, news) = news::channel(idle(10, 4));
+    async fn a_watcher_ahead_of_an_update_waits_for_the_next_one() {
+        let (update_sender, news) = news::channel(idle(10, 4));
         let mut watcher = watcher(news, Duration::from_millis(30));
         let newer = idle(10, 10);
         let log = newer.log.as_ref().expect("it has a log");
@@ -258,7 +258,7 @@ mod tests {
         assert_eq!(ahead.1, 10);
         let committing = async {
             tokio::task::yield_now().await;
-            teller.send_replace(Arc::clone(&newer));
+            update_sender.send_replace(Arc::clone(&newer));
             future::pending::<()>().await;
         };
         let told = tokio::select! {

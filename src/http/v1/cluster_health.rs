@@ -72,10 +72,10 @@ impl From<HealthProblem> for ProblemJson {
 /// `GET /v1/health`.
 pub(crate) async fn health(
     State(context): State<HttpContext>,
-    Extension(guest): Extension<Arc<HttpCaller>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.ask(&context.leader).await;
     let now = context.now();
-    health.hide_topics(&guest.view(&now, &context.settings));
+    health.hide_topics(&http_caller.view(&now, &context.settings));
     JsonReply::at_end(&now.image, ClusterHealthJson::from(health))
 }

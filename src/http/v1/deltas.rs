@@ -221,7 +221,7 @@ pub(crate) async fn since(
         return Ok(answer(image, span));
     }
     let wait = if brief.is_some() { 0 } else { wait };
-    let news = first_news(context.published.clone(), look);
+    let news = wait_for_changes(context.published.clone(), look);
     let found = tokio::time::timeout(Duration::from_secs(wait), news).await;
     let (image, span) = found.unwrap_or_else(|_| look(context.now().image.clone()))?;
     Ok(answer(image, span))
@@ -229,7 +229,7 @@ pub(crate) async fn since(
 
 /// The result of `look` as soon as it has changes. `look` gets a copy of the image, because it may take long,
 /// and no new state can be published while the current one is borrowed.
-async fn first_news(
+async fn wait_for_changes(
     mut published: watch::Receiver<Arc<PublishedState>>,
     look: impl Fn(Image) -> Result<(Image, DeltaPage), HttpError>,
 ) -> Result<(Image, DeltaPage), HttpError> {

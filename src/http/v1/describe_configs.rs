@@ -69,12 +69,12 @@ struct EffectiveConfigJson {
 /// `GET /v1/topics/{name}/configs`.
 pub(crate) async fn topic_configs(
     State(context): State<HttpContext>,
-    Extension(guest): Extension<Arc<HttpCaller>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
     seen: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
     let resource = AclResource::Topic(&name);
-    let view = guest.view(&seen.now, &context.settings);
+    let view = http_caller.view(&seen.now, &context.settings);
     check_permission(&view, ApiKey::DescribeConfigs, AclOperation::DescribeConfigs, resource)?;
     if seen.image().topic_by_name(&name).is_none() {
         return Err(HttpError::not_found(format!("There is no topic {name}.")));
@@ -85,11 +85,11 @@ pub(crate) async fn topic_configs(
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
 pub(crate) async fn broker_configs(
     State(context): State<HttpContext>,
-    Extension(guest): Extension<Arc<HttpCaller>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
     seen: RequestedState,
     CheckedExtractor(Path(id)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
-    let view = guest.view(&seen.now, &context.settings);
+    let view = http_caller.view(&seen.now, &context.settings);
     let name = if id == "default" { String::new() } else { id };
     if !name.is_empty() {
         let broker = name.parse().ok().map(BrokerId);

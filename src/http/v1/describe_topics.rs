@@ -72,12 +72,13 @@ pub(crate) async fn topic(
         }
         Some(part) => {
             let found = topic.partitions().filter(|it| it.index() >= part.from);
-            let mut found = found.filter(|it| !part.unwell || !is_well(*it));
+            let mut found = found.filter(|it| !part.unwell || !is_healthy_partition(*it));
             let shown = found.by_ref().take(part.limit);
             details.partitions = shown.map(json_views::PartitionJson::from).collect();
             details.next = found.next().map(PartitionView::index);
             details.partition_count = Some(topic.partition_count());
-            details.unwell_count = Some(topic.partitions().filter(|it| !is_well(*it)).count());
+            details.unwell_count =
+                Some(topic.partitions().filter(|it| !is_healthy_partition(*it)).count());
         }
     }
     Ok(JsonReply::at_end(image, details))
@@ -114,7 +115,7 @@ impl PartitionsQuery {
 
 /// Whether it has a leader, no reassignment, and all replicas in sync. After an unclean election the leader reports
 /// the end of its recovery only with the next change of the ISR, which a single replica never has: that does not count.
-fn is_well(it: PartitionView<'_>) -> bool {
+fn is_healthy_partition(it: PartitionView<'_>) -> bool {
     it.leader().is_some()
         && !it.is_reassigning()
         && it.replicas().iter().all(|id| it.is_in_sync(*id))

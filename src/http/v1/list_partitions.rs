@@ -120,7 +120,7 @@ impl ListedPartitionJson {
 /// `GET /v1/partitions`.
 pub(crate) async fn partitions(
     State(context): State<HttpContext>,
-    Extension(guest): Extension<Arc<HttpCaller>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     seen: RequestedState,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<PartitionListQuery>>,
@@ -129,14 +129,15 @@ pub(crate) async fn partitions(
     let settings = Arc::clone(&context.settings);
     queue
         .run(move || {
-            let (view, image) = (guest.view(&seen.now, &settings), seen.image());
-            let judge = RequestAuthorizer::of(&view, ApiKey::Metadata);
+            let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
+            let request_authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
             let layers = effective_layers(&ReadContext { image, ..view });
             let min_isr = |topic: &str| {
                 layers.min_insync_replicas(&overrides(image, &ConfigResource::topic(topic)))
             };
-            let is_seen =
-                |topic: &str| judge.may_also(AclOperation::Describe, AclResource::Topic(topic));
+            let is_seen = |topic: &str| {
+                request_authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
+            };
             Ok(JsonReply::at_end(image, filter.find(image, is_seen, min_isr)))
         })
         .await

@@ -126,7 +126,7 @@ struct TopicJson {
 /// `GET /v1/topics`.
 pub(crate) async fn topics(
     State(context): State<HttpContext>,
-    Extension(guest): Extension<Arc<HttpCaller>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     seen: RequestedState,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<TopicsQuery>>,
@@ -134,7 +134,7 @@ pub(crate) async fn topics(
     let filter = TopicFilter::read(asked)?;
     let settings = Arc::clone(&context.settings);
     let list = move || {
-        let (view, image) = (guest.view(&seen.now, &settings), seen.image());
+        let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
         Ok(JsonReply::at_end(image, filter.find(&view, image)))
     };
     queue.run(list).await

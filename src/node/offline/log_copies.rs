@@ -42,7 +42,7 @@ pub struct LogCopy {
 type CopiedBatches<'a> = Box<dyn Iterator<Item = Result<LoggedBatch>> + 'a>;
 
 enum CopiedLog {
-    Yakts { remains: Box<OfflineLog>, _lock: LockedDirectory },
+    Yakts { offline_log: Box<OfflineLog>, _lock: LockedDirectory },
     Kafkas { copy: Box<KafkaMetadataDir>, image: Box<Image>, tail: MetadataLog },
 }
 
@@ -70,17 +70,17 @@ impl LogCopy {
             let owner =
                 owner.with_context(|| format!("{shown} has no {}", meta_properties::FILE))?;
             let clock = Arc::new(SystemClock::new());
-            let remains = OfflineLog::read(directory, settings.log_format, clock).await;
-            anyhow::Ok((owner, remains.with_context(|| shown.to_string())?))
+            let offline_log = OfflineLog::read(directory, settings.log_format, clock).await;
+            anyhow::Ok((owner, offline_log.with_context(|| shown.to_string())?))
         };
-        let (owner, remains) = read.await.map_err(UnreadableCopy::Damaged)?;
+        let (owner, offline_log) = read.await.map_err(UnreadableCopy::Damaged)?;
         Ok(Self {
             directory: directory.to_owned(),
             owner,
-            end: remains.end,
-            epoch: remains.epoch,
-            flaw: remains.broken_promise.clone(),
-            log: CopiedLog::Yakts { remains: Box::new(remains), _lock: lock },
+            end: offline_log.end,
+            epoch: offline_log.epoch,
+            flaw: offline_log.startup_error.clone(),
+            log: CopiedLog::Yakts { offline_log: Box::new(offline_log), _lock: lock },
         })
     }
 
@@ -113,7 +113,7 @@ impl LogCopy {
     /// The state at the end of the log.
     pub fn image(&self) -> &Image {
         match &self.log {
-            CopiedLog::Yakts { remains, .. } => remains.image(),
+            CopiedLog::Yakts { offline_log, .. } => offline_log.image(),
             CopiedLog::Kafkas { image, .. } => image,
         }
     }
@@ -121,7 +121,7 @@ impl LogCopy {
     /// The voters that the copy names.
     pub fn voters(&self) -> Vec<Voter> {
         match &self.log {
-            CopiedLog::Yakts { remains, .. } => remains.published().quorum.voters.to_vec(),
+            CopiedLog::Yakts { offline_log, .. } => offline_log.published().quorum.voters.to_vec(),
             CopiedLog::Kafkas { image, .. } => image.features().voters().to_vec(),
         }
     }
@@ -129,7 +129,7 @@ impl LogCopy {
     /// The log and the state at its end, if the copy belongs to a YAKt controller.
     pub fn published(&self) -> Option<&PublishedState> {
         match &self.log {
-            CopiedLog::Yakts { remains, .. } => Some(remains.published()),
+            CopiedLog::Yakts { offline_log, .. } => Some(offline_log.published()),
             CopiedLog::Kafkas { .. } => None,
         }
     }
@@ -145,7 +145,7 @@ impl LogCopy {
 
     /// Its owner, as messages name it.
     pub fn owner_name(&self) -> String {
-        takeover::keeper(&self.owner, self.is_brokers())
+        takeover::describe_owner(&self.owner, self.is_brokers())
     }
 
     /// Newest first. Of two that end alike, the one of a YAKt controller comes first, because it holds more.
@@ -158,7 +158,7 @@ impl LogCopy {
     pub fn missing_topics(&self, other: &Self) -> Vec<MissingTopic> {
         let (image, others) = (self.image(), other.image());
         let tail = match &self.log {
-            CopiedLog::Yakts { remains, .. } => &remains.published().log,
+            CopiedLog::Yakts { offline_log, .. } => &offline_log.published().log,
             CopiedLog::Kafkas { tail, .. } => tail,
         };
         if tail.holds(others.end_offset(), others.last_epoch()) {
@@ -176,10 +176,10 @@ impl LogCopy {
     /// The state where the log begins, and the batches after it. Blocks.
     pub fn first_state_and_batches(&self) -> Result<(Image, CopiedBatches<'_>)> {
         let (beginning, mut log): (_, CopiedBatches<'_>) = match &self.log {
-            CopiedLog::Yakts { remains, .. } => {
-                let beginning = remains.first_state()?;
+            CopiedLog::Yakts { offline_log, .. } => {
+                let beginning = offline_log.first_state()?;
                 let from = beginning.as_ref().map_or(0, Image::end_offset);
-                (beginning, Box::new(remains.log(from)))
+                (beginning, Box::new(offline_log.log(from)))
             }
             CopiedLog::Kafkas { copy, .. } => {
                 let batches = copy.log.batches().map(|batch| batch.map(LoggedBatch::from));

@@ -54,7 +54,7 @@ pub async fn migrate_from_kafka(mut settings: Settings, found: &KafkaQuorumCopie
     check_migration_target(&settings, &best.owner.cluster_id)?;
     let mark = directory.join(UNFINISHED);
     write_durably(&mark, b"")?;
-    let heritage = ImportedLog {
+    let imported_log = ImportedLog {
         cluster_id: best.owner.cluster_id.clone(),
         beginning: best.log.first_state()?,
         log: best.log.batches(),
@@ -62,7 +62,7 @@ pub async fn migrate_from_kafka(mut settings: Settings, found: &KafkaQuorumCopie
         epoch: found.next_epoch(),
         may_be_old: false,
     };
-    Box::pin(write_imported_log(&mut settings, heritage)).await?;
+    Box::pin(write_imported_log(&mut settings, imported_log)).await?;
     let mut meta = MetaProperties::read(&directory)?.context("it was just written")?;
     meta.earlier_controllers = earlier_controllers(found.controllers.iter().cloned(), &settings);
     meta.write(&directory, SystemClock::new().now())?;
@@ -105,7 +105,7 @@ pub(crate) struct ImportedLog<'a, L> {
 /// only controller.
 pub(crate) async fn write_imported_log<L>(
     settings: &mut Settings,
-    heritage: ImportedLog<'_, impl Iterator<Item = Result<L>>>,
+    imported_log: ImportedLog<'_, impl Iterator<Item = Result<L>>>,
 ) -> Result<()>
 where
     L: Into<LoggedBatch>,
@@ -113,7 +113,7 @@ where
     let directory = settings.metadata_log_dir.clone();
     let (clock, random) = (SystemClock::new(), RandomSource::from_entropy());
     let ask = FormatOptions {
-        cluster_id: heritage.cluster_id,
+        cluster_id: imported_log.cluster_id,
         controllers: InitialControllers::None,
         ignore_formatted: true,
         ..FormatOptions::default()
@@ -122,17 +122,18 @@ where
     format::format(settings, &ask, now, &random)?;
     let meta = MetaProperties::read(&directory)?.context("format has just written it")?;
     settings.directory_id = meta.directory_id;
-    let ImportedLog { beginning, image, epoch, .. } = heritage;
+    let ImportedLog { beginning, image, epoch, .. } = imported_log;
     let mut expected = image.clone();
     let back = taken_back(image, epoch, now, settings.node_id)?;
     back.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
     let end = expected.clone();
-    let raising = || heritage.may_be_old.then(|| raising(&end, epoch, now)).into_iter().flatten();
+    let raising =
+        || imported_log.may_be_old.then(|| raising(&end, epoch, now)).into_iter().flatten();
     let more = || back.clone().map(Ok).into_iter().chain(raising());
     for batch in raising() {
         expected.apply_batch(&batch?, &[])?;
     }
-    let log = heritage.log.map(|logged| logged.map(Into::into));
+    let log = imported_log.log.map(|logged| logged.map(Into::into));
     let log = log.chain(more().map(|batch| batch.map(LoggedBatch::from)));
     quorum::import_log(settings, beginning.as_ref(), log, epoch)?;
     let mut stopped = OfflineStore::open(settings, Arc::new(clock)).await?;

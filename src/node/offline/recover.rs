@@ -101,7 +101,7 @@ impl RecoveryPlan {
             unusable,
             settings,
         };
-        plan.check_nobody_is_there().await?;
+        plan.check_old_controllers_are_stopped().await?;
         Ok(plan)
     }
 
@@ -142,7 +142,7 @@ impl RecoveryPlan {
         // These errors prevent new clusters only, and this one exists.
         settings.formation_errors.clear();
         let (beginning, log) = self.best().first_state_and_batches()?;
-        let heritage = ImportedLog {
+        let imported_log = ImportedLog {
             cluster_id: self.best().owner.cluster_id.clone(),
             beginning: Some(beginning),
             log,
@@ -150,7 +150,7 @@ impl RecoveryPlan {
             epoch: self.epoch,
             may_be_old: true,
         };
-        let made = Box::pin(write_imported_log(&mut settings, heritage))
+        let made = Box::pin(write_imported_log(&mut settings, imported_log))
             .await
             .and_then(|()| self.save_old_voters(&new));
         if made.is_err() {
@@ -184,7 +184,7 @@ impl RecoveryPlan {
 
     /// Fails if another controller still runs on its old directory: it is not lost, and may have later
     /// records.
-    async fn check_nobody_is_there(&self) -> Result<()> {
+    async fn check_old_controllers_are_stopped(&self) -> Result<()> {
         let others: Vec<_> = self.others().cloned().collect();
         let there = running_voters(&self.settings, &self.best().owner.cluster_id, &others).await?;
         ensure!(

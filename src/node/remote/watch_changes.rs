@@ -16,14 +16,14 @@ use crate::ids::Offset;
 /// seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 /// Pause between attempts to reconnect.
-const COME_BACK: Duration = Duration::from_secs(2);
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 
 /// What a watcher receives.
 pub enum WatchEvent {
     /// A change, in the format of `/v1/audit`.
     Change(Value),
     /// A message for the operator about a lost connection or missing changes.
-    Trouble(String),
+    Warning(String),
 }
 
 impl HttpClient {
@@ -41,11 +41,11 @@ impl HttpClient {
         let mut answer = self.watch(after).await?;
         loop {
             let ended = listen(answer, &mut after, tell).await?;
-            tell(WatchEvent::Trouble(format!(
+            tell(WatchEvent::Warning(format!(
                 "connection to {self} lost ({ended:#}): reconnecting"
             )))?;
             answer = loop {
-                sleep(COME_BACK).await;
+                sleep(RECONNECT_DELAY).await;
                 if let Ok(answer) = self.watch(after).await {
                     break answer;
                 }
@@ -100,7 +100,7 @@ async fn listen(
         for event in events.take(&chunk)? {
             match event.name.as_str() {
                 "change" => tell(WatchEvent::Change(serde_json::from_str(&event.data)?))?,
-                "reset" => tell(WatchEvent::Trouble(
+                "reset" => tell(WatchEvent::Warning(
                     "changes made in between are no longer available: continuing with new ones"
                         .to_owned(),
                 ))?,

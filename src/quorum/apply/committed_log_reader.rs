@@ -81,8 +81,13 @@ impl StoredLogHistory {
             return known.end;
         }
         let recent = known.recent.iter().rev().find(|(last, _)| *last <= index);
-        let spot = || known.index.spot_at_index(index).map_or(0, |spot| spot.offset);
-        recent.map_or_else(spot, |(_, end)| *end)
+        let indexed_batch = || {
+            known
+                .index
+                .indexed_batch_at_index(index)
+                .map_or(0, |indexed_batch| indexed_batch.offset)
+        };
+        recent.map_or_else(indexed_batch, |(_, end)| *end)
     }
 
     /// The offset index as last published.
@@ -136,12 +141,12 @@ impl StoredLogHistory {
         read: impl Fn(BatchEntry) -> Result<T>,
     ) -> Result<Vec<T>> {
         let known = self.known().clone();
-        let spot = known.index.spot_for_offset(offset);
-        let spot = spot.filter(|_| offset < known.end);
-        let spot = spot.with_context(|| format!("offset {offset} is deleted"))?;
+        let indexed_batch = known.index.indexed_batch_for_offset(offset);
+        let indexed_batch = indexed_batch.filter(|_| offset < known.end);
+        let indexed_batch = indexed_batch.with_context(|| format!("offset {offset} is deleted"))?;
         let mut found = Vec::new();
         let mut bytes = 0;
-        self.scan(spot, &known, |change| {
+        self.scan(indexed_batch, &known, |change| {
             let batch = Batch(change.batch.clone());
             if batch.next_offset() <= offset {
                 return Ok(true);
@@ -179,16 +184,16 @@ impl metadata_log::LogHistory for StoredLogHistory {
 
     fn back(&self, offset: Offset, bytes: u64) -> Offset {
         let known = self.known();
-        known.index.back(offset, bytes).map_or(known.end, |spot| spot.offset)
+        known.index.back(offset, bytes).map_or(known.end, |indexed_batch| indexed_batch.offset)
     }
 
     fn offset_for_time(&self, time: Millis) -> Result<Option<Offset>> {
         let known = self.known().clone();
-        let Some(spot) = known.index.spot_for_time(time) else {
+        let Some(indexed_batch) = known.index.indexed_batch_for_time(time) else {
             return Ok(None);
         };
         let mut found = None;
-        self.scan(spot, &known, |change| {
+        self.scan(indexed_batch, &known, |change| {
             let batch = Batch(change.batch);
             found = (batch.time() >= time).then(|| batch.base_offset());
             Ok(found.is_none())
@@ -198,7 +203,7 @@ impl metadata_log::LogHistory for StoredLogHistory {
 
     fn first_offset(&self) -> Offset {
         let known = self.known();
-        known.index.first_spot().map_or(known.end, |spot| spot.offset)
+        known.index.first_indexed_batch().map_or(known.end, |indexed_batch| indexed_batch.offset)
     }
 
     fn state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {

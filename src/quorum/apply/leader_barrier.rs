@@ -16,7 +16,7 @@ use crate::quorum::openraft_types::{epoch_of, kafka_id};
 use crate::quorum::publisher::Publisher;
 use crate::time_and_random::Clock;
 
-/// The channel for events to the controller. It has no bound of its own, but at most `OUTCOMES_OWED_MAX`
+/// The channel for events to the controller. It has no bound of its own, but at most `PENDING_OUTCOMES_MAX`
 /// (`proposer.rs`) proposals can have an outcome waiting, and there are only a few other events.
 pub(crate) type QuorumEventSender = mpsc::UnboundedSender<QuorumEvent>;
 

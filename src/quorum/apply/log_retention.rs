@@ -14,7 +14,7 @@ use openraft::Raft;
 use super::committed_log_reader::StoredLogHistory;
 use super::state_machine::StateMachine;
 use crate::ids::Millis;
-use crate::quorum::log::offset_index::{OffsetIndex, SPOT_BYTES};
+use crate::quorum::log::offset_index::{INDEX_INTERVAL_BYTES, OffsetIndex};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::log::store_layout;
 use crate::quorum::openraft_types::TypeConfig;
@@ -49,13 +49,13 @@ impl LogRetention {
             {
                 return;
             }
-            if let Err(error) = self.let_history_go().await {
+            if let Err(error) = self.delete_old_entries().await {
                 tracing::error!("cannot delete old log entries: {error:#}");
             }
         }
     }
 
-    async fn let_history_go(&self) -> Result<()> {
+    async fn delete_old_entries(&self) -> Result<()> {
         let Some(oldest) = self.snapshots.oldest() else {
             return Ok(());
         };
@@ -76,7 +76,9 @@ impl LogRetention {
             Some(floor) => floor,
             None if index.is_whole() => return Ok(()),
             // This directory was written by a release that kept no older snapshots.
-            None => index.spot_at_index(wanted).map_or(0, |spot| spot.index),
+            None => {
+                index.indexed_batch_at_index(wanted).map_or(0, |indexed_batch| indexed_batch.index)
+            }
         };
         if !is_a_piece(&index, self.snapshots.history_floor(), floor) {
             return Ok(());
@@ -96,8 +98,10 @@ impl LogRetention {
 
 /// Whether raising the floor from `old_floor` to `floor` is worth a compaction.
 fn is_a_piece(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool {
-    let spots = index.indexed_batches().take_while(|spot| spot.index < floor).count() as u64;
-    floor >= old_floor + PIECE_ENTRIES || spots * SPOT_BYTES >= PIECE_BYTES
+    let index_entries =
+        index.indexed_batches().take_while(|indexed_batch| indexed_batch.index < floor).count()
+            as u64;
+    floor >= old_floor + PIECE_ENTRIES || index_entries * INDEX_INTERVAL_BYTES >= PIECE_BYTES
 }
 
 /// How much of `yakt.history.retention.bytes` is left for log entries beside the old snapshots: at least half of it. -1:
@@ -118,14 +122,15 @@ impl Retention {
     fn floor(&self, index: &OffsetIndex, now: Millis, limit: u64) -> u64 {
         let by_time = (self.ms >= 0).then(|| {
             let oldest = now.saturating_sub(self.ms);
-            let stays = index.indexed_batches().find(|spot| spot.time >= oldest);
-            stays.map_or(limit, |spot| spot.index)
+            let stays = index.indexed_batches().find(|indexed_batch| indexed_batch.time >= oldest);
+            stays.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         let by_size = (self.bytes >= 0).then(|| {
-            let spots = index.indexed_batches().count();
-            let stay = usize::try_from(self.bytes.unsigned_abs() / SPOT_BYTES).unwrap_or(spots);
-            let stays = index.indexed_batches().nth(spots.saturating_sub(stay));
-            stays.map_or(limit, |spot| spot.index)
+            let index_entries = index.indexed_batches().count();
+            let stay = usize::try_from(self.bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
+                .unwrap_or(index_entries);
+            let stays = index.indexed_batches().nth(index_entries.saturating_sub(stay));
+            stays.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         by_time.max(by_size).unwrap_or(0).min(limit)
     }
@@ -136,13 +141,14 @@ mod tests {
     use super::*;
     use crate::quorum::log::offset_index::IndexedBatch;
 
-    /// Batches every ten entries and 100 ms, starting with entry 0 at time 0. Each has the size of `spots`
+    /// Batches every ten entries and 100 ms, starting with entry 0 at time 0. Each has the size of `index_entries`
     /// index positions.
-    fn index(spots: u64) -> OffsetIndex {
+    fn index(index_entries: u64) -> OffsetIndex {
         let mut index = OffsetIndex::default();
         for n in 0..10 {
-            let spot = IndexedBatch { offset: n * 10, time: n * 100, index: n as u64 * 10 };
-            index.push(spot, 1, (spots * SPOT_BYTES) as usize);
+            let indexed_batch =
+                IndexedBatch { offset: n * 10, time: n * 100, index: n as u64 * 10 };
+            index.push(indexed_batch, 1, (index_entries * INDEX_INTERVAL_BYTES) as usize);
         }
         index
     }
@@ -154,9 +160,9 @@ mod tests {
         assert_eq!(floor(500, -1, 95), 50);
         assert_eq!(floor(0, -1, 95), 95);
         assert_eq!(floor(500, -1, 30), 30);
-        assert_eq!(floor(-1, 3 * SPOT_BYTES as i64, 95), 70);
-        assert_eq!(floor(500, 3 * SPOT_BYTES as i64, 95), 70);
-        assert_eq!(floor(100, 3 * SPOT_BYTES as i64, 95), 90);
+        assert_eq!(floor(-1, 3 * INDEX_INTERVAL_BYTES as i64, 95), 70);
+        assert_eq!(floor(500, 3 * INDEX_INTERVAL_BYTES as i64, 95), 70);
+        assert_eq!(floor(100, 3 * INDEX_INTERVAL_BYTES as i64, 95), 90);
         assert_eq!(floor(-1, 0, 95), 95);
         assert_eq!(floor(-1, i64::MAX, 95), 0);
     }
@@ -169,11 +175,13 @@ mod tests {
 
     #[test]
     fn large_batches_are_kept_by_their_bytes() {
-        let spots = PIECE_BYTES / SPOT_BYTES;
+        let index_entries = PIECE_BYTES / INDEX_INTERVAL_BYTES;
         let retention = Retention { ms: -1, bytes: 3 * PIECE_BYTES as i64 };
-        assert_eq!(retention.floor(&index(spots), 1_000, 95), 70);
+        assert_eq!(retention.floor(&index(index_entries), 1_000, 95), 70);
         // Small entries are deleted by the thousand, large ones one by one.
-        assert!(is_a_piece(&index(spots), 0, 20) && !is_a_piece(&index(spots), 0, 0));
+        assert!(
+            is_a_piece(&index(index_entries), 0, 20) && !is_a_piece(&index(index_entries), 0, 0)
+        );
         assert!(is_a_piece(&index(1), 0, PIECE_ENTRIES) && !is_a_piece(&index(1), 0, 90));
     }
 }

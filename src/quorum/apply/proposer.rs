@@ -21,7 +21,7 @@ use crate::quorum::openraft_types::{
 
 /// Maximum number of proposals without an outcome; further ones are refused. It is below the capacity of
 /// raft's queue.
-const OUTCOMES_OWED_MAX: usize = 16_384;
+const PENDING_OUTCOMES_MAX: usize = 16_384;
 
 /// Proposes batches for the controller.
 pub(crate) struct Proposer {
@@ -68,7 +68,7 @@ impl Proposer {
     /// Proposes a batch without blocking. There is one caller, and the log has the order of its calls.
     pub(crate) fn propose(&self, proposal: Proposal) {
         let Proposal { ticket, epoch, run, batch, sessionless, origins, after } = proposal;
-        let full = self.report.in_flight.load(Ordering::Relaxed) >= OUTCOMES_OWED_MAX;
+        let full = self.report.in_flight.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
         if full || self.is_closed() {
             return self.report.report(ticket, ProposalOutcome::NotAppended);
         }

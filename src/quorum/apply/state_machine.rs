@@ -133,8 +133,9 @@ impl StateMachine {
         if end != batch.next_offset() {
             bail!("the batch ends at offset {}, the image after it at {end}", batch.next_offset());
         }
-        let spot = IndexedBatch { offset: place.base_offset, time: batch.time(), index: id.index };
-        self.state.index.push(spot, epoch_of(term_of(&id)), change.size_hint());
+        let indexed_batch =
+            IndexedBatch { offset: place.base_offset, time: batch.time(), index: id.index };
+        self.state.index.push(indexed_batch, epoch_of(term_of(&id)), change.size_hint());
         self.snapshots.applied(batch.len() as u64);
         self.tail.push(batch);
         Ok(ApplyResult::Done)

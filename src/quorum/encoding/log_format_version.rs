@@ -20,7 +20,7 @@ pub(crate) const OLDEST: u8 = 1;
 /// Releases that read this format support the migration to other controllers.
 pub(crate) const QUORUM_TRANSFER_SINCE: u8 = 2;
 /// Maximum number of nodes whose incompatibility is remembered. A quorum has far fewer.
-const TOLD_MAX: usize = 1_000;
+const LOGGED_NODES_MAX: usize = 1_000;
 
 /// The log formats of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) struct SupportedFormats {
 
 impl SupportedFormats {
     /// The formats of the first release, which does not report them.
-    pub(crate) const UNSAID: Self = Self { oldest: OLDEST, newest: OLDEST, written: OLDEST };
+    pub(crate) const UNREPORTED: Self = Self { oldest: OLDEST, newest: OLDEST, written: OLDEST };
 
     fn reads(&self, format: u8) -> bool {
         (self.oldest..=self.newest).contains(&format)
@@ -93,7 +93,7 @@ impl LogFormatVersion {
     pub(crate) fn log_incompatibility(&self, node: u64, problem: Option<&str>) {
         let mut told = lock(&self.0.told);
         match problem {
-            Some(problem) if told.len() < TOLD_MAX && told.insert(node) => {
+            Some(problem) if told.len() < LOGGED_NODES_MAX && told.insert(node) => {
                 tracing::error!("{problem}");
             }
             None if told.remove(&node) => {
@@ -155,12 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_follow_is_told_what_to_do() {
+    fn an_incompatible_log_format_is_reported_with_the_remedy() {
         let of = |oldest, newest, written| SupportedFormats { oldest, newest, written };
         let cut_off = |leaders, followers| describe_incompatibility((1, leaders), (2, followers));
-        assert_eq!(cut_off(of(1, 2, 1), SupportedFormats::UNSAID), None);
+        assert_eq!(cut_off(of(1, 2, 1), SupportedFormats::UNREPORTED), None);
         assert_eq!(cut_off(of(1, 2, 2), of(1, 3, 1)), None);
-        for (followers, range) in [(SupportedFormats::UNSAID, "1 to 1"), (of(3, 4, 3), "3 to 4")] {
+        for (followers, range) in
+            [(SupportedFormats::UNREPORTED, "1 to 1"), (of(3, 4, 3), "3 to 4")]
+        {
             let said = cut_off(of(1, 2, 2), followers).unwrap();
             assert!(said.contains("node 2 cannot read the log") && said.contains(range), "{said}");
             assert!(said.ends_with("Start node 2 with the release that node 1 runs"), "{said}");

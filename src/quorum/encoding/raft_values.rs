@@ -44,7 +44,7 @@ const HOSTS_SINCE: u8 = 2;
 /// The API number of an origin that came over HTTP.
 const API_HTTP: i16 = -2;
 const API_COMMAND: i16 = -11;
-const CHORES: [(i16, BackgroundTask); 11] = [
+const BACKGROUND_TASK_CODES: [(i16, BackgroundTask); 11] = [
     (-1, BackgroundTask::Unknown),
     (-3, BackgroundTask::Term),
     (-4, BackgroundTask::SilentBroker),
@@ -246,7 +246,7 @@ pub(crate) fn encode_origins(format: u8, origins: &[(u32, RecordOrigin)]) -> Byt
 }
 
 fn number_of(task: BackgroundTask) -> i16 {
-    let found = CHORES.iter().find(|(_, known)| *known == task);
+    let found = BACKGROUND_TASK_CODES.iter().find(|(_, known)| *known == task);
     found.map_or(-1, |(number, _)| *number)
 }
 
@@ -271,7 +271,7 @@ fn source_of(number: i16) -> ChangeSource {
         Err(_) if number == API_COMMAND => ChangeSource::Command,
         Err(_) if number >= 0 => ChangeSource::Newer(number),
         Err(_) => {
-            let task = CHORES.iter().find(|(known, _)| *known == number);
+            let task = BACKGROUND_TASK_CODES.iter().find(|(known, _)| *known == number);
             ChangeSource::BackgroundTask(task.map_or(BackgroundTask::Unknown, |(_, task)| *task))
         }
     }

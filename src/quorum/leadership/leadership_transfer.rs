@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lags_is_waited_for_as_long_as_the_log_moves() {
+    fn a_lagging_follower_is_waited_for_as_long_as_the_log_moves() {
         let lag = [(Some(7), true), (Some(8), true)];
         check(&lag, &Attempt::default(), Choice::Wait);
         check(&lag, &attempt(3, 5, true), Choice::Wait);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_nobody_hears_gives_up_once() {
+    fn a_leader_without_responsive_followers_resigns_once() {
         let gone = [(Some(7), false), (Some(6), false)];
         check(&gone, &Attempt::default(), Choice::FallSilent(2));
         check(&gone, &attempt(4, 5, true), Choice::Done);

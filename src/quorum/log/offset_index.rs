@@ -2,7 +2,7 @@
 //!
 //! Raft numbers entries, Kafka numbers records, and a void batch has offsets that are used again. So the log
 //! itself cannot be searched by offset. This index is built when entries are applied. It has one position for
-//! every [`SPOT_BYTES`] of entries, and the indexes of all void entries, which a reader must skip. A large
+//! every [`INDEX_INTERVAL_BYTES`] of entries, and the indexes of all void entries, which a reader must skip. A large
 //! entry adds several equal positions, so their number is a measure of the log's size. Snapshots contain the
 //! index, and later entries are added again when they are applied.
 
@@ -17,7 +17,7 @@ use crate::ids::{Epoch, Millis, Offset};
 use crate::quorum::encoding::byte_reader::ByteReader;
 
 /// Distance of two positions in bytes of entries.
-pub(crate) const SPOT_BYTES: u64 = 16 * 1024;
+pub(crate) const INDEX_INTERVAL_BYTES: u64 = 16 * 1024;
 
 /// A position from which the log can be read: an applied batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,21 +33,21 @@ pub(crate) struct IndexedBatch {
 /// The index. A clone is O(1).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OffsetIndex {
-    spots: Vector<IndexedBatch>,
+    index_entries: Vector<IndexedBatch>,
     voids: OrdSet<u64>,
     epochs: Vector<EpochStart>,
-    bytes_since_spot: u64,
+    bytes_since_indexed: u64,
 }
 
 impl OffsetIndex {
     /// Adds an applied batch whose entry has this size.
-    pub(crate) fn push(&mut self, spot: IndexedBatch, epoch: Epoch, bytes: usize) {
-        let passed = self.bytes_since_spot / SPOT_BYTES;
-        let due = if self.spots.is_empty() { 1 } else { passed as usize };
-        self.spots.extend(std::iter::repeat_n(spot, due));
-        self.bytes_since_spot = self.bytes_since_spot % SPOT_BYTES + bytes as u64;
+    pub(crate) fn push(&mut self, indexed_batch: IndexedBatch, epoch: Epoch, bytes: usize) {
+        let passed = self.bytes_since_indexed / INDEX_INTERVAL_BYTES;
+        let due = if self.index_entries.is_empty() { 1 } else { passed as usize };
+        self.index_entries.extend(std::iter::repeat_n(indexed_batch, due));
+        self.bytes_since_indexed = self.bytes_since_indexed % INDEX_INTERVAL_BYTES + bytes as u64;
         if self.epochs.last().is_none_or(|last| last.epoch < epoch) {
-            self.epochs.push_back(EpochStart { epoch, offset: spot.offset });
+            self.epochs.push_back(EpochStart { epoch, offset: indexed_batch.offset });
         }
     }
 
@@ -62,71 +62,75 @@ impl OffsetIndex {
     }
 
     /// The last position at or before this offset.
-    pub(crate) fn spot_for_offset(&self, offset: Offset) -> Option<IndexedBatch> {
-        let after = partition_point(&self.spots, |spot| spot.offset <= offset);
-        self.spots.get(after.checked_sub(1)?).copied()
+    pub(crate) fn indexed_batch_for_offset(&self, offset: Offset) -> Option<IndexedBatch> {
+        let after =
+            partition_point(&self.index_entries, |indexed_batch| indexed_batch.offset <= offset);
+        self.index_entries.get(after.checked_sub(1)?).copied()
     }
 
     /// The last position before this time, so that the first batch at or after that time follows it; the
     /// first position if none is before.
-    pub(crate) fn spot_for_time(&self, time: Millis) -> Option<IndexedBatch> {
-        let after = partition_point(&self.spots, |spot| spot.time < time);
-        self.spots.get(after.saturating_sub(1)).copied()
+    pub(crate) fn indexed_batch_for_time(&self, time: Millis) -> Option<IndexedBatch> {
+        let after = partition_point(&self.index_entries, |indexed_batch| indexed_batch.time < time);
+        self.index_entries.get(after.saturating_sub(1)).copied()
     }
 
     /// The last position that is this number of bytes of entries before this offset, or the first one.
     pub(crate) fn back(&self, offset: Offset, bytes: u64) -> Option<IndexedBatch> {
-        let before = partition_point(&self.spots, |spot| spot.offset < offset);
-        let back = usize::try_from(bytes / SPOT_BYTES).unwrap_or(usize::MAX);
-        self.spots.get(before.saturating_sub(back.saturating_add(1))).copied()
+        let before =
+            partition_point(&self.index_entries, |indexed_batch| indexed_batch.offset < offset);
+        let back = usize::try_from(bytes / INDEX_INTERVAL_BYTES).unwrap_or(usize::MAX);
+        self.index_entries.get(before.saturating_sub(back.saturating_add(1))).copied()
     }
 
     /// The first position, where history begins.
-    pub(crate) fn first_spot(&self) -> Option<IndexedBatch> {
-        self.spots.front().copied()
+    pub(crate) fn first_indexed_batch(&self) -> Option<IndexedBatch> {
+        self.index_entries.front().copied()
     }
 
     /// The last position at or before this entry.
-    pub(crate) fn spot_at_index(&self, index: u64) -> Option<IndexedBatch> {
-        let after = partition_point(&self.spots, |spot| spot.index <= index);
-        self.spots.get(after.checked_sub(1)?).copied()
+    pub(crate) fn indexed_batch_at_index(&self, index: u64) -> Option<IndexedBatch> {
+        let after =
+            partition_point(&self.index_entries, |indexed_batch| indexed_batch.index <= index);
+        self.index_entries.get(after.checked_sub(1)?).copied()
     }
 
     /// Whether the log is complete from its first record on.
     pub(crate) fn is_whole(&self) -> bool {
-        self.first_spot().is_none_or(|spot| spot.offset == 0)
+        self.first_indexed_batch().is_none_or(|indexed_batch| indexed_batch.offset == 0)
     }
 
     /// The approximate size of all entries before this one, in bytes.
     pub(crate) fn bytes_before(&self, index: u64) -> u64 {
-        partition_point(&self.spots, |spot| spot.index < index) as u64 * SPOT_BYTES
+        partition_point(&self.index_entries, |indexed_batch| indexed_batch.index < index) as u64
+            * INDEX_INTERVAL_BYTES
     }
 
     /// Adds the next applied batch as a position, whatever its distance.
     pub(crate) fn index_next_batch(&mut self) {
-        self.bytes_since_spot = self.bytes_since_spot.max(SPOT_BYTES);
+        self.bytes_since_indexed = self.bytes_since_indexed.max(INDEX_INTERVAL_BYTES);
     }
 
     /// The history floor if a reader must be able to continue after this entry, at this offset: no later than
     /// a position from which that can be read.
     pub(crate) fn floor_at(&self, index: u64, offset: Offset) -> u64 {
-        match self.spot_for_offset(offset) {
-            Some(spot) if spot.offset == offset => index,
-            _ => self.spot_at_index(index).map_or(0, |spot| spot.index),
+        match self.indexed_batch_for_offset(offset) {
+            Some(indexed_batch) if indexed_batch.offset == offset => index,
+            _ => self.indexed_batch_at_index(index).map_or(0, |indexed_batch| indexed_batch.index),
         }
     }
 
     /// All positions, oldest first.
     pub(crate) fn indexed_batches(&self) -> impl Iterator<Item = IndexedBatch> + '_ {
-        self.spots.iter().copied()
+        self.index_entries.iter().copied()
     }
 
     /// Removes positions below this entry; the epochs stay.
     pub(crate) fn forget_below(&mut self, index: u64) {
         // The last position before the new floor is removed as well, since a reader must not begin below the
         // floor.
-        while self.spots.front().is_some_and(|spot| spot.index < index) {
-            self.spots.pop_front();
+        while self.index_entries.front().is_some_and(|indexed_batch| indexed_batch.index < index) {
+            self.index_entries.pop_front();
         }
         while self.voids.get_min().is_some_and(|void| *void < index) {
             self.voids = self.voids.without_min().1;
@@ -145,11 +149,11 @@ impl OffsetIndex {
 
     /// Appends the index to the Raft state file of a snapshot.
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
-        out.put_u32(self.spots.len() as u32);
-        for spot in &self.spots {
-            out.put_i64(spot.offset);
-            out.put_i64(spot.time);
-            out.put_u64(spot.index);
+        out.put_u32(self.index_entries.len() as u32);
+        for indexed_batch in &self.index_entries {
+            out.put_i64(indexed_batch.offset);
+            out.put_i64(indexed_batch.time);
+            out.put_u64(indexed_batch.index);
         }
         out.put_u32(self.voids.len() as u32);
         for index in &self.voids {
@@ -160,14 +164,14 @@ impl OffsetIndex {
             out.put_u32(start.epoch as u32);
             out.put_i64(start.offset);
         }
-        out.put_u64(self.bytes_since_spot);
+        out.put_u64(self.bytes_since_indexed);
     }
 
     /// The inverse of [`OffsetIndex::encode`].
     pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
         let mut index = Self::default();
         for _ in 0..input.u32()? {
-            index.spots.push_back(IndexedBatch {
+            index.index_entries.push_back(IndexedBatch {
                 offset: input.i64()?,
                 time: input.i64()?,
                 index: input.u64()?,
@@ -181,14 +185,19 @@ impl OffsetIndex {
             ensure!(start.epoch > index.last_epoch(), "epoch starts are out of order");
             index.epochs.push_back(start);
         }
-        index.bytes_since_spot = input.u64()?;
+        index.bytes_since_indexed = input.u64()?;
         Ok(index)
     }
 }
 
-fn partition_point(spots: &Vector<IndexedBatch>, before: impl Fn(&IndexedBatch) -> bool) -> usize {
-    let side = |spot: &IndexedBatch| if before(spot) { Ordering::Less } else { Ordering::Greater };
-    spots.binary_search_by(side).unwrap_or_else(|behind| behind)
+fn partition_point(
+    index_entries: &Vector<IndexedBatch>,
+    before: impl Fn(&IndexedBatch) -> bool,
+) -> usize {
+    let side = |indexed_batch: &IndexedBatch| {
+        if before(indexed_batch) { Ordering::Less } else { Ordering::Greater }
+    };
+    index_entries.binary_search_by(side).unwrap_or_else(|behind| behind)
 }
 
 #[cfg(test)]
@@ -198,9 +207,13 @@ mod tests {
     fn sample() -> OffsetIndex {
         let mut index = OffsetIndex::default();
         for batch in 0..10 {
-            let spot =
+            let indexed_batch =
                 IndexedBatch { offset: batch * 3, time: 100 + batch / 2, index: 5 + batch as u64 };
-            index.push(spot, if batch < 4 { 1 } else { 7 }, SPOT_BYTES as usize / 2);
+            index.push(
+                indexed_batch,
+                if batch < 4 { 1 } else { 7 },
+                INDEX_INTERVAL_BYTES as usize / 2,
+            );
         }
         index.push_void(9);
         index
@@ -209,19 +222,29 @@ mod tests {
     #[test]
     fn a_spot_lies_at_or_before_what_is_looked_for() {
         let index = sample();
-        let offset = |offset| index.spot_for_offset(offset).map(|spot| spot.offset);
+        let offset = |offset| {
+            index.indexed_batch_for_offset(offset).map(|indexed_batch| indexed_batch.offset)
+        };
         assert_eq!(
             [offset(-1), offset(0), offset(5), offset(6), offset(999)],
             [None, Some(0), Some(0), Some(6), Some(24)]
         );
-        let time = |time| index.spot_for_time(time).map(|spot| spot.offset);
+        let time =
+            |time| index.indexed_batch_for_time(time).map(|indexed_batch| indexed_batch.offset);
         assert_eq!(
             [time(0), time(100), time(101), time(103), time(999)],
             [Some(0), Some(0), Some(0), Some(12), Some(24)]
         );
-        let back = |offset, bytes| index.back(offset, bytes).map(|spot| spot.offset);
+        let back =
+            |offset, bytes| index.back(offset, bytes).map(|indexed_batch| indexed_batch.offset);
         assert_eq!(
-            [back(30, 0), back(24, 0), back(24, SPOT_BYTES), back(24, u64::MAX), back(0, 0)],
+            [
+                back(30, 0),
+                back(24, 0),
+                back(24, INDEX_INTERVAL_BYTES),
+                back(24, u64::MAX),
+                back(0, 0)
+            ],
             [Some(24), Some(18), Some(12), Some(0), Some(0)]
         );
         assert!(index.is_void(9) && !index.is_void(8));
@@ -232,25 +255,34 @@ mod tests {
     #[test]
     fn a_large_entry_counts_for_all_its_bytes() {
         let mut index = OffsetIndex::default();
-        for (at, spots) in [(0, 5), (1, 0), (2, 2), (3, 0)] {
-            let bytes = spots * SPOT_BYTES as usize + SPOT_BYTES as usize / 2;
+        for (at, index_entries) in [(0, 5), (1, 0), (2, 2), (3, 0)] {
+            let bytes =
+                index_entries * INDEX_INTERVAL_BYTES as usize + INDEX_INTERVAL_BYTES as usize / 2;
             index.push(IndexedBatch { offset: at * 10, time: at, index: at as u64 }, 1, bytes);
         }
-        let indexes: Vec<_> = index.indexed_batches().map(|spot| spot.index).collect();
+        let indexes: Vec<_> =
+            index.indexed_batches().map(|indexed_batch| indexed_batch.index).collect();
         assert_eq!(indexes, [0, 1, 1, 1, 1, 1, 2, 3, 3]);
         // Equal positions are found like any others.
-        let found = [index.spot_for_offset(15), index.spot_for_time(2), index.spot_at_index(1)];
-        assert_eq!(found.map(|spot| spot.unwrap().index), [1; 3]);
+        let found = [
+            index.indexed_batch_for_offset(15),
+            index.indexed_batch_for_time(2),
+            index.indexed_batch_at_index(1),
+        ];
+        assert_eq!(found.map(|indexed_batch| indexed_batch.unwrap().index), [1; 3]);
         index.forget_below(2);
-        assert_eq!(index.first_spot().unwrap().index, 2);
+        assert_eq!(index.first_indexed_batch().unwrap().index, 2);
     }
 
     #[test]
     fn what_lies_below_the_floor_is_forgotten_but_not_the_epochs() {
         let mut index = sample();
         index.forget_below(10);
-        assert_eq!(index.spot_for_offset(999).map(|spot| spot.index), Some(13));
-        assert_eq!(index.spot_for_offset(17), None);
+        assert_eq!(
+            index.indexed_batch_for_offset(999).map(|indexed_batch| indexed_batch.index),
+            Some(13)
+        );
+        assert_eq!(index.indexed_batch_for_offset(17), None);
         assert!(!index.is_void(9));
         assert_eq!(index.epochs().count(), 2);
     }
@@ -258,14 +290,15 @@ mod tests {
     #[test]
     fn one_can_go_on_behind_a_mark() {
         let mut index = OffsetIndex::default();
-        let spot = |at: i64| IndexedBatch { offset: at * 10, time: at, index: at as u64 * 2 };
-        (0..3).for_each(|at| index.push(spot(at), 1, 5));
+        let indexed_batch =
+            |at: i64| IndexedBatch { offset: at * 10, time: at, index: at as u64 * 2 };
+        (0..3).for_each(|at| index.push(indexed_batch(at), 1, 5));
         assert_eq!(index.floor_at(5, 30), 0, "it is read from the spot before it");
         index.index_next_batch();
-        (3..5).for_each(|at| index.push(spot(at), 1, 5));
-        assert_eq!((index.floor_at(5, 30), index.bytes_before(6)), (5, SPOT_BYTES));
+        (3..5).for_each(|at| index.push(indexed_batch(at), 1, 5));
+        assert_eq!((index.floor_at(5, 30), index.bytes_before(6)), (5, INDEX_INTERVAL_BYTES));
         index.forget_below(5);
-        assert_eq!(index.first_spot(), Some(spot(3)));
+        assert_eq!(index.first_indexed_batch(), Some(indexed_batch(3)));
     }
 
     #[test]

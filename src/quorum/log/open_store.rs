@@ -49,7 +49,7 @@ impl LogStoreContents {
         let (database, entries, meta) = open_database(&path, newest)?;
         let history_floor = read_floor(&meta)?;
         let mut found = read_state(&entries, &meta)?;
-        let membership = reach_back(&mut found, snapshot, history_floor)
+        let membership = extend_log_into_history(&mut found, snapshot, history_floor)
             .and_then(|()| verify(&entries, &found, snapshot))
             .with_context(|| path.display().to_string())?;
         Ok(Self { database, entries, meta, found, history_floor, membership })
@@ -110,11 +110,11 @@ impl LogStore {
         fs::create_dir_all(directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
         let path = directory.join(store_layout::STORE_DIR);
-        let had_promise = directory.join(quorum_state::FILE).exists();
+        let had_quorum_state = directory.join(quorum_state::FILE).exists();
         let contents = LogStoreContents::open(directory, snapshot, newest)?;
         let found = contents.found.clone();
         ensure!(
-            had_promise || (found.vote.is_none() && found.last.is_none()),
+            had_quorum_state || (found.vote.is_none() && found.last.is_none()),
             "{} holds a log, but {} beside it, which holds the vote of this node, is missing. {}",
             path.display(),
             quorum_state::FILE,
@@ -237,7 +237,7 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
 
 /// Raft's purge mark is below the newest snapshot. If that snapshot is damaged or missing, raft starts from
 /// an older one, or from the first entry, as long as the entries still exist as history.
-fn reach_back(
+fn extend_log_into_history(
     found: &mut StoredLogState,
     snapshot: Option<LogId>,
     history_floor: u64,

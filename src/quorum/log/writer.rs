@@ -309,7 +309,7 @@ mod tests {
     use crate::quorum::log::journal_repair;
     use crate::quorum::openraft_types::{Vote, log_id};
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// A writer whose `quorum-state` is on a full disk. The log holds a sender as long as it lives.
     #[track_caller]
@@ -327,7 +327,7 @@ mod tests {
         writer.send(StoreOperation::Stop);
         let (ended, end) = sync_channel(1);
         std::thread::spawn(move || ended.send(thread.join().is_ok()));
-        assert_eq!(end.recv_timeout(PATIENCE), Ok(true), "it does not end");
+        assert_eq!(end.recv_timeout(WAIT_TIMEOUT), Ok(true), "it does not end");
         assert!(fault.sentence().unwrap().contains("cannot write the log"));
     }
 
@@ -424,7 +424,7 @@ mod tests {
         append(1, PAUSE_BYTES_MIN as usize);
         let mut looks = 0;
         while log.tree.table_count() == 0 {
-            assert!(LOOK_AGAIN * looks < PATIENCE, "they stay in memory");
+            assert!(LOOK_AGAIN * looks < WAIT_TIMEOUT, "they stay in memory");
             std::thread::sleep(LOOK_AGAIN);
             looks += 1;
         }
@@ -457,7 +457,7 @@ mod tests {
             done: IOFlushed::noop(),
         });
         let sentence =
-            tokio::time::timeout(PATIENCE, fault.raised()).await.expect("nobody notices");
+            tokio::time::timeout(WAIT_TIMEOUT, fault.raised()).await.expect("nobody notices");
         assert!(sentence.contains("a thread of the store panicked"), "{sentence}");
         writer.send(StoreOperation::Stop);
         ended.join().unwrap();

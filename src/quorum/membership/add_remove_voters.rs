@@ -57,9 +57,9 @@ impl VoterManager {
         log: RaftLog,
         settings: Arc<Settings>,
     ) -> Self {
-        let patience = settings.controller_quorum_request_timeout_ms.unsigned_abs();
+        let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
         let changes =
-            MembershipChanges::new(raft, identities.me().node, Duration::from_millis(patience));
+            MembershipChanges::new(raft, identities.me().node, Duration::from_millis(time_limit));
         Self { changes, identities, log, settings, missed: Arc::default() }
     }
 
@@ -86,7 +86,7 @@ impl VoterManager {
             let opening = PeerConnection::open(
                 members.identities.security(),
                 &member,
-                members.changes.patience,
+                members.changes.time_limit,
             );
             let met = members.check_identity(id, &member, opening).await;
             met.with_context(|| format!("node {id} cannot become a voter"))?;
@@ -166,7 +166,7 @@ impl VoterManager {
              quorum. Move that directory away, and start the node with an empty one"
         );
         let mut connection = opening.await?;
-        connection.patience = self.changes.patience;
+        connection.time_limit = self.changes.time_limit;
         let (heard, hello) =
             hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
         ensure!(heard.status == PeerStatus::Fine, "its status is {:?}", heard.status);
@@ -263,8 +263,12 @@ impl VoterManager {
                      Restore its directory from a backup"
                 ))
             } else {
-                let opening =
-                    connect::connect(&self.identities, *id, member.clone(), self.changes.patience);
+                let opening = connect::connect(
+                    &self.identities,
+                    *id,
+                    member.clone(),
+                    self.changes.time_limit,
+                );
                 self.check_identity(*id, &now, opening).await
             };
             match may_return {

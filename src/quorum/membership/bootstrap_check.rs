@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::format_negotiation;
 use crate::ids::{BrokerId, Voter};
-use crate::quorum::bootstrap_rule::{Hindrance, VoterState, may_begin};
+use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, kafka_id, raft_id};
@@ -21,7 +21,7 @@ use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 
 /// An obstacle is logged after this time, since voters do not start at the same moment.
-const TOLD_AFTER: Duration = Duration::from_secs(1);
+const LOG_OBSTACLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The answer of another voter.
 #[derive(Debug)]
@@ -125,22 +125,22 @@ pub(crate) fn may_bootstrap(
                 return Err(format!("node {id} has different voters in its configuration").into());
             }
             (PeerStatus::OtherCluster, _) => {
-                absent += &format!("; {}", heard.complaint(*id));
+                absent += &format!("; {}", heard.error_reason(*id));
                 VoterState::OtherCluster
             }
-            _ => return Err(heard.complaint(*id).into()),
+            _ => return Err(heard.error_reason(*id).into()),
         });
     }
     let is_empty = |state: &&VoterState| matches!(state, VoterState::Empty { .. });
     let (ready, voters) = (states.iter().filter(is_empty).count(), states.len());
     let text = match may_begin(&states) {
         Ok(()) => return Ok(first == me),
-        Err(Hindrance::HasLog) => {
+        Err(BootstrapObstacle::HasLog) => {
             let id = with_log.copied().unwrap_or_default();
             format!("node {id} has the metadata log of this cluster; {}", next_step(voters))
         }
-        Err(Hindrance::TooFew) => format!("{ready} of {voters} voters are present{absent}"),
-        Err(Hindrance::Missing) => format!(
+        Err(BootstrapObstacle::TooFew) => format!("{ready} of {voters} voters are present{absent}"),
+        Err(BootstrapObstacle::Missing) => format!(
             "{ready} of {voters} voters are present, and a missing one may have the metadata log \
              of this cluster{absent}. In a new cluster a majority is enough if yakt format has \
              formatted it"
@@ -205,7 +205,7 @@ impl WaitReason {
         }
         // The first message does not wait for a stable reason.
         let since = self.begun.unwrap_or(self.since);
-        let is_due = !self.is_told && now.duration_since(since) >= TOLD_AFTER;
+        let is_due = !self.is_told && now.duration_since(since) >= LOG_OBSTACLE_AFTER;
         if is_due {
             (self.is_told, self.begun) = (true, None);
         }
@@ -276,7 +276,8 @@ mod tests {
         let told_at = |what: &dyn Fn(u32) -> String| {
             let mut told = WaitReason::nothing();
             let begun = told.since;
-            let is_due = |tenth: &u32| told.is_due(&what(*tenth), begun + TOLD_AFTER / 10 * *tenth);
+            let is_due =
+                |tenth: &u32| told.is_due(&what(*tenth), begun + LOG_OBSTACLE_AFTER / 10 * *tenth);
             (0..100).filter(is_due).collect::<Vec<_>>()
         };
         assert_eq!(told_at(&|tenth| because(answer(tenth))), [10]);
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_another_cluster_keeps_nobody_from_beginning() {
+    fn a_node_of_another_cluster_does_not_block_the_bootstrap() {
         let of_another = |node| No(PeerStatus::OtherCluster, node);
         assert_eq!(judged(1, false, vec![Ready, of_another(3)]), Ok(true));
         assert_eq!(judged(2, false, vec![of_another(1), Ready]), Ok(true));

@@ -60,7 +60,7 @@ impl QuorumShutdown {
                 _ => Other::Unknown,
             }
         });
-        no_quorum_stays(&join_all(asked).await)
+        no_majority_remains(&join_all(asked).await)
     }
 
     fn is_stopping(&self, node: u64) -> bool {
@@ -78,7 +78,7 @@ enum Other {
     Unknown,
 }
 
-fn no_quorum_stays(others: &[Other]) -> bool {
+fn no_majority_remains(others: &[Other]) -> bool {
     let voters = others.len() + 1;
     let staying = others.iter().filter(|it| **it == Other::Stays).count();
     2 * staying <= voters && others.contains(&Other::Leaves)
@@ -113,12 +113,12 @@ mod tests {
             (&[Stays, Stays, Stays, Leaves], false),
             (&[Stays, Stays, Leaves, Leaves], true),
         ] {
-            assert_eq!(no_quorum_stays(others), expected, "{others:?}");
+            assert_eq!(no_majority_remains(others), expected, "{others:?}");
         }
     }
 
     #[test]
-    fn who_stops_is_told_and_tells() {
+    fn a_shutdown_notice_is_recorded_and_answered_with_the_own_state() {
         let leaving = QuorumShutdown::default();
         assert!(!leaving.is_stopping(2) && !leaving.on_shutdown_of(2) && leaving.is_stopping(2));
         leaving.0.own.store(true, Ordering::SeqCst);

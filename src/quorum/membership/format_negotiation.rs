@@ -42,7 +42,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.
-const MISSED_TOLD: u32 = 3;
+const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// Nodes that start at the same time answer within this time. A node that is lost permanently delays this node's
 /// first vote by it.
@@ -98,7 +98,7 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
             level.log_incompatibility(id, problem.as_deref());
             let refuses =
                 identities.last_answer(id).is_some_and(|it| it.status == PeerStatus::Refused);
-            if refuses && theirs == SupportedFormats::UNSAID {
+            if refuses && theirs == SupportedFormats::UNREPORTED {
                 let term = raft.server_metrics().borrow_watched().vote.leader_id.term;
                 if let Err(error) = skip_used_terms::raise_terms(identities, id, term).await {
                     tracing::debug!(%error, "node {id} does not accept this term yet");
@@ -135,7 +135,7 @@ fn count_failed_connections(
         identities.divergence().miss_leader(None);
         return 0;
     };
-    if missed + 1 == MISSED_TOLD {
+    if missed + 1 == FAILURES_BEFORE_REPORT {
         tracing::error!(
             "cannot connect to the leader, controller {leader}: {error:#}. It resigns if no other \
              controller can either"
@@ -166,7 +166,7 @@ pub(crate) async fn ask_member(
     let Some(mut connection) = open else {
         let opening = connect::connect(identities, id, known.clone(), ANSWER_WITHIN).await;
         let mut connection = opening.context(NoConnection)?;
-        connection.patience = ANSWER_WITHIN;
+        connection.time_limit = ANSWER_WITHIN;
         let asked = hello::send_hello(identities, &mut connection, id, &known, "").await;
         let (heard, _) = asked.context(NoConnection)?;
         if heard.status == PeerStatus::OtherIdentity && heard.identity.node == id {
@@ -177,7 +177,7 @@ pub(crate) async fn ask_member(
         }
         ensure!(heard.status == PeerStatus::Fine, "its status is {:?}", heard.status);
         return match request_formats(identities, log, &mut connection, id, &known).await? {
-            None => Ok((None, SupportedFormats::UNSAID)),
+            None => Ok((None, SupportedFormats::UNREPORTED)),
             Some(theirs) => Ok((Some(connection), theirs)),
         };
     };
@@ -233,7 +233,7 @@ pub(crate) async fn check(
 ) -> Result<()> {
     let theirs = request_formats(identities, log, connection, id, member)
         .await?
-        .unwrap_or(SupportedFormats::UNSAID);
+        .unwrap_or(SupportedFormats::UNREPORTED);
     ensure!(
         !identities.divergence().is_separate(id),
         "its metadata log has diverged from that of this quorum"
@@ -298,9 +298,9 @@ pub(crate) fn on_peer_hard_state(
     }
     identities.hard_states().on_message(from, told);
     let is_kept = quorum_state::check(&told.remembered, log.vote(), log.last()).is_ok();
-    if !is_kept && has_witnesses(identities) {
+    if !is_kept && others_form_a_majority(identities) {
         let (me, other) = (identities.me().node, from.node);
-        identities.hard_states().break_off(format!(
+        identities.hard_states().mark_outdated(format!(
             "this directory is an older copy: node {other} has received votes or acknowledgements \
              of node {me} that are missing here. If node {me} runs elsewhere, do not start the \
              copy. If all controllers have only copies, use yakt recover with the newest one. {REJOIN}"
@@ -310,6 +310,6 @@ pub(crate) fn on_peer_hard_state(
 }
 
 /// Whether the others can decide without this voter, so that its hard state matters to them.
-fn has_witnesses(identities: &PeerIdentities) -> bool {
+fn others_form_a_majority(identities: &PeerIdentities) -> bool {
     identities.is_voter() && identities.other_voters().len() > 1
 }

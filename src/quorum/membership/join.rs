@@ -37,7 +37,7 @@ use crate::quorum::peers::configured_addresses::own_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::connect::CONNECT_WITHIN;
 use crate::quorum::peers::hello;
-use crate::quorum::peers::hello::look_around;
+use crate::quorum::peers::hello::probe_bootstrap_servers;
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::settings::Settings;
@@ -79,7 +79,7 @@ pub(crate) async fn run(
                 told.log_reason(WaitMessage { text, ..why });
             }
         } else if waits {
-            told.log_reason(what_it_waits_for(&identities, &settings).await);
+            told.log_reason(describe_wait(&identities, &settings).await);
         }
     }
 }
@@ -178,10 +178,10 @@ fn add_raft_voter(settings: &Settings, own: &Member) -> AddRaftVoterRequest {
 }
 
 /// What a node waits for that is no voter and does not join automatically.
-async fn what_it_waits_for(identities: &PeerIdentities, settings: &Settings) -> WaitMessage {
-    let found = look_around(identities, settings).await;
-    let trouble = match found.iter().find_map(|it| it.as_ref().err()) {
-        Some(trouble) => format!(". The configuration may prevent that: {trouble}"),
+async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> WaitMessage {
+    let found = probe_bootstrap_servers(identities, settings).await;
+    let failure_text = match found.iter().find_map(|it| it.as_ref().err()) {
+        Some(failure_text) => format!(". The configuration may prevent that: {failure_text}"),
         None if identities.is_excluded() => String::new(),
         None => {
             ". None of controller.quorum.bootstrap.servers belongs to a quorum either: format one \
@@ -191,7 +191,7 @@ async fn what_it_waits_for(identities: &PeerIdentities, settings: &Settings) -> 
     };
     let text = format!(
         "this node is no member of a quorum yet. Add it with kafka-metadata-quorum.sh \
-         add-controller{trouble}"
+         add-controller{failure_text}"
     );
     let answers = found.iter().map(|it| if it.is_ok() { 'y' } else { 'n' });
     WaitMessage {
@@ -218,7 +218,7 @@ async fn announce_address(
     }
     if !is_called {
         // If all nodes have moved at once, none is at the address in the membership.
-        look_around(identities, settings).await;
+        probe_bootstrap_servers(identities, settings).await;
     }
     let leader = raft.current_leader().await.filter(|_| is_called);
     for id in leader.map_or_else(|| identities.others(), |leader| vec![leader]) {
@@ -241,10 +241,10 @@ async fn announce_address(
 /// Sends Hello to all members and waits for each only as long as a connection takes. A node that learns that
 /// it is known under another directory id does not create a quorum.
 pub(crate) async fn announce(identities: &PeerIdentities) {
-    let hails = identities.others().into_iter().map(|id| async move {
+    let announcements = identities.others().into_iter().map(|id| async move {
         let known = identities.member(id).context("it is no longer a member")?;
         let opening = connect::connect(identities, id, known.clone(), CONNECT_WITHIN);
         hello::send_hello(identities, &mut opening.await?, id, &known, "").await
     });
-    time::timeout(CONNECT_WITHIN, join_all(hails)).await.ok();
+    time::timeout(CONNECT_WITHIN, join_all(announcements)).await.ok();
 }

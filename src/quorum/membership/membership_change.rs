@@ -41,13 +41,13 @@ pub(crate) struct MembershipChanges {
     /// This node.
     me: u64,
     /// How long Kafka waits for a change of the voters.
-    pub(crate) patience: Duration,
+    pub(crate) time_limit: Duration,
     under_way: Arc<Mutex<()>>,
 }
 
 impl MembershipChanges {
-    pub(crate) fn new(raft: Raft<TypeConfig, StateMachine>, me: u64, patience: Duration) -> Self {
-        Self { raft, me, patience, under_way: Arc::default() }
+    pub(crate) fn new(raft: Raft<TypeConfig, StateMachine>, me: u64, time_limit: Duration) -> Self {
+        Self { raft, me, time_limit, under_way: Arc::default() }
     }
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
@@ -103,7 +103,7 @@ impl MembershipChanges {
             drop(changing);
             changed
         });
-        match time::timeout(self.patience, running).await {
+        match time::timeout(self.time_limit, running).await {
             Ok(Ok(changed)) => changed,
             Ok(Err(_)) => Err(unknown("the change was aborted")),
             Err(_) => Err(timed_out("The change of the voters is still in progress.")),

@@ -30,7 +30,7 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, TypeConfig, log_id, raft_id};
 use crate::quorum::peers::configured_addresses::configured_members;
-use crate::quorum::peers::hello::look_around;
+use crate::quorum::peers::hello::probe_bootstrap_servers;
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::settings::Settings;
 
@@ -107,7 +107,7 @@ pub(crate) async fn form(
         .await;
         let judged = match members.len() {
             1 => {
-                let may = may_found_alone(&identities, &settings, begun).await;
+                let may = may_bootstrap_alone(&identities, &settings, begun).await;
                 may.map(|()| true).map_err(WaitMessage::from)
             }
             _ => bootstrap_check::may_bootstrap(me, is_formatted, &heard),
@@ -144,12 +144,12 @@ pub(crate) async fn form(
 }
 
 /// Whether a node that has waited since then may create a quorum alone. The error says why not.
-async fn may_found_alone(
+async fn may_bootstrap_alone(
     identities: &PeerIdentities,
     settings: &Settings,
     begun: Instant,
 ) -> Result<(), String> {
-    look_around(identities, settings).await;
+    probe_bootstrap_servers(identities, settings).await;
     if identities.is_excluded() {
         Err("other nodes have a quorum without this one, and their leader may add it".to_owned())
     } else if begun.elapsed() < listens_for(settings) {

@@ -28,7 +28,7 @@ const CLOCK_BEGINS: Millis = 1_767_225_600_000;
 /// A node of the first release accepts terms that are at most this far above its own.
 const STEP_OF_FIRST_RELEASE: u64 = 1_000_000;
 /// No node has this id, so a vote for it only ends the term.
-const NOBODY: u64 = u64::MAX;
+const UNUSED_NODE_ID: u64 = u64::MAX;
 
 /// The last term before those of a quorum that begins now.
 pub(crate) fn term_from_clock(now: Millis) -> u64 {
@@ -42,14 +42,14 @@ pub(crate) async fn skip_past(
     term: u64,
     last: LogId,
 ) -> Result<()> {
-    let mut request = VoteRequest::new(Vote::new(term, NOBODY), Some(last));
+    let mut request = VoteRequest::new(Vote::new(term, UNUSED_NODE_ID), Some(last));
     // This node asks itself, so there is no leader to protect.
     request.leadership_transfer = true;
     raft.vote(request).await.context("raft has stopped").map(drop)
 }
 
 /// Raises the term of a quorum of one to the clock, since its disk may be an older copy.
-pub(crate) async fn go_on_alone(
+pub(crate) async fn raise_term_of_single_voter(
     raft: &Raft<TypeConfig, StateMachine>,
     me: u64,
     now: Millis,
@@ -73,7 +73,7 @@ pub(crate) async fn exceed_seen_epoch(
     epoch: Epoch,
 ) -> Result<()> {
     let term = u64::try_from(epoch).context("a negative epoch")?;
-    let is_late = term > own && PeerIdentities::is_plausible(&Vote::new(term, NOBODY), own);
+    let is_late = term > own && PeerIdentities::is_plausible(&Vote::new(term, UNUSED_NODE_ID), own);
     if is_late && (!leads || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
         tracing::warn!(
             "brokers have seen epoch {epoch} from other controllers: raising this quorum's epoch above it"
@@ -90,7 +90,7 @@ pub(crate) async fn raise_terms(identities: &PeerIdentities, id: u64, term: u64)
     let address = identities.address(id, known.directory_id);
     let mut connection = connect::connect(identities, id, known, CONNECT_WITHIN).await?;
     for step in (STEP_OF_FIRST_RELEASE..term).step_by(STEP_OF_FIRST_RELEASE as usize) {
-        let mut request = VoteRequest::new(Vote::new(step, NOBODY), Some(end_of_all()));
+        let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(end_of_all()));
         request.leadership_transfer = true;
         let answer = connection.request(peer_messages::VOTE, |out| {
             peer_messages::put_address(out, &address);

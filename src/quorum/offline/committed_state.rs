@@ -45,7 +45,7 @@ impl OfflineStore {
     pub async fn open(settings: &Settings, clock: Arc<dyn Clock>) -> Result<Self> {
         let fault = FaultHandler::new();
         let publisher = Publisher::new(PublishedState::default());
-        let (events, _nobody) = mpsc::unbounded_channel();
+        let (events, _receiver) = mpsc::unbounded_channel();
         let node_id = raft_id(settings.node_id);
         let leadership = Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), events);
         let (store, snapshots) = open_store(settings, &clock, &publisher, &fault).await?;

@@ -42,7 +42,7 @@ pub struct OfflineLog {
     /// Where the log ends. Its last entry may have no record, and a later epoch than the last record.
     pub end: SnapshotId,
     /// Why the node itself would refuse to start with this log.
-    pub broken_promise: Option<String>,
+    pub startup_error: Option<String>,
     image: Image,
     published: Arc<PublishedState>,
     snapshots: SnapshotStore,
@@ -103,7 +103,7 @@ async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Off
     snapshots.begin_history(contents.history_floor(snapshots.last())?);
 
     let publisher = Publisher::new(PublishedState::default());
-    let (events, _nobody) = mpsc::unbounded_channel();
+    let (events, _receiver) = mpsc::unbounded_channel();
     let leadership = Leadership::new(0, clock, publisher.clone(), events);
     let history = StoredLogHistory::new(contents.entries.clone(), snapshots.states());
     let mut machine = StateMachine::new(
@@ -136,7 +136,7 @@ async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Off
     let hard_state = quorum_state::read_hard_state(directory);
     let vote = quorum_state::latest_vote(directory, contents.found.vote);
     let last = contents.found.last;
-    let broken_promise = match &hard_state {
+    let startup_error = match &hard_state {
         None => Some("the vote that the node gave is missing".to_owned()),
         Some(hard_state) => quorum_state::check(hard_state, contents.found.vote, last)
             .err()
@@ -146,5 +146,5 @@ async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Off
     let end_offset = image.end_offset();
     let end = SnapshotId { epoch: last.map_or(0, |last| epoch_of(term_of(&last))), end_offset };
     let epoch = vote.map_or(0, |vote| epoch_of(vote.leader_id.term)).max(end.epoch);
-    Ok(OfflineLog { epoch, end, broken_promise, image, published, snapshots, _contents: contents })
+    Ok(OfflineLog { epoch, end, startup_error, image, published, snapshots, _contents: contents })
 }

@@ -58,7 +58,7 @@ pub(crate) async fn request_once(
     let known = identities.member(id).context("it is no longer a member")?;
     let address = identities.address(id, known.directory_id);
     let mut connection = connect(identities, id, known, within).await?;
-    connection.patience = within;
+    connection.time_limit = within;
     let answer = connection.request(key, |out| {
         peer_messages::put_address(out, &address);
         put(out);
@@ -92,14 +92,14 @@ async fn connect_and_check_id(
 /// web browsers.
 async fn first_to_succeed<T>(
     ways: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<T> {
     let mut ways = ways.into_iter();
     let mut under_way = FuturesUnordered::new();
     let mut failed = anyhow!("the peer has no address");
     loop {
         under_way.extend(ways.next());
-        match timeout(patience, under_way.next()).await {
+        match timeout(time_limit, under_way.next()).await {
             Ok(Some(Ok(value))) => return Ok(value),
             Ok(Some(Err(error))) => failed = error,
             Ok(None) => return Err(failed),
@@ -123,7 +123,7 @@ mod tests {
     use crate::security::ConnectionSecurity;
 
     const ME: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
     const NEVER: Duration = Duration::from_secs(3600);
 
     fn at(port: u16) -> Member {
@@ -161,7 +161,7 @@ mod tests {
             2,
             LastPeerAnswer { identity: other, status: PeerStatus::OtherIdentity },
         );
-        connect(&identities, 2, known.clone(), PATIENCE).await.is_ok()
+        connect(&identities, 2, known.clone(), WAIT_TIMEOUT).await.is_ok()
     }
 
     #[tokio::test]
@@ -176,8 +176,8 @@ mod tests {
         }
     }
 
-    async fn first(ways: Vec<BoxFuture<'_, Result<u8>>>, patience: Duration) -> Result<u8> {
-        timeout(PATIENCE, first_to_succeed(ways, patience)).await.expect("it waits")
+    async fn first(ways: Vec<BoxFuture<'_, Result<u8>>>, time_limit: Duration) -> Result<u8> {
+        timeout(WAIT_TIMEOUT, first_to_succeed(ways, time_limit)).await.expect("it waits")
     }
 
     fn fails<'a>() -> BoxFuture<'a, Result<u8>> {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_has_left_an_address_is_looked_for_at_the_next_at_once() {
+    async fn the_next_address_is_tried_at_once_after_a_failure() {
         let found = first(vec![fails(), Box::pin(ready(Ok(2)))], NEVER).await;
         assert_eq!(found.unwrap(), 2);
         let nowhere = first(vec![fails(), fails()], NEVER).await.unwrap_err();

@@ -58,12 +58,12 @@ impl Forwarder {
     pub(crate) fn start(
         publisher: Publisher,
         security: ConnectionSecurity,
-        patience: Duration,
+        time_limit: Duration,
         fault: &FaultHandler,
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
         let forwarder = Self::new(queue, publisher.clone(), security.clone());
-        let task = Task { publisher, security, patience, requests, link: None };
+        let task = Task { publisher, security, time_limit, requests, link: None };
         (forwarder, fault.spawn_vital("the forwarder", task.run()))
     }
 
@@ -88,13 +88,13 @@ impl Forwarder {
         &self,
         key: i16,
         body: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
         let place = Arc::clone(&self.apart).try_acquire_owned();
         let (publisher, security) = (self.publisher.clone(), self.security.clone());
         async move {
             let _place = place.map_err(|_| refusal::overloaded())?;
-            let connected = async { connect(&security, &leader(&publisher)?, patience).await };
+            let connected = async { connect(&security, &leader(&publisher)?, time_limit).await };
             let mut connection = connected.await.map_err(|error| not_sent(&error))?;
             connection.request(key, |out| out.extend_from_slice(&body)).await
         }
@@ -110,11 +110,11 @@ fn not_sent(error: &anyhow::Error) -> Refusal {
 async fn connect(
     security: &ConnectionSecurity,
     leader: &Voter,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<PeerConnection> {
     let mut connection =
         PeerConnection::open(security, &Member::from(leader), CONNECT_WITHIN).await?;
-    connection.patience = patience;
+    connection.time_limit = time_limit;
     Ok(connection)
 }
 
@@ -130,7 +130,7 @@ fn leader(publisher: &Publisher) -> Result<Voter> {
 struct Task {
     publisher: Publisher,
     security: ConnectionSecurity,
-    patience: Duration,
+    time_limit: Duration,
     requests: mpsc::Receiver<Request>,
     link: Option<Link>,
 }
@@ -228,7 +228,7 @@ impl Task {
             self.drop_link(&anyhow!("the leader changed"));
         }
         while self.link.is_none() {
-            match connect(&self.security, &leader, self.patience).await {
+            match connect(&self.security, &leader, self.time_limit).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.link = Some(Link { leader: leader.id, connection, in_flight });
@@ -271,12 +271,12 @@ mod tests {
     /// A task that has not started, and its sender.
     fn idle(publisher: Publisher) -> (Forwarder, Task) {
         let (queue, requests) = mpsc::channel(2);
-        let patience = Duration::from_secs(60);
+        let time_limit = Duration::from_secs(60);
         let security = ConnectionSecurity::none();
         let task = Task {
             publisher: publisher.clone(),
             security: security.clone(),
-            patience,
+            time_limit,
             requests,
             link: None,
         };
@@ -321,7 +321,7 @@ mod tests {
         let hangs_up = std::thread::spawn(move || drop(listener.accept()));
         let (_forwarder, mut task) = idle(publisher);
         task.link_to_leader().await.unwrap();
-        let step = tokio::time::timeout(task.patience, task.step()).await;
+        let step = tokio::time::timeout(task.time_limit, task.step()).await;
         assert!(matches!(step, Ok(ForwarderStep::Answered(Err(_)))), "nobody notices");
         hangs_up.join().unwrap();
     }
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_elected_while_the_one_before_is_tried_is_asked_instead() {
+    async fn a_leader_that_is_elected_during_a_connection_attempt_is_used_instead() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let next = leader_at(listener.local_addr().unwrap().port()).current();
         let publisher = leader_at(closed_port());
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_waits_for_any_more_is_not_sent() {
+    async fn an_abandoned_request_is_not_sent() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (forwarder, mut task) = idle(leader_at(listener.local_addr().unwrap().port()));
         drop(forwarder.send(0, Bytes::new()));
@@ -376,13 +376,17 @@ mod tests {
     async fn new_requests_do_not_put_off_the_end_of_a_silent_connection() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let publisher = leader_at(silent.local_addr().unwrap().port());
-        let patience = Duration::from_millis(100);
-        let (forwarder, _task) =
-            Forwarder::start(publisher, ConnectionSecurity::none(), patience, &FaultHandler::new());
+        let time_limit = Duration::from_millis(100);
+        let (forwarder, _task) = Forwarder::start(
+            publisher,
+            ConnectionSecurity::none(),
+            time_limit,
+            &FaultHandler::new(),
+        );
         let mut first = std::pin::pin!(forwarder.send(1, Bytes::new()));
         let mut others = Vec::new();
         // Each one comes long before the time limit of the previous one.
-        while tokio::time::timeout(patience / 10, &mut first).await.is_err() {
+        while tokio::time::timeout(time_limit / 10, &mut first).await.is_err() {
             others.push(forwarder.send(1, Bytes::new()));
             assert!(others.len() < IN_FLIGHT_MAX / 2, "the first one waits for ever");
         }

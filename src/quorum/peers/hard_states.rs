@@ -132,7 +132,7 @@ impl PeerHardStates {
     }
 
     /// Notes that this node's directory is an older copy, for this reason.
-    pub(crate) fn break_off(&self, why: String) {
+    pub(crate) fn mark_outdated(&self, why: String) {
         self.0.broken.send_if_modified(|broken| {
             let is_first = broken.is_none();
             broken.get_or_insert(why);
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn an_older_copy_does_not_lower_what_is_remembered() {
-        let (promises, from) =
+        let (peer_hard_states, from) =
             (PeerHardStates::default(), ReplicaKey { node: 2, directory: Uuid::from_u128(2) });
         let told = |term, index| {
             let (vote, watermark) = (Some(Vote::new(term, 2)), Some(log_id(term, index)));
@@ -200,11 +200,12 @@ mod tests {
                 ..HardStateMessage::default()
             }
         };
-        let remembered = || lock(&promises.0.others).values().next().map(|it| it.hard_state);
+        let remembered =
+            || lock(&peer_hard_states.0.others).values().next().map(|it| it.hard_state);
         for (heard, expected) in
             [((3, 9), (3, 9)), ((3, 8), (3, 9)), ((2, 10), (3, 9)), ((4, 9), (4, 9))]
         {
-            promises.on_message(from, &told(heard.0, heard.1));
+            peer_hard_states.on_message(from, &told(heard.0, heard.1));
             assert_eq!(remembered(), Some(told(expected.0, expected.1).hard_state), "{heard:?}");
         }
     }

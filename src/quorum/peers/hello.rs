@@ -44,7 +44,7 @@ pub(crate) async fn send_hello(
 
 /// Finds out which nodes answer at the bootstrap servers, and whether they belong to a quorum. Errors name
 /// the server.
-pub(crate) async fn look_around(
+pub(crate) async fn probe_bootstrap_servers(
     identities: &PeerIdentities,
     settings: &Settings,
 ) -> Vec<Result<(), String>> {

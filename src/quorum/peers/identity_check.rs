@@ -72,7 +72,7 @@ struct PeerIdentitiesInner {
     heard: Mutex<BTreeMap<u64, LastPeerAnswer>>,
     /// Directories that must not return, and whether that was logged.
     left_behind: Mutex<BTreeMap<(u64, Uuid), bool>>,
-    promises: PeerHardStates,
+    peer_hard_states: PeerHardStates,
     divergence: Divergence,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct LastPeerAnswer {
 
 impl LastPeerAnswer {
     /// Why a node that was addressed with this id does not take part, for messages.
-    pub(crate) fn complaint(&self, node: u64) -> String {
+    pub(crate) fn error_reason(&self, node: u64) -> String {
         let other = self.identity.node;
         match self.status {
             PeerStatus::Fine => format!("node {node} answers"),
@@ -129,13 +129,13 @@ impl PeerIdentities {
             left_out: Mutex::default(),
             heard: Mutex::default(),
             left_behind: Mutex::default(),
-            promises: PeerHardStates::default(),
+            peer_hard_states: PeerHardStates::default(),
             divergence: Divergence::default(),
         }))
     }
 
     /// Sets the directories that `yakt recover` excluded.
-    pub(crate) fn leave_behind(&self, others: impl Iterator<Item = (u64, Uuid)>) {
+    pub(crate) fn set_excluded_directories(&self, others: impl Iterator<Item = (u64, Uuid)>) {
         lock(&self.0.left_behind).extend(others.map(|it| (it, false)));
     }
 
@@ -155,7 +155,7 @@ impl PeerIdentities {
 
     /// The hard states of the other voters, and whether this node may vote yet.
     pub(crate) fn hard_states(&self) -> &PeerHardStates {
-        &self.0.promises
+        &self.0.peer_hard_states
     }
 
     /// The relations of the other controllers' logs to this one.
@@ -293,7 +293,7 @@ impl PeerIdentities {
     /// after it knows the members.
     pub(crate) fn may_become_candidate(&self) -> bool {
         let is_named = self.directory_of(self.0.me.node).is_some();
-        self.may_campaign() && is_named && !self.0.promises.is_asking()
+        self.may_campaign() && is_named && !self.0.peer_hard_states.is_asking()
     }
 
     /// Decides whether to accept a request that is no request for a vote.
@@ -323,7 +323,7 @@ impl PeerIdentities {
         own: Option<LogId>,
     ) -> PeerStatus {
         match self.admit(address) {
-            PeerStatus::Fine if self.0.promises.is_asking() => PeerStatus::Refused,
+            PeerStatus::Fine if self.0.peer_hard_states.is_asking() => PeerStatus::Refused,
             PeerStatus::Fine if !self.agrees(self.0.me) => PeerStatus::OtherIdentity,
             PeerStatus::Fine if !self.agrees(address.from) && candidate <= own => {
                 PeerStatus::UnknownSender
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_addressed_by_another_identity_takes_no_part() {
+    fn a_node_that_is_addressed_by_another_identity_takes_no_part() {
         let identities = identities(NEW, NEW, OLD);
         assert_eq!(identities.admit(&from_2(OLD, NEW)), PeerStatus::Fine);
         assert_eq!(identities.admit(&from_2(OLD, Uuid::nil())), PeerStatus::Fine);
@@ -402,7 +402,7 @@ mod tests {
         other.cluster_id = "d".into();
         assert_eq!(identities.admit(&other), PeerStatus::OtherCluster);
 
-        identities.leave_behind([(2, OLD)].into_iter());
+        identities.set_excluded_directories([(2, OLD)].into_iter());
         assert_eq!(identities.admit(&from_2(OLD, NEW)), PeerStatus::UnknownSender);
         assert_eq!(identities.admit(&from_2(NEW, NEW)), PeerStatus::Fine);
     }

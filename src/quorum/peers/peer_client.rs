@@ -104,7 +104,7 @@ impl PeerClient {
                 self.reach.answered(self.target);
                 Ok(input)
             }
-            _ => bail!("{}", heard.complaint(self.target)),
+            _ => bail!("{}", heard.error_reason(self.target)),
         }
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct PeerConnection {
     /// Since when a caller has waited without any data from the peer.
     silent_since: Option<Instant>,
     /// How long the peer may accept no data, or send none while a caller waits.
-    pub(crate) patience: Duration,
+    pub(crate) time_limit: Duration,
 }
 
 impl PeerConnection {
@@ -92,7 +92,7 @@ impl PeerConnection {
             correlation: 0,
             answered: 0,
             silent_since: None,
-            patience: ANSWER_WITHIN,
+            time_limit: ANSWER_WITHIN,
         }
     }
 
@@ -138,7 +138,7 @@ impl PeerConnection {
             };
             // A peer that accepts no data blocks the writer, and with it the responses.
             let moved =
-                timeout(self.patience, moved).await.context("the peer accepts no data")??;
+                timeout(self.time_limit, moved).await.context("the peer accepts no data")??;
             ensure!(moved > 0, "the peer closed the connection");
         }
     }
@@ -157,7 +157,7 @@ impl PeerConnection {
             // A repeated call does not extend the time limit; arriving data does.
             let since = *self.silent_since.get_or_insert_with(Instant::now);
             let read = self.stream.read_buf(&mut self.inbox);
-            let read = timeout_at(since + self.patience, read).await;
+            let read = timeout_at(since + self.time_limit, read).await;
             let read =
                 read.context("the peer does not answer")?.context("cannot read from the peer")?;
             ensure!(read > 0, "the peer closed the connection");
@@ -286,7 +286,7 @@ mod tests {
         peer.write_all(half).await.unwrap();
         let ConnectionStream::Plain(socket) = &connection.stream else { panic!("it has no TLS") };
         socket.readable().await.unwrap();
-        let long_ago = Instant::now().checked_sub(connection.patience);
+        let long_ago = Instant::now().checked_sub(connection.time_limit);
         connection.silent_since = long_ago;
         let receiving = connection.receive(asked);
         let (received, sent) = tokio::join!(receiving, peer.write_all(rest));

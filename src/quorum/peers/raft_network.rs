@@ -45,7 +45,7 @@ const IN_FLIGHT_MAX: usize = 32;
 /// growing intervals, and a new connection is faster.
 const SILENT_HEARTBEATS: u32 = 2;
 /// Missing responses are logged after this many heartbeats in a row, about a second.
-const UNANSWERED_TOLD: u32 = 16;
+const UNANSWERED_BEFORE_LOG: u32 = 16;
 /// Time limit for a peer to check, store and load a snapshot.
 const INSTALL_WITHIN: Duration = Duration::from_secs(120);
 
@@ -95,7 +95,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     {
         let (within, heartbeat) = (option.soft_ttl(), option.hard_ttl());
         self.connection.take_if(|it| it.is_silent(heartbeat * SILENT_HEARTBEATS));
-        if self.unanswered == UNANSWERED_TOLD {
+        if self.unanswered == UNANSWERED_BEFORE_LOG {
             let why = anyhow!(
                 "no response within {heartbeat:?}. Set controller.quorum.election.timeout.ms to at \
                  least ten round trips"
@@ -216,7 +216,7 @@ impl PeerClient {
         let mut known = vote;
         while let Some(step) = steps.next().await.transpose()? {
             if let (SnapshotStep::End { .. }, Some(connection)) = (&step, &mut self.connection) {
-                connection.patience = INSTALL_WITHIN;
+                connection.time_limit = INSTALL_WITHIN;
             }
             known = self.snapshot_step(&step).await?;
             check_vote(&known, &vote)?;

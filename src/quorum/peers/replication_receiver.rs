@@ -125,7 +125,7 @@ impl ReplicationReceiver {
         // An append may still be in progress although its connection closed.
         self.wait_for_raft(vote).await?;
         let installing = pin!(self.raft.install_full_snapshot(vote, snapshot));
-        let installed = match select(installing, pin!(self.has_in_hand(last))).await {
+        let installed = match select(installing, pin!(self.wait_until_received(last))).await {
             Either::Left((installed, _)) => installed,
             Either::Right(((), installing)) => {
                 drop(alone);
@@ -135,7 +135,7 @@ impl ReplicationReceiver {
         Ok(installed.context("raft has stopped")?.vote)
     }
 
-    async fn has_in_hand(&self, last: Option<LogId>) {
+    async fn wait_until_received(&self, last: Option<LogId>) {
         let mut state = self.raft.data_metrics();
         loop {
             let committed = state.borrow_watched().local_committed;
@@ -214,12 +214,12 @@ mod tests {
             ..Settings::default()
         };
         let clock = Arc::new(ManualClock::default());
-        let (ground, ..) =
+        let (raft_environment, ..) =
             RaftEnvironment::open(Arc::new(settings), ConnectionSecurity::none(), clock.clone())
                 .await
                 .unwrap();
-        let raft = ground.start_raft().await.unwrap();
-        let intake =
+        let raft = raft_environment.start_raft().await.unwrap();
+        let log_receiver =
             ReplicationReceiver::new(raft.clone(), own.path().to_owned(), Divergence::default());
         let snapshots = SnapshotStore::open(leaders.path(), clock, FaultHandler::new()).unwrap();
         let snapshot = async |brokers, last: LogId| {
@@ -228,13 +228,13 @@ mod tests {
             snapshots.builder(state).build_snapshot().await.unwrap()
         };
         let whole = [snapshot(1, lasts[0]).await, snapshot(2, lasts[1]).await];
-        Box::pin(meet(&intake, whole)).await;
+        Box::pin(meet(&log_receiver, whole)).await;
         let mut state = raft.data_metrics();
         while state.borrow_watched().last_applied != Some(lasts[1]) {
             state.changed().await.expect("raft has panicked");
         }
         raft.shutdown().await.unwrap();
-        spawn_blocking(|| ground.store.close()).await.unwrap();
+        spawn_blocking(|| raft_environment.store.close()).await.unwrap();
     }
 
     /// The connection closed while the first snapshot was installed. The next leader repeats the entries that
@@ -242,9 +242,9 @@ mod tests {
     #[tokio::test]
     async fn a_snapshot_does_not_overtake_the_appends_before_it() {
         let lasts = [log_id(2, 20), log_id(3, 40)];
-        follower(lasts, async |intake, [first, second]| {
-            let installing = pin!(intake.install(leader(2), first));
-            let in_hand = pin!(intake.has_in_hand(Some(lasts[0])));
+        follower(lasts, async |log_receiver, [first, second]| {
+            let installing = pin!(log_receiver.install(leader(2), first));
+            let in_hand = pin!(log_receiver.wait_until_received(Some(lasts[0])));
             let Either::Right(((), installing)) = select(installing, in_hand).await else {
                 panic!("it is installed at once");
             };
@@ -253,13 +253,13 @@ mod tests {
                 for _ in 0..10 {
                     tokio::task::yield_now().await;
                 }
-                intake.install(leader(3), second).await
+                log_receiver.install(leader(3), second).await
             };
             let (installed, new, repeated, repeated_too, installed_too) = join!(
                 installing,
-                intake.append(entries(2, 2, 21..31)),
-                intake.append(entries(3, 2, 21..25)),
-                intake.append(entries(3, 2, 25..31)),
+                log_receiver.append(entries(2, 2, 21..31)),
+                log_receiver.append(entries(3, 2, 21..25)),
+                log_receiver.append(entries(3, 2, 25..31)),
                 next,
             );
             assert!(new.is_ok() && repeated.is_ok() && repeated_too.is_ok(), "raft has panicked");
@@ -272,10 +272,10 @@ mod tests {
     /// The leader does not know that this node has caught up.
     #[tokio::test]
     async fn what_the_log_holds_is_not_installed() {
-        follower([log_id(1, 3), log_id(1, 5)], async |intake, snapshots| {
-            intake.append(entries(1, 1, 0..11)).await.unwrap();
+        follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
+            log_receiver.append(entries(1, 1, 0..11)).await.unwrap();
             for snapshot in snapshots {
-                assert_eq!(intake.install(leader(1), snapshot).await.unwrap(), leader(1));
+                assert_eq!(log_receiver.install(leader(1), snapshot).await.unwrap(), leader(1));
             }
         })
         .await;

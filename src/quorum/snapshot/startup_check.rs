@@ -85,7 +85,7 @@ fn check(directory: &Path, side_name: &str, in_full: bool) -> Result<SnapshotSum
 
 /// Renames damaged snapshots and deletes checkpoints that a crash left behind. Called once the node is
 /// certain to start from `sound`.
-pub(super) fn tidy(directory: &Path, found: &FoundSnapshots) -> Result<()> {
+pub(super) fn clean_up_files(directory: &Path, found: &FoundSnapshots) -> Result<()> {
     let is_sound = |name: &str| {
         found
             .sound

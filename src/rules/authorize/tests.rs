@@ -349,7 +349,7 @@ fn a_request_that_names_much_writes_so_many_lines_and_all_of_it_is_counted() {
 }
 
 #[test]
-fn who_comes_by_a_trusted_door_is_not_asked() {
+fn callers_on_a_trusted_listener_skip_authorization() {
     let mut fixture = fixture([entry("D ALL User:* *")].into_iter());
     let may = |fixture: &TestCluster| {
         let ctx = fixture.ctx(0);

@@ -90,7 +90,7 @@ impl MoveRound {
         let mut intent = MoveIntent::of(image);
         // While a broker's log has diverged, the assignment that it knows may be the true one.
         let is_current = intent == self.intent && ctx.soft_state.is_followed(image);
-        let electorate = LeaderEligibility::of(ctx);
+        let eligibility = LeaderEligibility::of(ctx);
         let mut lists = ThrottleLists::new(image);
         let mut changes: Vec<PartitionChangeRecord> = Vec::new();
         let find = |(topic, index): PartitionKey| image.partition(topic, index);
@@ -105,13 +105,13 @@ impl MoveRound {
             let Some(partition) = find(running.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running.abandoned.is_empty() {
-                changes.extend(abandon(&electorate, partition, &running.abandoned));
+                changes.extend(abandon(&eligibility, partition, &running.abandoned));
             }
         }
         let mut slots = running_slots(ctx);
         if is_current && intent.paused.is_none() {
             for planned in &self.start {
-                changes.extend(start(ctx, &electorate, planned, &mut slots, &mut lists));
+                changes.extend(start(ctx, &eligibility, planned, &mut slots, &mut lists));
             }
         }
         let mut records = match slots.total + self.running.len() {
@@ -157,7 +157,7 @@ fn running_slots(ctx: &DecisionContext<'_>) -> MoveSlots {
 
 fn start<'a>(
     ctx: &DecisionContext<'a>,
-    electorate: &LeaderEligibility<'_>,
+    eligibility: &LeaderEligibility<'_>,
     planned: &PlannedMove,
     slots: &mut MoveSlots,
     lists: &mut ThrottleLists<'a>,
@@ -169,7 +169,7 @@ fn start<'a>(
     }
     delays::check_start(ctx, view, planned).ok()?;
     if !planned.copies() {
-        return electorate.change(view.topic(), &partition, |change| {
+        return eligibility.change(view.topic(), &partition, |change| {
             change.replicas = planned.to.to_vec().into();
             change.election = Election::Preferred;
         });
@@ -179,7 +179,7 @@ fn start<'a>(
     {
         return None;
     }
-    let record = electorate.reassign(view.topic(), &partition, &planned.to)?;
+    let record = eligibility.reassign(view.topic(), &partition, &planned.to)?;
     lists.throttle(view.topic_name(), &partition.merge(&record).ok()?);
     slots.take(view.leader(), planned.adding());
     Some(record)
@@ -188,7 +188,7 @@ fn start<'a>(
 /// Keeps an old replica for each of these new ones. Unlike a cancellation, this preserves the order of the replicas and
 /// new ones that are in sync already, and never needs an unclean election.
 fn abandon(
-    electorate: &LeaderEligibility<'_>,
+    eligibility: &LeaderEligibility<'_>,
     view: PartitionView<'_>,
     abandoned: &[BrokerId],
 ) -> Option<PartitionChangeRecord> {
@@ -202,7 +202,7 @@ fn abandon(
     {
         *replica = *old.pop()?;
     }
-    electorate.reassign(view.topic(), &partition, &target)
+    eligibility.reassign(view.topic(), &partition, &target)
 }
 
 /// A decommissioned broker without replicas whose process has ended.

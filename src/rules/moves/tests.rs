@@ -140,11 +140,11 @@ impl Operation {
     /// All replicas on active brokers join the ISR.
     fn catch_up(&mut self) {
         let ctx = self.cluster.ctx(0);
-        let electorate = LeaderEligibility::of(&ctx);
+        let eligibility = LeaderEligibility::of(&ctx);
         let changes = ctx.image.partitions().filter(|it| it.leader().is_some()).filter_map(|it| {
             let isr: Vec<_> =
                 it.replicas().iter().copied().filter(|id| is_active(&ctx, *id)).collect();
-            electorate.change(it.topic(), &it.to_owned(), |change| change.isr = isr.into())
+            eligibility.change(it.topic(), &it.to_owned(), |change| change.isr = isr.into())
         });
         let changes: Vec<_> = changes.collect();
         self.cluster.write(changes);

@@ -88,7 +88,7 @@ impl ScramChallenge {
     pub(in crate::sasl) fn finish(
         self,
         message: &[u8],
-        world: &VerificationContext<'_>,
+        verification: &VerificationContext<'_>,
     ) -> Result<(Vec<u8>, VerifiedProof), LoginRejection> {
         let last = ClientFinal::read(message).ok_or_else(unreadable)?;
         // librdkafka up to 2.0 puts its own part before both. Kafka checks only the end as well
@@ -108,7 +108,7 @@ impl ScramChallenge {
         };
         let derive = |password: &Secret| {
             let ScramCredential { salt, iterations, .. } = &self.credential;
-            world.common.derive(self.mechanism, &self.user, password, &salt.0, *iterations)
+            verification.common.derive(self.mechanism, &self.user, password, &salt.0, *iterations)
         };
         let (signature, proven) =
             if let Some(DelegationTokenCredential { owner, hmac, ends }) = &self.token {
@@ -128,13 +128,13 @@ impl ScramChallenge {
                 (Some(signature), VerifiedProof::user(&self.user, role))
             } else {
                 let signature = self.controllers.iter().find_map(|it| proves(&derive(it)));
-                if signature.is_some() && !world.is_controller_client {
+                if signature.is_some() && !verification.is_controller_client {
                     return Err(self.for_controllers_only());
                 }
                 (signature, VerifiedProof::user(&self.user, LoginRole::ControllerOnly))
             };
         let signature = signature.ok_or_else(|| {
-            LoginRejection::without_text(self.failure_reason(world.is_controller_client))
+            LoginRejection::without_text(self.failure_reason(verification.is_controller_client))
         })?;
         Ok((format!("v={}", STANDARD.encode(signature)).into_bytes(), proven))
     }

@@ -250,7 +250,7 @@ fn scram_takes_and_refuses_what_kafka_does() {
 }
 
 #[test]
-fn nobody_learns_who_exists() {
+fn the_scram_challenge_does_not_reveal_which_users_exist() {
     let challenge = |user: &str| {
         let mut line = Line::new(server(&[]));
         line.people = People::default().with("a", ScramHash::Sha256, "pw");

@@ -79,7 +79,7 @@ async fn curl(node: &Node, folder: &TempDir, path: &str, more: &[&str]) -> (u16,
 const TOPIC: &str = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
 
 #[tokio::test]
-async fn whoever_may_by_acls_does_so_by_https() {
+async fn acls_authorize_https_requests() {
     let folder = certificates();
     let node = node(&folder, AUTHORIZED).await;
     let carol = ["-E", "carol.pem"];
@@ -154,7 +154,7 @@ async fn strangers_stay_outside_although_no_acl_is_about_them() {
 }
 
 #[tokio::test]
-async fn without_an_authorizer_whoever_logs_in_writes() {
+async fn without_an_authorizer_every_authenticated_user_may_write() {
     let folder = certificates();
     let node = node(&folder, "").await;
     assert_eq!(curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
@@ -200,7 +200,7 @@ async fn no_listener_takes_writes_where_the_key_forbids_them() {
 
 /// Where no Kafka listener authenticates its clients, Kafka wants them in super.users: that is meant for brokers.
 #[tokio::test]
-async fn brokers_without_names_open_https_to_nobody() {
+async fn an_anonymous_super_user_gives_no_access_over_https() {
     let folder = certificates();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS\n";
@@ -230,7 +230,7 @@ async fn a_new_certificate_is_shown_without_a_restart() {
 }
 
 #[tokio::test]
-async fn whoever_never_agrees_on_tls_has_to_go() {
+async fn an_unfinished_tls_handshake_is_closed_after_its_timeout() {
     let folder = certificates();
     let node = node(&folder, "").await;
     let address = node.http.addresses()[1];

@@ -55,7 +55,7 @@ async fn a_crowd_waits_and_is_served_when_there_is_room() {
 }
 
 #[tokio::test]
-async fn those_who_wait_for_changes_keep_nobody_out() {
+async fn long_polls_do_not_block_new_connections() {
     let node = Node::start().await;
     let next = Client::of(node.address()).await.get("/v1/deltas").await.json()["next"].clone();
     let head = format!("GET /v1/deltas?after={next}&wait=60 HTTP/1.1\r\nHost: y\r\n\r\n");

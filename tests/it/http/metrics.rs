@@ -114,7 +114,7 @@ pub(super) async fn use_a_quota(node: &Node) {
 }
 
 #[tokio::test]
-async fn who_does_not_vote_is_an_observer() {
+async fn a_node_that_is_no_voter_reports_itself_as_an_observer() {
     let node = Node::start().await;
     node.published.send_modify(|now| {
         let quorum = &mut std::sync::Arc::make_mut(now).quorum;

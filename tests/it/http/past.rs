@@ -20,7 +20,7 @@ fn texts(audit: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn who_changed_what_is_told_newest_first() {
+async fn the_audit_lists_changes_with_their_authors_newest_first() {
     let (node, client) = Node::with_client().await;
     for name in ["a", "b", "c"] {
         create(&client, name).await;

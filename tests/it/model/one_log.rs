@@ -8,7 +8,7 @@
 use std::fmt;
 
 use stateright::{Model, Property};
-use yakt::quorum::bootstrap_rule::{Hindrance, VoterState, may_begin};
+use yakt::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 
 use super::{Told, breaks, holds};
 
@@ -155,8 +155,8 @@ impl World {
             _ => VoterState::HasLog,
         });
         let may = match may_begin(&states) {
-            Err(Hindrance::Missing) => !model.keeps(Rule::AllAnswer),
-            Err(Hindrance::HasLog) => {
+            Err(BootstrapObstacle::Missing) => !model.keeps(Rule::AllAnswer),
+            Err(BootstrapObstacle::HasLog) => {
                 let empty = |it: &&Node| it.runs && it.log == 0;
                 !model.keeps(Rule::NoSecond) && self.nodes.iter().filter(empty).count() > NODES / 2
             }

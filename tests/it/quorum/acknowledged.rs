@@ -67,7 +67,7 @@ impl Told {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whoever_dies() {
+fn nothing_acknowledged_is_lost_when_any_node_is_killed() {
     let mut cluster = Cluster::with(3, with_many_snapshots).start_every();
     let mut random = SmallRng::seed_from_u64(7);
     let mut told = Told::default();

@@ -234,7 +234,7 @@ impl Cluster {
     /// Waits until a leader has its quorum.
     pub(super) fn until_in_charge(&mut self, leader: usize) {
         let begun = Instant::now();
-        while !self.node(leader).1.is_in_charge() {
+        while !self.node(leader).1.leads_with_quorum() {
             assert!(begun.elapsed() < PATIENCE, "it is not in charge any more");
             pause();
         }

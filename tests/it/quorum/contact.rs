@@ -38,7 +38,7 @@ fn a_leader_without_its_quorum_is_not_in_charge() {
     while !matches!(runtime.block_on(node.event()), QuorumEvent::OutOfContact { epoch: of } if of == epoch)
     {
     }
-    while cluster.node(leader).1.is_in_charge() {
+    while cluster.node(leader).1.leads_with_quorum() {
         assert!(begun.elapsed() < Duration::from_secs(60), "it believes to be in charge for ever");
         pause();
     }
@@ -55,7 +55,7 @@ fn a_leader_without_its_quorum_is_not_in_charge() {
 
 /// It shall not look like a follower of a quorum that works.
 #[test]
-fn who_survives_alone_names_no_leader() {
+fn a_lone_survivor_names_no_leader() {
     let mut cluster = Cluster::with(3, steady).start_every();
     let (leader, ..) = cluster.leader_after(0);
     let survivor = (leader + 1) % 3;
@@ -67,7 +67,7 @@ fn who_survives_alone_names_no_leader() {
 }
 
 #[test]
-fn a_leader_whose_voters_are_far_away_is_heard_though_nobody_writes() {
+fn an_idle_leader_stays_in_contact_with_distant_voters() {
     let far = |settings: &mut Settings| {
         steady(settings);
         settings.raft_heartbeat_ms = 380;

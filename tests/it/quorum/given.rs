@@ -34,7 +34,7 @@ fn gift(decider: &mut Decider, giver: BrokerId) -> Proposal {
 /// The leader dies before it could tell anybody. The others elect another one to have the record committed, and all
 /// of them say what it would have said; so do they after they were all started again, from a snapshot.
 #[test]
-fn whoever_is_left_speaks_for_the_last_leader_and_nobody_follows_it() {
+fn after_a_quorum_transfer_all_nodes_report_the_last_leader_and_epoch() {
     let mut cluster = Cluster::start_all(3);
     let (giver, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
@@ -54,7 +54,7 @@ fn whoever_is_left_speaks_for_the_last_leader_and_nobody_follows_it() {
         let (runtime, node) = cluster.node(at);
         let now = runtime.block_on(node.until(|now| now.is_transferred()));
         assert_eq!((now.quorum.epoch, now.quorum.leader), (epoch, Some(id)), "node {at}");
-        assert!(!now.quorum.active && !node.is_in_charge());
+        assert!(!now.quorum.active && !node.leads_with_quorum());
         runtime.block_on(node.quorum.take_snapshot()).unwrap();
     }
     (0..3).for_each(|at| cluster.kill(at));

@@ -106,7 +106,7 @@ fn a_leader_that_gave_up_in_vain_still_calls_the_others() {
 
 /// A leader that nobody could follow at once stops all the same, and hands over to nobody.
 #[test]
-fn a_stop_without_anybody_ready_comes_to_an_end() {
+fn a_leader_stops_although_no_successor_is_ready() {
     let mut cluster = Cluster::start_all(3);
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);

@@ -111,7 +111,7 @@ fn an_older_copy_of_a_voter_is_kept_out_after_all_have_stopped() {
 
 /// As one whose leader died when it had taken the old identity out, and not yet let the new one in.
 #[test]
-fn a_wiped_voter_that_nobody_calls_asks_to_be_let_back_in() {
+fn a_wiped_and_removed_voter_asks_to_be_added_again() {
     let mut cluster = Cluster::with(3, steady).start_every();
     let (leader, epoch, image) = cluster.leader_after(0);
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 50));

@@ -43,8 +43,8 @@ impl Node {
     }
 
     /// Whether it leads and may answer brokers.
-    pub(crate) fn is_in_charge(&self) -> bool {
-        self.published.borrow().is_in_charge(self.clock.ticks(), self.fetch_timeout_ms)
+    pub(crate) fn leads_with_quorum(&self) -> bool {
+        self.published.borrow().leads_with_quorum(self.clock.ticks(), self.fetch_timeout_ms)
     }
 
     pub(crate) async fn event(&mut self) -> QuorumEvent {

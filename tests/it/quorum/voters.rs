@@ -110,7 +110,7 @@ fn a_leader_that_took_itself_out_changes_no_voters() {
 
 /// As one that was started with another one's id, and goes on asking.
 #[test]
-fn nobody_takes_the_place_of_one_who_is_there() {
+fn a_running_voter_cannot_be_replaced() {
     const ASKED_FOR: Duration = Duration::from_secs(12);
     let mut cluster = Cluster::with(3, steady).start_every();
     let (leader, ..) = cluster.leader_after(0);
@@ -269,7 +269,7 @@ fn a_learner_that_falls_silent_can_be_taken_out() {
 }
 
 #[test]
-fn a_learner_that_falls_silent_holds_nobody_up_and_becomes_a_voter_when_it_answers() {
+fn a_silent_learner_does_not_block_voter_changes_and_becomes_a_voter_when_it_answers() {
     let (mut cluster, sound) = with_a_silent_learner();
     cluster.start(2);
     cluster.until_voters(0, 2, &Change::Add(sound));

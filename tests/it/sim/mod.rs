@@ -32,7 +32,7 @@ mod trouble;
 mod unmounted;
 mod world;
 
-use yakt::quorum::bootstrap_rule::{Hindrance, may_begin};
+use yakt::quorum::bootstrap_rule::{BootstrapObstacle, may_begin};
 
 use tally::{EXPECTED, Tally};
 use unmounted::Rule;
@@ -105,8 +105,8 @@ fn the_same_seed_gives_the_same_history() {
 #[test]
 fn a_majority_that_forgets_is_noticed() {
     let forgets: [Rule; 2] = [
-        |voters| matches!(may_begin(voters), Ok(()) | Err(Hindrance::Missing)),
-        |voters| matches!(may_begin(voters), Ok(()) | Err(Hindrance::HasLog)),
+        |voters| matches!(may_begin(voters), Ok(()) | Err(BootstrapObstacle::Missing)),
+        |voters| matches!(may_begin(voters), Ok(()) | Err(BootstrapObstacle::HasLog)),
     ];
     for may_begin in forgets {
         let mut seeds = SEEDS;

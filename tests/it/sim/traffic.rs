@@ -53,7 +53,7 @@ impl World {
     pub(super) fn look_into_mailboxes(&mut self, surely: bool) {
         for place in 0..NODES {
             let node = &mut self.nodes[place];
-            let may = node.stopped_until.is_none() && node.core.takes_asks();
+            let may = node.stopped_until.is_none() && node.core.takes_requests();
             if !may || node.mailbox.is_empty() || !(surely || self.random.below(2) == 0) {
                 continue;
             }

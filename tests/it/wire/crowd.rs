@@ -70,8 +70,8 @@ fn announcing_99_mb_costs_nothing_until_it_arrives() {
 }
 
 #[test]
-fn five_thousand_idle_connections_cost_little_and_shut_nobody_out() {
-    if !alone("wire::crowd::five_thousand_idle_connections_cost_little_and_shut_nobody_out") {
+fn five_thousand_idle_connections_cost_little_and_block_no_client() {
+    if !alone("wire::crowd::five_thousand_idle_connections_cost_little_and_block_no_client") {
         return;
     }
     runtime().block_on(async {
@@ -156,7 +156,7 @@ async fn a_silent_connection_is_probed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_sends_no_whole_request_for_long_is_closed() {
+async fn a_client_that_sends_no_complete_request_for_long_is_closed() {
     let settings = Settings { connections_max_idle_ms: 1_500, ..Settings::default() };
     let server = Server::with(settings, leader(3000)).await;
     *server.fakes.hold.lock().unwrap() = true;
@@ -179,7 +179,7 @@ async fn whoever_sends_no_whole_request_for_long_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_never_reads_its_answers_is_closed() {
+async fn a_client_that_never_reads_its_responses_is_closed() {
     let settings = Settings { connections_max_idle_ms: 1_500, ..Settings::default() };
     let server = Server::with(settings, leader(3000)).await;
     let mut lazy = server.connect().await;

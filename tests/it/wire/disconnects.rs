@@ -150,7 +150,7 @@ async fn connections_that_the_controller_closes_or_need_not_watch_are_not_report
 
 /// A new leader knows nothing of the connections that a broker had to the earlier one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_does_not_lead_watches_nobody() {
+async fn a_node_that_does_not_lead_watches_no_broker() {
     let broker = Broker::listening(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     let mut published = server.published.borrow().as_ref().clone();

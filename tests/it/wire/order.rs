@@ -55,7 +55,7 @@ async fn eight_writes_are_decided_together_and_answered_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_used_up_a_mutation_quota_is_answered_and_then_not_heard_for_a_while() {
+async fn a_client_above_its_mutation_quota_is_answered_and_then_muted() {
     const THROTTLE_TIME_MS: i64 = 300;
     let server = Server::with(Settings::default(), leader(3001)).await;
     let answer = CreateTopicsResponse::default().with_throttle_time_ms(THROTTLE_TIME_MS as i32);
@@ -190,7 +190,7 @@ async fn a_client_that_asks_too_much_at_once_is_held_up_not_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_does_not_read_is_held_up_and_harms_nobody() {
+async fn a_client_that_does_not_read_is_paused_and_does_not_affect_others() {
     let server = Server::leading().await;
     let mut lazy = server.connect().await;
     // Some 300 bytes each, a million and a half of them: far more than any buffer takes.
@@ -277,7 +277,7 @@ async fn other_nodes_are_served_until_clients_have_gone() {
 /// A leader whose quorum does not hear it may have been replaced: a broker that it went on answering
 /// would never look for the new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_closes_brokers_and_nobody_else() {
+async fn a_leader_that_is_cut_off_closes_only_connections_of_brokers() {
     let server = Server::leading().await;
     let heartbeat = sample(ApiKey::BrokerHeartbeat, 1);
     let registration = sample(ApiKey::BrokerRegistration, 4);

@@ -63,7 +63,7 @@ async fn only_who_may_act_as_a_broker_speaks_for_others_and_they_are_judged_by_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_not_ask_hears_that_first() {
+async fn an_unauthorized_request_is_refused_before_it_is_forwarded() {
     for leads in [3000, 3001] {
         let nothing = with_rights(leads, &[("somebody", ALTER)]);
         let server = Server::with(judged(), nothing).await;
@@ -84,7 +84,7 @@ async fn who_may_not_ask_hears_that_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_knows_nothing_yet_lets_nobody_in_but_super_users() {
+async fn a_node_without_metadata_serves_only_super_users() {
     for (is_super, closed) in [(false, true), (true, false)] {
         let mut settings = judged();
         settings.allow_everyone_if_no_acl_found = true;

@@ -124,7 +124,7 @@ async fn ask(stream: &mut ConnectionStream, key: i16, version: i16, body: &[u8])
 }
 
 #[tokio::test]
-async fn whoever_proves_who_he_is_gets_in_and_only_controllers_speak_as_such() {
+async fn authenticated_clients_are_served_and_only_controllers_may_send_peer_requests() {
     let locked = Locked::start().await;
     let metrics = &locked.server.metrics;
     let wrong = locked.get_in("alice", "guessed").await.err().unwrap();
@@ -185,7 +185,7 @@ async fn the_controllers_other_password_is_for_their_private_requests_from_voter
 }
 
 #[tokio::test]
-async fn half_open_handshakes_keep_nobody_out() {
+async fn half_open_handshakes_do_not_block_other_clients() {
     let locked = Locked::start().await;
     let mut plain = TcpStream::connect(locked.server.address).await.unwrap();
     plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255]).await.unwrap();

@@ -26,7 +26,7 @@ const PAUSE_EACH: Duration = Duration::from_micros(150);
 /// Longest pause: users should see a change within a tenth of a second.
 const PAUSE_MAX: Duration = Duration::from_millis(75);
 /// Bytes of the log to send at a time.
-const TOLD_BYTES: usize = 16 * 1024;
+const UPDATE_BYTES: usize = 16 * 1024;
 /// Maximum number of texts to keep for one part of the log.
 const TEXTS_MAX: usize = 16;
 
@@ -81,9 +81,9 @@ impl SharedLogReader {
     /// Updates from now on.
     pub(super) fn subscribe(&self, context: &HttpContext) -> news::Receiver<Arc<WatchUpdate>> {
         let begin = || {
-            let (teller, news) =
+            let (update_sender, news) =
                 news::channel(Arc::new(WatchUpdate::from(&*context.published_for_users())));
-            tokio::spawn(self.clone().read_after_commits(context.clone(), teller));
+            tokio::spawn(self.clone().read_after_commits(context.clone(), update_sender));
             news
         };
         self.news.get_or_init(begin).clone()
@@ -93,20 +93,20 @@ impl SharedLogReader {
     async fn read_after_commits(
         self,
         context: HttpContext,
-        teller: news::Sender<Arc<WatchUpdate>>,
+        update_sender: news::Sender<Arc<WatchUpdate>>,
     ) {
         let mut published = context.published.clone();
         // Includes commits from before this task began.
         published.mark_changed();
         while published.changed().await.is_ok() {
-            let listening = teller.receiver_count() - 1;
+            let listening = update_sender.receiver_count() - 1;
             let look = WatchUpdate::from(&*context.published_for_users());
-            let before = teller.borrow().end;
+            let before = update_sender.borrow().end;
             if let Some(log) = look.log.as_ref().filter(|_| listening > 0 && before < look.end) {
                 // The log is read before the streams wake up, so that none of them has to wait.
                 let _ = self.newest.lock().await.read(before, log).await;
             }
-            teller.send_replace(Arc::new(look));
+            update_sender.send_replace(Arc::new(look));
             tokio::time::sleep(pause(listening)).await;
         }
     }
@@ -139,7 +139,7 @@ impl RenderedLogPart {
         }
         log.until_written().await;
         let log = Arc::clone(log);
-        let read = move || log.read_some(from, log.end(), TOLD_BYTES);
+        let read = move || log.read_some(from, log.end(), UPDATE_BYTES);
         let batches = tokio::task::spawn_blocking(read).await??;
         ensure!(!batches.is_empty(), "the log from offset {from} on is not available");
         *self = Self { from, batches, texts: Vec::new() };

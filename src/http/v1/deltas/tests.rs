@@ -10,7 +10,7 @@ use crate::rules::test_cluster::{TestCluster, topic_id};
 
 /// Old deletions are not known any more, so a caller has to begin with the full state.
 #[test]
-fn whoever_begins_with_everything_goes_on_with_differences() {
+fn a_full_page_is_followed_by_incremental_pages() {
     let many: Vec<&[i32]> = vec![&[1]; 20_001];
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("gone", &many);
     fixture.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
@@ -108,7 +108,7 @@ async fn a_commit_does_not_wait_until_changes_are_counted() {
         let span = DeltaPage::of(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1)?;
         Ok((image, span))
     };
-    assert!(first_news(published, look).await.is_ok());
+    assert!(wait_for_changes(published, look).await.is_ok());
 }
 
 #[tokio::test]

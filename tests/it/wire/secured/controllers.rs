@@ -98,7 +98,7 @@ fn votes(node: &Server, voters: &[&Server]) {
 }
 
 #[tokio::test]
-async fn who_has_the_key_of_a_voter_is_a_controller_and_who_has_its_names_is_not() {
+async fn a_controller_is_recognized_by_the_key_of_a_voter_and_not_by_its_names() {
     let authority = Authority::new();
     for name in ["own", "voter", "other", "app"] {
         authority.sign(name, "node");
