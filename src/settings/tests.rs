@@ -75,7 +75,9 @@ fn a_wrong_value_stops_the_start_with_key_value_and_what_is_allowed() {
     refused(
         "yakt.histroy=1",
         "yakt.histroy=1: there is no such key; known are yakt.http.listeners, yakt.http.metrics.listeners, \
-         yakt.http.writes, yakt.http.console, yakt.cluster.name, yakt.crash.detection.enable, yakt.log, \
+         yakt.http.writes, yakt.http.console, yakt.cluster.name, yakt.crash.detection.enable, yakt.moves.max, \
+         yakt.moves.max.per.broker, yakt.moves.disk.max.percent, yakt.moves.broker.timeout.ms, \
+         yakt.moves.sizes, yakt.moves.client.config, yakt.moves.listener.name, yakt.log, \
          yakt.log.format, yakt.history.retention.ms, yakt.history.retention.bytes",
     );
     refused(
