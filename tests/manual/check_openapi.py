@@ -20,7 +20,7 @@ to = 0
 
 # Some of their parameters exclude or need each other.
 [[operations]]
-include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
+include-path = ["/v1/audit", "/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 [[operations]]
