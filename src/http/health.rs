@@ -57,7 +57,11 @@ async fn check(context: &HttpContext) -> Result<(), HttpError> {
     // It is one again soon after the loss of its directory. Until then no other voter may stop.
     let id = context.settings.node_id;
     let is_configured = context.settings.controller_quorum_voters.iter().any(|it| it.0 == id);
-    if is_configured && quorum.voters.iter().all(|it| it.id != id) {
+    // While it reads the log, the voter with its id is the one with the lost directory.
+    let own = context.settings.directory_id;
+    let mut with_its_id = quorum.voters.iter().filter(|it| it.id == id);
+    let is_voter = with_its_id.any(|it| it.directory_id.is_nil() || it.directory_id == own);
+    if is_configured && !is_voter {
         return Err(unready(
             "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
         ));
