@@ -219,7 +219,7 @@ def a_full_data_disk(folder: Path, program: Path) -> None:
     for command in ["run", "doctor"]:
         status, said = run(program, command, file)
         assert status == 1, said
-        holds(f"yakt {command} on a full disk", said, "is full: 0 KiB are left. Make room on it")
+        holds(f"yakt {command} on a full disk", said, "is full: 0 KiB are left. Free space on it")
     must("rm", disk / "most", disk / "rest")
     runs_until(is_well)
 
