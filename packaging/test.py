@@ -149,6 +149,7 @@ def what_prometheus_says(folder, program):
     must(promtool, "check", "rules", folder / "panels.yml")
     node = start(folder / "metrics.log", program, "run", cwd=folder)
     wait("the node", lambda: run(program, "status", "127.0.0.1:9093"), is_well)
+    wait("its HTTP listener", (folder / "metrics.log").read_text, lambda text: "is up." in text)
     page = urllib.request.urlopen("http://127.0.0.1:5012/metrics").read().decode()
     _, said = run(promtool, "check", "metrics", input=page)
     # Programs have asked for this label since the first release.
