@@ -20,8 +20,7 @@ const TABLE_ENDS: &str = "<!-- end of table -->";
 const IN_README: &[(&str, Subject)] = &[
     ("idle.rss", Subject::Apache),
     ("crash.producer", Subject::Apache),
-    ("create.1.cold", Subject::Tuned),
-    ("create.1.p50", Subject::Tuned),
+    ("failover.kill.p90", Subject::Apache),
 ];
 
 /// Stages that are measured together and share a table.
