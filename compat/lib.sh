@@ -17,12 +17,10 @@ compat=$(cd "$(dirname "$0")" && pwd)
 target=$(cd "$compat/.." && pwd)/target/compat
 export CLASSPATH="$target/libs/*:$target/classes"
 python="$target/venv/bin/python"
-# Short runs gain nothing from the optimizing compiler.
-java="java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto -Dlog4j2.configurationFile=$compat/log4j2.properties"
-# Half the work of a start is to load classes, unless they lie ready (archive.sh). To those of other versions that does not
-# apply, which is no news.
+java="java @$compat/java.options -Dlog4j2.configurationFile=$compat/log4j2.properties"
+# Half the work of a start is to load classes, unless they lie ready (archive.sh).
 noting_down=$java
-java="$java -XX:SharedArchiveFile=$target/archive/kafka.jsa -Xlog:cds=off,cds+dynamic=off"
+java="$java -XX:SharedArchiveFile=$target/archive/kafka.jsa"
 export JAVA="$java" PYTHON="$python" COMPAT="$compat" BIN="$target/bin"
 
 processes=""

@@ -180,8 +180,8 @@ def tools(folder: Path) -> Path:
     """A directory with `yakt` and Kafka's tools under the names that its releases give them."""
     target = REPOSITORY / "target" / "compat"
     java = (
-        f"java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto -XX:SharedArchiveFile={target}/archive/kafka.jsa "
-        f"-Xlog:cds=off,cds+dynamic=off -Dlog4j2.configurationFile={REPOSITORY}/compat/log4j2.properties"
+        f"java @{REPOSITORY}/compat/java.options -XX:SharedArchiveFile={target}/archive/kafka.jsa "
+        f"-Dlog4j2.configurationFile={REPOSITORY}/compat/log4j2.properties"
     )
     place = folder / "bin"
     place.mkdir()

@@ -9,7 +9,7 @@ rm -f /tmp/yakt.state
 sed 's/io.strimzi.kafka.KubernetesSecretConfigProvider/org.apache.kafka.common.config.provider.DirectoryConfigProvider/
   s/\${strimzisecrets:/&\/run\/kafka-secrets\//; s/:\*\.crt}/:all}/' custom-config/server.config >/tmp/strimzi.properties
 directory=$(sed -n 's/^metadata\.log\.dir=//p' /tmp/strimzi.properties)
-java=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx512m -XX:SharedArchiveFile=/run/compat/archive/kafka.jsa
+java=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx512m -XX:SharedArchiveFile=/run/compat/archive/kafka.jsa
   -Xlog:cds=off,cds+dynamic=off -Dlog4j2.configurationFile=custom-config/log4j2.properties -cp 'libs/*:/run/compat/classes')
 # It would leave a formatted directory as it is, after the seconds that a JVM takes.
 if [ ! -f "$directory/meta.properties" ]; then
