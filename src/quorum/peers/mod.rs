@@ -1,5 +1,6 @@
 //! Connections between controllers: identity checks, requests, replication, forwarding to the leader.
 
+mod commit_linger;
 pub(super) mod configured_addresses;
 pub(super) mod connect;
 pub(super) mod connection_pool;

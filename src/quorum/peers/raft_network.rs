@@ -27,6 +27,7 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use super::commit_linger;
 use super::connect::CONNECT_WITHIN;
 use super::connection_pool::ConnectionPool;
 use super::identity_check::PeerIdentities;
@@ -102,7 +103,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             );
             self.reach.failed(self.target, &why);
         }
-        let session = AppendStream::new(self, input, within);
+        let session = AppendStream::new(self, commit_linger::with_linger(input), within);
         let answers = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
             match session.next().await {
