@@ -3,9 +3,12 @@
 //! The kernel closes the connections and listeners of a process that ends. So each voter keeps an idle connection to
 //! its leader. If that is closed and a new one is refused, the voter ends the leader's lease and asks for pre-votes.
 //!
-//! The other voters grant a pre-vote only if they have ended the lease, too. So a majority must have seen the refusal,
-//! and a firewall in front of one voter causes no election. The election itself is openraft's ordinary one. Nothing
-//! but the time of an election depends on the lease: barriers ask a majority, and do not read the clock.
+//! The other voters grant a pre-vote only if they have ended the lease, too, so a firewall in front of one voter causes
+//! no election. The election itself is openraft's ordinary one. Nothing but the time of an election depends on the
+//! lease: barriers ask a majority, and do not read the clock.
+//!
+//! openraft does not renew an ended lease within a term. So a voter that was refused by a living leader grants
+//! pre-votes until the term ends, and a second voter that loses contact can then replace that leader.
 //!
 //! A paused process, a lost network and a host without power refuse nothing. They wait for the election timeout.
 
@@ -56,11 +59,14 @@ impl LeaderWatch {
                 anyhow::Ok(())
             };
             let watching = async {
-                if vote.committed && vote.leader_id.voted_for != self.identities.me().node {
+                if !vote.committed || vote.leader_id.voted_for == self.identities.me().node {
+                    return pending().await;
+                }
+                // Only a new vote ends this, since the leader may accept connections again.
+                loop {
                     self.wait_for_crash(vote.leader_id.voted_for).await;
                     self.replace_leader(vote).await?;
                 }
-                pending().await
             };
             let outcome = tokio::select! {
                 outcome = next_vote => outcome,
@@ -86,7 +92,7 @@ impl LeaderWatch {
                         pause = RECONNECT_PAUSE_MIN;
                     }
                 }
-                Err(error) if has_accepted && is_refusal(&error) => return,
+                Err(error) if has_accepted && is_connection_refused(&error) => return,
                 Err(_) => {}
             }
             sleep(pause).await;
@@ -138,7 +144,7 @@ impl LeaderWatch {
 }
 
 /// Whether the host has answered that nothing listens at the port.
-fn is_refusal(error: &anyhow::Error) -> bool {
+fn is_connection_refused(error: &anyhow::Error) -> bool {
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
     causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
 }
