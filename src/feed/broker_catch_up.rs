@@ -23,14 +23,23 @@ use crate::time_and_random::Ticks;
 /// A broker that has not asked for its snapshot for this long has got it, or has stopped.
 const WAITING_MS_MAX: i64 = 5_000;
 
-/// Whether this is a registered broker that may not have acted on any metadata yet. Versions of Fetch before 18 do not
+/// Whether a broker has or had this id. A broker fetches before it registers, and keeps its replicas when it is
+/// unregistered.
+pub(super) fn is_broker(image: &Image, id: BrokerId) -> bool {
+    image.broker(id).is_some() || (id.0 >= 0 && image.closed_brokers().any(|(_, it)| it.id == id))
+}
+
+/// Whether this is a broker that may not have acted on any metadata yet. Versions of Fetch before 18 do not
 /// send the high watermark. A running broker is not harmed by the delay while it is fenced.
 pub(super) fn may_be_starting(
     image: &Image,
     broker: BrokerId,
     high_watermark: Option<Offset>,
 ) -> bool {
-    image.broker(broker).is_some_and(|it| it.fenced || high_watermark.is_some_and(|it| it < 0))
+    match image.broker(broker) {
+        Some(it) => it.fenced || high_watermark.is_some_and(|it| it < 0),
+        None => is_broker(image, broker),
+    }
 }
 
 /// Whether the records from `offset` on may delete a topic and restore it with a replica on this broker. If the

@@ -175,7 +175,7 @@ pub fn decide(
         );
     }
     let offset = partition.fetch_offset;
-    let is_broker = published.image.broker(asker).is_some();
+    let is_broker = broker_catch_up::is_broker(&published.image, asker);
     match position(published, offset, partition.last_fetched_epoch) {
         Position::Snapshot(_) if is_broker => {
             current_snapshot(asker, asked.awaited_snapshot_end, answer, wait_ms)

@@ -12,7 +12,7 @@ use crate::feed::metadata_log::tests::batch;
 use crate::feed::testing::{CLUSTER, leader, with_snapshots};
 use crate::ids::METADATA_TOPIC_ID;
 use crate::image::changes_since::TOMBSTONES_MAX;
-use crate::records::{NoOpRecord, RemoveTopicRecord};
+use crate::records::{NoOpRecord, RemoveTopicRecord, UnregisterBrokerRecord};
 use crate::rules::test_cluster::{TestCluster, topic_id};
 use crate::time_and_random::ManualClock;
 
@@ -122,6 +122,17 @@ async fn a_broker_gets_no_snapshot_after_which_its_replicas_have_changed() {
     leader.publish(&cluster, &[old, awaited]);
     assert_eq!(leader.fetch(2, 1, -1).await, format!("snapshot {awaited}"));
     assert_eq!(leader.fetch(1, 1, -1).await, "nothing");
+}
+
+#[tokio::test]
+async fn a_broker_that_was_unregistered_is_protected_before_it_registers_again() {
+    let mut cluster = cluster();
+    let broker_epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
+    cluster.write([UnregisterBrokerRecord { broker_id: BrokerId(2), broker_epoch }]);
+    let old = end(&cluster);
+    let cluster = idle(delete(cluster, "t"));
+    assert_eq!(Leader::of(&cluster, &[]).fetch(2, old, 1).await, "records");
+    assert_eq!(Leader::of(&cluster, &[old]).fetch(2, 1, -1).await, "nothing");
 }
 
 #[tokio::test]
