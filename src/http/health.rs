@@ -54,23 +54,27 @@ async fn check(context: &HttpContext) -> Result<(), HttpError> {
     if quorum.leader.is_none() {
         return Err(unready("No leader is known.".to_owned()));
     }
-    // It is one again soon after the loss of its directory. Until then no other voter may stop.
-    let id = context.settings.node_id;
-    let is_configured = context.settings.controller_quorum_voters.iter().any(|it| it.0 == id);
-    // While it reads the log, the voter with its id is the one with the lost directory.
-    let own = context.settings.directory_id;
-    let mut with_its_id = quorum.voters.iter().filter(|it| it.id == id);
-    let is_voter = with_its_id.any(|it| it.directory_id.is_nil() || it.directory_id == own);
-    if is_configured && !is_voter {
-        return Err(unready(
-            "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
-        ));
-    }
     let fetch_timeout_ms = context.settings.controller_quorum_fetch_timeout_ms;
     if quorum.leads() && !now.leads_with_quorum(context.clock.ticks(), fetch_timeout_ms) {
         return Err(unready(
             "This node leads, but a majority of the voters does not respond.".to_owned(),
         ));
     }
-    context.check_ready().await
+    context.check_ready().await?;
+    // Only the state after catching up has the current voters. No other voter may stop while this one is missing.
+    if is_missing_voter(context) {
+        return Err(unready(
+            "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+/// Whether this node is a configured voter, but the voter set lacks it or has its lost directory.
+fn is_missing_voter(context: &HttpContext) -> bool {
+    let (id, own) = (context.settings.node_id, context.settings.directory_id);
+    let now = context.now();
+    let mut with_its_id = now.quorum.voters.iter().filter(|it| it.id == id);
+    context.settings.controller_quorum_voters.iter().any(|it| it.0 == id)
+        && !with_its_id.any(|it| it.directory_id.is_nil() || it.directory_id == own)
 }

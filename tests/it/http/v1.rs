@@ -313,6 +313,23 @@ async fn a_snapshot_says_where_it_ends() {
 }
 
 #[tokio::test]
+async fn a_configured_voter_is_unready_while_the_voters_have_its_lost_directory() {
+    let node =
+        Node::with(|it| it.controller_quorum_voters = vec![(it.node_id, "h".to_owned(), 1)]).await;
+    let client = Client::of(node.address()).await;
+    for (directory_id, status) in
+        [(Uuid::from_u128(99), 503), (node.context.settings.directory_id, 200)]
+    {
+        node.published.send_modify(|now| {
+            Arc::make_mut(&mut Arc::make_mut(now).quorum.voters)[0].directory_id = directory_id;
+        });
+        let answer = client.get("/readyz").await;
+        assert_eq!(answer.status, status, "{answer:?}");
+        assert_eq!(answer.body.contains("not a voter"), status == 503);
+    }
+}
+
+#[tokio::test]
 async fn a_broker_that_knows_more_makes_the_quorum_unready() {
     let (node, client) = Node::with_client().await;
     assert_eq!(client.get("/readyz").await.status, 200);
