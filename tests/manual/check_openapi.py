@@ -18,9 +18,14 @@ at = 0
 from = 0
 to = 0
 
+# `fold` needs this order.
+[[operations]]
+include-path = "/v1/audit"
+parameters = { order = "desc" }
+
 # Some of their parameters exclude or need each other.
 [[operations]]
-include-path = ["/v1/audit", "/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
+include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 [[operations]]

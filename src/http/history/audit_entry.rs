@@ -55,7 +55,7 @@ pub(crate) struct EntryJson {
 
 impl EntryJson {
     /// Whether a batch of this time may belong to the same event, and come before this entry.
-    pub(super) fn may_begin_at(&self, time: Millis) -> bool {
+    pub(super) fn may_fold_batch_at(&self, time: Millis) -> bool {
         let began = self.began.map_or(self.time, |it| it.time);
         let is_event = |it: &ChangeDescription| it.action.starts_with("broker.") || is_election(it);
         self.effects.is_some()
@@ -66,9 +66,10 @@ impl EntryJson {
     /// Takes in the entry before this one, if that is a part of the same event: the controller changes the partitions
     /// of a broker in several batches, and the broker in the last one. Returns any other entry.
     pub(super) fn fold(&mut self, older: Self) -> Option<Self> {
-        let is_part = self.may_begin_at(older.time)
+        let is_part = self.may_fold_batch_at(older.time)
             && older.records >= SLICE_RECORDS_MIN
             && older.changes.iter().all(is_election)
+            && (older.epoch, &older.host) == (self.epoch, &self.host)
             && (&older.principal, &older.client_id, &older.api, older.because)
                 == (&self.principal, &self.client_id, &self.api, self.because);
         let Some(effects) = self.effects.as_mut().filter(|_| is_part) else { return Some(older) };

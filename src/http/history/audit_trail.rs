@@ -85,7 +85,7 @@ struct AuditRange {
     from: Offset,
     to: Offset,
     limit: usize,
-    is_rising: bool,
+    is_ascending: bool,
     folds: bool,
 }
 
@@ -110,12 +110,12 @@ pub(crate) async fn audit(
         text.map(|text| parse_offset_or_time_parameter(name, &text, now)).transpose()
     };
     let (from, to) = (read("from", from)?, read("to", to)?);
-    let is_rising = match order.as_deref() {
+    let is_ascending = match order.as_deref() {
         None | Some("desc") => false,
         Some("asc") => true,
         Some(_) => return Err(HttpError::bad("order must be asc or desc.")),
     };
-    if folds && is_rising {
+    if folds && is_ascending {
         return Err(HttpError::bad("fold works only with order=desc."));
     }
     let limit = match limit.as_deref().map(str::parse) {
@@ -130,7 +130,7 @@ pub(crate) async fn audit(
         let from = log.offset_of(from.unwrap_or_else(|| OffsetOrTime::Offset(log.first())))?;
         let to = log.offset_of(to.unwrap_or_else(|| OffsetOrTime::Offset(log.end())))?;
         let found =
-            search_log(&log, &index, AuditRange { from, to, limit, is_rising, folds }, &filter);
+            search_log(&log, &index, AuditRange { from, to, limit, is_ascending, folds }, &filter);
         anyhow::Ok((found?, log))
     };
     let answer = tokio::task::spawn_blocking(look).await.map_err(anyhow::Error::from).flatten();
@@ -158,11 +158,11 @@ fn search_log(
     span: AuditRange,
     filter: &ChangeFilter,
 ) -> anyhow::Result<AuditJson> {
-    let AuditRange { mut from, mut to, limit, is_rising, folds } = span;
+    let AuditRange { mut from, mut to, limit, is_ascending, folds } = span;
     let (mut entries, oldest) = (Vec::<EntryJson>::new(), log.first());
     let (mut budget, newest) = (ReadBudget::default(), to);
     'search: while from < to && budget.is_left() {
-        let batches = if is_rising {
+        let batches = if is_ascending {
             if let Some(part) = index.known_part(log, from).filter(|it| !it.may_match(filter)) {
                 from = part.to;
                 continue;
@@ -190,12 +190,12 @@ fn search_log(
         budget.spend_search();
         for logged in &batches {
             let is_full = entries.len() >= limit;
-            let is_open = |last: &EntryJson| folds && last.may_begin_at(logged.batch.time());
+            let is_open = |last: &EntryJson| folds && last.may_fold_batch_at(logged.batch.time());
             if is_full && !entries.last().is_some_and(is_open) {
                 break 'search;
             }
             let mut found = log.entries(logged, filter)?;
-            if !is_rising {
+            if !is_ascending {
                 found.reverse();
             }
             for (nth, entry) in found.into_iter().enumerate() {
@@ -208,13 +208,13 @@ fn search_log(
                 }
                 entries.extend(rest);
             }
-            if is_rising {
+            if is_ascending {
                 from = logged.batch.next_offset()
             } else {
                 to = logged.batch.base_offset()
             }
         }
     }
-    let next = (from < to).then_some(if is_rising { from } else { to });
+    let next = (from < to).then_some(if is_ascending { from } else { to });
     Ok(AuditJson { entries, next, oldest })
 }
