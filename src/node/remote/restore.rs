@@ -25,6 +25,7 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::{Image, PartitionView, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use crate::rules::moves::ConfigsWithoutMoves;
+use crate::rules::reassignment;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
 const AT_ONCE_MAX: usize = 5_000;
@@ -145,7 +146,8 @@ impl RestorePlan {
                 false => deleted.remaining_records(now, partition),
             };
             let is_active = |id: &BrokerId| now.broker(*id).is_some_and(|it| it.is_active());
-            let mut replicas = partition.replicas().to_vec();
+            // During a reassignment the list has both the old and the new replicas.
+            let mut replicas = reassignment::without(&partition.replicas(), partition.removing());
             let mut records_at = Vec::new();
             match remaining {
                 RemainingRecords::Nowhere => replicas.retain(is_active),
@@ -328,6 +330,7 @@ fn text(text: &str) -> StrBytes {
 mod tests {
     use super::*;
     use crate::records::RemoveTopicRecord;
+    use crate::rules::leader_eligibility::LeaderEligibility;
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     #[test]
@@ -363,5 +366,24 @@ mod tests {
         assert!(plan(&named("kept")).expect("there").is_empty());
         let said = plan(&named("other")).expect_err("unknown").to_string();
         assert_eq!(said, "the backup has no topic other");
+    }
+
+    #[test]
+    fn a_partition_that_was_being_reassigned_keeps_its_replication_factor() {
+        let mut cluster = TestCluster::new().brokers(3).topic("t", &[&[1, 2]]);
+        let partition = cluster.image.partition(topic_id("t"), 0).unwrap();
+        let move_to = |it| {
+            LeaderEligibility::of(&cluster.ctx(0)).reassign(
+                partition.topic(),
+                &partition.to_owned(),
+                it,
+            )
+        };
+        let record = move_to(&[BrokerId(3), BrokerId(2)]).unwrap();
+        cluster.write([record]);
+        let then = cluster.image.clone();
+        cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]);
+        let plan = RestorePlan::plan(&then, &cluster.image, &RestoreSelection::default()).unwrap();
+        assert_eq!(plan.topics[0].partitions[0].replicas, [3, 2]);
     }
 }
