@@ -1,8 +1,8 @@
 //! Time and memory of plans for 1,000 brokers and a million partitions with three replicas, and of one round.
 //!
 //! `cargo bench --bench planner` runs each case in a process of its own. Memory is the peak of resident memory beyond
-//! the image and the sizes. It fails if a plan takes more than 2 s or 100 MB. A number as argument after `--` is another
-//! number of partitions.
+//! the image and the sizes. It fails if a plan takes more than 2 s or 100 MB, or a round more than 100 ms of the
+//! controller. A number as argument after `--` is another number of partitions.
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 
@@ -30,6 +30,7 @@ const RACKS: usize = 3;
 const PARTITIONS_PER_TOPIC: usize = 100;
 const SECONDS_MAX: f64 = 2.0;
 const MEGABYTES_MAX: f64 = 100.0;
+const ROUND_MS_MAX: f64 = 100.0;
 
 /// A name, the number of empty brokers, and the number of decommissioned ones; without those it is a rebalance.
 const CASES: [(&str, usize, i32); 4] = [
@@ -101,14 +102,16 @@ fn measure(partitions: usize, (name, empty, leaving): (&str, usize, i32)) -> Exi
         ticks: Ticks(0),
         random: &random(),
     });
+    let decided_ms = start.elapsed().as_secs_f64() * 1e3;
     println!(
         "{name}: {} moves planned in {seconds:.2} s and {megabytes:.0} MB; a round takes {scheduled_ms:.1} ms beside the \
-         controller, and {:.2} ms in it for {} records",
+         controller, and {decided_ms:.2} ms in it for {} records",
         plan.moves.len(),
-        start.elapsed().as_secs_f64() * 1e3,
         decision.records.len()
     );
-    ExitCode::from(u8::from(seconds > SECONDS_MAX || megabytes > MEGABYTES_MAX))
+    ExitCode::from(u8::from(
+        seconds > SECONDS_MAX || megabytes > MEGABYTES_MAX || decided_ms > ROUND_MS_MAX,
+    ))
 }
 
 /// Each partition has one replica in each rack, on random brokers among the first `used`.

@@ -13,20 +13,24 @@ def check_limits(cluster: MovesCluster) -> bool:
     return True
 
 
+def moving(cluster: MovesCluster) -> set[tuple[str, int]]:
+    return {(it["topic"], it["partition"]) for it in cluster.await_copies()}
+
+
 def controllers_die(cluster: MovesCluster) -> None:
     cluster.command("decommission", "5", "--throttle", "100kB", "--yes")
     for _ in range(3):
-        running = cluster.await_copies()
+        running = moving(cluster)
         leader = cluster.controllers[cluster.leading()]
         leader.kill()
-        until("other moves run", lambda: check_limits(cluster) and cluster.await_copies() != running)  # noqa: B023
+        until("other moves run", lambda: check_limits(cluster) and moving(cluster) - running)  # noqa: B023
         leader.start()
     say("the active controller was killed three times; the limits were kept")
 
 
 def brokers_restart(cluster: MovesCluster) -> None:
-    cluster.command("moves", "--throttle", "30kB")
-    for id in (1, 2, 3, 4, 5):
+    cluster.command("moves", "--throttle", "10kB")
+    for id in (5, 4, 3, 2, 1):
         cluster.brokers[id].terminate()
         assert not cluster.partitions("state=under_min_isr&topic=account"), id
         cluster.brokers[id].start()
@@ -40,7 +44,7 @@ def brokers_restart(cluster: MovesCluster) -> None:
 
 
 def brokers_die(cluster: MovesCluster) -> None:
-    cluster.fill("single", [[1]], 2 * MB)
+    cluster.fill("single", [[1]], 10 * MB)
     cluster.command("decommission", "1", "--throttle", "10kB", "--yes")
     until("broker 5 gets a copy", lambda: any(5 in it["to"] for it in cluster.await_copies()))
     cluster.brokers[5].kill()
@@ -60,7 +64,7 @@ def main() -> None:
     with MovesCluster("faults", controllers=3, brokers=5) as cluster:
         cluster.add_controllers(release="4.0", yakt_moves_broker_timeout_ms=40_000, yakt_moves_max_per_broker=2)
         cluster.start_brokers({1: "4.0", 2: "4.1", 3: "4.2", 4: "4.3", 5: None})
-        cluster.fill("large", spread([1, 2, 3, 4, 5], 30, 3), MB)
+        cluster.fill("large", spread([1, 2, 3, 4, 5], 90, 3), MB)
         clients.create_topic_at(cluster.servers(), "account", spread([1, 2, 3, 4, 5], 5, 3))
         account = clients.Account(cluster.servers(), "account")
         controllers_die(cluster)

@@ -86,6 +86,8 @@ def backup_and_deletion(cluster: ToolsCluster) -> None:
     cluster.await_state("idle")
     cluster.yakt("restore", cluster.at_controllers, "--from", kept, "--topics", "--configs", "--yes")
     say(f"a backup from the middle of the move is restored: {cluster.await_state('idle')['state']}")
+    factors = {len(replicas) for (topic, _), replicas in cluster.replicas().items() if topic == "large"}
+    say(f"  its replication factor: {factors}")
     cluster.check_no_throttle()
 
 

@@ -58,6 +58,8 @@ impl LoadBand {
 /// Plans a whole rebalance.
 pub(super) fn balance(model: &mut ClusterModel<'_>) {
     spread_over_racks(model);
+    // A full broker keeps the lowest load, and would be tried for every replica.
+    let space_min = model.mean_bytes().max(1);
     for _ in 0..PASSES_MAX {
         // Replicas first: taken from all topics, they bring most of the bytes along. Brokers below the band come
         // first, because a move from above the band to one of them corrects two brokers.
@@ -66,7 +68,7 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
         let has_moved = steps
             .as_flattened()
             .iter()
-            .map(|(measure, fills)| even_out_replicas(model, *measure, *fills));
+            .map(|(measure, fills)| even_out_replicas(model, *measure, *fills, space_min));
         if has_moved.filter(|it| *it).count() == 0 {
             break;
         }
@@ -138,7 +140,8 @@ fn spread_over_racks(model: &mut ClusterModel<'_>) {
 fn rack_repair(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
     let crowding = |it: u32| model.others_in_rack(partition, it, model.broker(it).rack);
     let racked = model.replicas(partition).iter().copied().filter(|it| model.broker(*it).has_rack);
-    let from = racked.max_by_key(|it| (crowding(*it), model.load(*it, Measure::Replicas)))?;
+    let crowded = racked.filter(|it| crowding(*it) > 0);
+    let from = crowded.max_by_key(|it| (crowding(*it), model.load(*it, Measure::Replicas)))?;
     let mut levels = 0..if model.partition(partition).is_movable { crowding(from) } else { 0 };
     let to = levels.find_map(|level| {
         let is_allowed = |rack| model.others_in_rack(partition, from, rack) == level;
@@ -149,11 +152,15 @@ fn rack_repair(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
 
 /// One pass for the number of replicas or for bytes. If it `fills`, only brokers below the band get
 /// replicas. Returns whether anything moved.
-fn even_out_replicas(model: &mut ClusterModel<'_>, measure: Measure, fills: bool) -> bool {
+fn even_out_replicas(
+    model: &mut ClusterModel<'_>,
+    measure: Measure,
+    fills: bool,
+    space_min: u64,
+) -> bool {
     let (band, bytes_band) = (LoadBand::of(model, measure), LoadBand::of(model, Measure::Bytes));
     let band = if fills { LoadBand { high: u64::MAX, ..band } } else { band };
-    // A full broker keeps the lowest load, and would be tried for every replica.
-    model.rank_by(measure, model.mean_bytes().max(1));
+    model.rank_by(measure, space_min);
     let mut has_moved = false;
     each_offer(model, measure, band, |model, partition, from| {
         let bytes = model.partition(partition).bytes;
@@ -183,8 +190,12 @@ fn each_offer(
     let mut sources: BinaryHeap<(u64, u32, usize)> =
         model.destinations().map(|it| (model.load(it, measure), it, 0)).collect();
     while let Some((load, from, mut next)) = sources.pop() {
-        if model.lowest_load().is_none_or(|lowest| lowest >= band.limit(load, 1)) {
+        let takes_none = |lowest: Option<u64>| lowest.is_none_or(|it| it >= band.limit(load, 1));
+        if takes_none(model.lowest_load()) {
             return;
+        }
+        if measure != Measure::Leaders && takes_none(model.lowest_reachable_load(from)) {
+            continue;
         }
         if next == 0 {
             alternate_topics(model, from);

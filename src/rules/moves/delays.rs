@@ -3,12 +3,14 @@
 //! A move never shrinks the ISR: it replaces replicas one for one, and an old one leaves only when the new one is in
 //! sync. But a copy competes with replicas that catch up, so a partition that lacks replicas is moved only if that does
 //! not delay its recovery.
+//!
+//! A broker requires `min.insync.replicas` in-sync replicas, or all if the partition has fewer. New replicas count from
+//! the start of their copy, so a move stops the writes to a partition whose replication factor is below that minimum.
 
 use super::name_of;
 use super::planner::PlannedMove;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::{Image, Partition, PartitionView};
-use crate::rules::ReadContext;
 use crate::rules::configs::{ConfigLayers, overrides};
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
@@ -18,16 +20,18 @@ use crate::rules::new_partitions::has_uncordoned_dirs;
 pub(super) enum MoveDelay {
     NoLeader,
     NoSpace(BrokerId),
+    StopsWrites,
     UnderMinIsr,
     CatchingUp(BrokerId),
     DestinationUnavailable(BrokerId),
     SizesUnknown(BrokerId),
+    SpaceReserved(BrokerId),
 }
 
 impl MoveDelay {
     /// Whether only an operator can end it.
     pub(super) fn blocks(self) -> bool {
-        matches!(self, Self::NoLeader | Self::NoSpace(_))
+        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites)
     }
 
     /// The reason, for this partition.
@@ -43,6 +47,14 @@ impl MoveDelay {
                 "{name} does not fit on the fullest disk of broker {} within yakt.moves.disk.max.percent",
                 it.0
             ),
+            Self::StopsWrites => format!(
+                "{name} has fewer replicas than min.insync.replicas, so it would reject writes with acks=all \
+                 during the copy. Set min.insync.replicas={} for its topic",
+                partition.replica_count()
+            ),
+            Self::SpaceReserved(it) => {
+                format!("{name} does not fit on broker {} beside the running copies", it.0)
+            }
             Self::UnderMinIsr => {
                 format!("{name} has fewer in-sync replicas than min.insync.replicas")
             }
@@ -61,11 +73,11 @@ impl MoveDelay {
 
 /// Checks what the metadata says about the start of a move.
 pub(super) fn check_start(
-    view: &ReadContext<'_>,
+    image: &Image,
+    layers: &ConfigLayers<'_>,
     partition: PartitionView<'_>,
     planned: &PlannedMove,
 ) -> Result<(), MoveDelay> {
-    let image = view.image;
     if partition.leader().is_none() {
         return Err(MoveDelay::NoLeader);
     }
@@ -73,16 +85,25 @@ pub(super) fn check_start(
     if let Some(broker) = planned.adding().find(|broker| !accepts(*broker)) {
         return Err(MoveDelay::DestinationUnavailable(broker));
     }
+    let min_isr = min_isr(image, layers, partition.topic_name());
+    if planned.copies() && partition.replica_count() < min_isr && !partition.is_under_replicated() {
+        return Err(MoveDelay::StopsWrites);
+    }
     // A move that replaces a replica outside the ISR adds a member to it.
     if !partition.is_under_replicated() || planned.removing().any(|it| !partition.is_in_sync(it)) {
         return Ok(());
     }
-    let overrides = overrides(image, &ConfigResource::topic(partition.topic_name()));
-    if (partition.isr().len() as i32) < ConfigLayers::of(view).min_insync_replicas(&overrides) {
+    if partition.isr_count() < min_isr {
         return Err(MoveDelay::UnderMinIsr);
     }
     recovering_replica(image, &partition.to_owned())
         .map_or(Ok(()), |it| Err(MoveDelay::CatchingUp(it)))
+}
+
+/// `min.insync.replicas` of a topic.
+pub(super) fn min_isr(image: &Image, layers: &ConfigLayers<'_>, topic: &str) -> usize {
+    let overrides = overrides(image, &ConfigResource::topic(topic));
+    usize::try_from(layers.min_insync_replicas(&overrides)).unwrap_or(0)
 }
 
 /// An old replica that is out of sync although its broker and its directory work.

@@ -71,6 +71,11 @@ impl MoveIntent {
         self.decommissions.contains_key(&broker)
     }
 
+    /// Whether this topic is being rebalanced.
+    pub fn rebalances(&self, topic: &str) -> bool {
+        self.rebalance.as_ref().is_some_and(|it| it.is_empty() || it.contains(topic))
+    }
+
     /// Whether a broker that is being decommissioned still has replicas. A rebalance waits for that.
     pub fn is_emptying(&self, image: &Image) -> bool {
         self.decommissions.keys().any(|broker| image.replica_count(*broker) > 0)

@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hashbrown::HashMap;
+use rustc_hash::FxBuildHasher;
+
 use super::sizes::FreeSpace;
 use super::{MoveContext, PartitionKey, key_of};
 use crate::ids::{BrokerId, PartitionIndex};
@@ -28,6 +31,8 @@ pub(super) struct ModelBroker {
     pub(super) accepts: bool,
     /// What is left after all planned copies. Replicas that leave free nothing, because brokers delete them later.
     pub(super) space: FreeSpace,
+    /// Whether each of its partitions has one replica in every rack, so that none can move to another rack.
+    is_rack_bound: bool,
     loads: [u64; 3],
     /// The partitions that it has or has had in this model.
     pub(super) partitions: Vec<u32>,
@@ -50,7 +55,9 @@ pub(super) struct ClusterModel<'a> {
     pub(super) partitions: Vec<ModelPartition>,
     topics: Vec<TopicView<'a>>,
     replicas: Vec<u32>,
-    positions: BTreeMap<BrokerId, u32>,
+    positions: HashMap<BrokerId, u32, FxBuildHasher>,
+    /// The number of racks with a destination.
+    rack_count: usize,
     ranking: Ranking,
 }
 
@@ -70,14 +77,15 @@ impl<'a> ClusterModel<'a> {
     pub(super) fn of(
         ctx: &MoveContext<'a>,
         topics: impl Iterator<Item = TopicView<'a>>,
-        is_movable: impl Fn(PartitionView<'a>) -> bool,
+        mut is_movable: impl FnMut(PartitionView<'a>) -> bool,
     ) -> Self {
         let mut model = Self::of_brokers(ctx);
         for topic in topics {
             model.topics.push(topic);
+            let bytes = ctx.sizes.of_topic(topic.id());
             for partition in topic.partitions() {
                 let is_movable = !partition.is_reassigning() && is_movable(partition);
-                model.add_partition(partition, ctx.sizes.bytes(key_of(partition)), is_movable);
+                model.add_partition(partition, bytes(partition.index()), is_movable);
             }
         }
         for partition in ctx.view.image.reassigning() {
@@ -104,7 +112,8 @@ impl<'a> ClusterModel<'a> {
             replicas: Vec::with_capacity(
                 image.brokers().map(|it| image.replica_count(it.id)).sum(),
             ),
-            positions: BTreeMap::new(),
+            positions: HashMap::default(),
+            rack_count: 0,
             ranking,
         };
         let mut racks = BTreeMap::new();
@@ -122,6 +131,8 @@ impl<'a> ClusterModel<'a> {
             broker.space = ctx.sizes.free_space(id, percent).unwrap_or(broker.space);
             broker.partitions.reserve(image.replica_count(id));
         }
+        let racks: BTreeSet<_> = model.destinations().map(|it| model.broker(it).rack).collect();
+        model.rack_count = racks.len();
         model
     }
 
@@ -143,6 +154,34 @@ impl<'a> ClusterModel<'a> {
             is_movable,
             is_changed: false,
         });
+        if !self.is_once_in_every_rack(partition) {
+            for broker in &self.replicas[first..] {
+                self.brokers[*broker as usize].is_rack_bound = false;
+            }
+        }
+    }
+
+    fn is_once_in_every_rack(&self, partition: u32) -> bool {
+        let is_alone = |it: &u32| {
+            let broker = self.broker(*it);
+            broker.accepts && self.others_in_rack(partition, *it, broker.rack) == 0
+        };
+        let replicas = self.replicas(partition);
+        replicas.len() == self.rack_count && replicas.iter().all(is_alone)
+    }
+
+    /// Keeps all partitions where they are that have a replica on one of these brokers.
+    pub(super) fn pin_partitions_on(&mut self, is_pinned: impl Fn(BrokerId) -> bool) {
+        let pinned = self.brokers.iter().filter(|it| is_pinned(it.id));
+        for partition in pinned.flat_map(|it| &it.partitions) {
+            self.partitions[*partition as usize].is_movable = false;
+        }
+    }
+
+    /// Makes these brokers the last choice in their racks.
+    pub(super) fn avoid(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
+        let avoided = self.brokers.iter_mut().filter(|it| is_avoided(it.id));
+        avoided.for_each(|it| it.add([u64::MAX / 2; 3]));
     }
 
     /// The position of a broker. One that is not registered is added, in a rack of its own.
@@ -154,6 +193,7 @@ impl<'a> ClusterModel<'a> {
                 has_rack: false,
                 accepts: false,
                 space: FreeSpace { at_once: u64::MAX, in_all: u64::MAX },
+                is_rack_bound: true,
                 loads: [0; 3],
                 partitions: Vec::new(),
             });
@@ -229,6 +269,14 @@ impl<'a> ClusterModel<'a> {
         self.ranking.heads.first().map(|(load, _)| *load)
     }
 
+    /// The lowest load among the destinations that the replicas of this broker can reach.
+    pub(super) fn lowest_reachable_load(&self, from: u32) -> Option<u64> {
+        match self.broker(from) {
+            it if it.is_rack_bound => self.ranking.racks[it.rack].first().map(|(load, _)| *load),
+            _ => self.lowest_load(),
+        }
+    }
+
     /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
     /// checks. At most `tries_max` brokers of each rack are tried.
     pub(super) fn lightest(
@@ -271,6 +319,8 @@ impl<'a> ClusterModel<'a> {
         it.is_changed = true;
         let (bytes, is_first) = (it.bytes, place == it.first as usize);
         self.replicas[place] = to;
+        let is_rack_bound = self.broker(from).is_rack_bound;
+        self.brokers[to as usize].is_rack_bound &= is_rack_bound;
         self.brokers[to as usize].partitions.push(partition);
         self.reserve(to, bytes);
         self.shift_loads(from, to, [1, bytes, u64::from(is_first)]);

@@ -32,11 +32,13 @@ impl<'a> MoveConflicts<'a> {
 
     /// Notes that the request gives this partition a target, or with `None` cancels its reassignment.
     pub fn note(&mut self, partition: PartitionView<'a>, target: Option<&[BrokerId]>) {
-        if self.intent.is_idle() || target.is_some_and(|it| *it == *target_of(partition)) {
+        // Moves outlast a cancelled intent until the next round. The rates exist as long as they do.
+        let has_moves = !self.intent.is_idle() || throttles::has_rates(self.image);
+        if !has_moves || target.is_some_and(|it| *it == *target_of(partition)) {
             return;
         }
+        let mark = self.lists.has_mark(partition);
         let is_leaving = |broker: &&BrokerId| self.intent.is_leaving(**broker);
-        let mark = throttles::has_mark(self.image, partition);
         let is_own = partition.is_reassigning() && mark != Some(false);
         let replicas = partition.replicas();
         let is_news = |it: &&BrokerId| !replicas.contains(it) || partition.removing().contains(it);
@@ -52,6 +54,9 @@ impl<'a> MoveConflicts<'a> {
             }
             (Some(_), _) if is_own => format!("another tool changed the move of {name}"),
             (Some(_), Some(it)) => format!("another tool assigned {name} to broker {}", it.0),
+            (Some(_), None) if self.intent.rebalances(partition.topic_name()) => {
+                format!("another tool reassigned {name}")
+            }
             _ => return,
         };
         self.reason.get_or_insert(reason);

@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
 use super::report::{count_text, size_text};
-use super::{MoveContext, PartitionKey, balance, key_of, name_of};
+use super::{MoveContext, PartitionKey, balance, delays, key_of, name_of};
 use crate::ids::BrokerId;
 use crate::image::PartitionView;
+use crate::rules::configs::ConfigLayers;
 
 /// Most partitions that an obstacle names.
 const NAMED_MAX: usize = 3;
@@ -92,17 +93,25 @@ fn plan_rebalance(
     pinned: &BTreeSet<PartitionKey>,
     improve: fn(&mut ClusterModel<'_>),
 ) -> MovePlan {
-    let Some(names) = &ctx.intent.rebalance else { return MovePlan::default() };
-    let image = ctx.view.image;
-    let topics = image.topics().filter(|it| names.is_empty() || names.contains(it.name()));
-    let copying = image.brokers().filter(|it| it.is_active() && !image.is_sessionless(it.id));
-    let copying: Vec<BrokerId> = copying.map(|it| it.id).collect();
+    if ctx.intent.rebalance.is_none() {
+        return MovePlan::default();
+    }
+    let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
+    let topics = image.topics().filter(|it| ctx.intent.rebalances(it.name()));
+    let mut last_topic = None;
     let is_movable = |partition: PartitionView<'_>| {
+        let key = key_of(partition);
+        last_topic.take_if(|(topic, _)| *topic != key.0);
+        let of_topic = || (key.0, delays::min_isr(image, &layers, partition.topic_name()));
+        let (_, min_isr) = *last_topic.get_or_insert_with(of_topic);
         partition.leader().is_some()
-            && partition.replicas().iter().all(|broker| copying.binary_search(broker).is_ok())
-            && !pinned.contains(&key_of(partition))
+            && partition.replica_count() >= min_isr
+            && !pinned.contains(&key)
     };
     let mut model = ClusterModel::of(ctx, topics, is_movable);
+    model.pin_partitions_on(|id| {
+        image.broker(id).is_none_or(|it| !it.is_active()) || image.is_sessionless(id)
+    });
     improve(&mut model);
     if image.counts().not_preferred > 0 {
         for partition in 0..model.partitions.len() as u32 {
@@ -123,6 +132,8 @@ pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
 
 fn plan_decommissions(ctx: &MoveContext<'_>) -> MovePlan {
     let mut model = ClusterModel::of(ctx, ctx.view.image.topics(), |_| true);
+    // No copy starts to a broker that does not report its free space while others do.
+    model.avoid(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
     let mut replicas: Vec<(u32, u32)> = Vec::new();
     for id in ctx.intent.decommissions.keys() {
         let broker = model.position(*id);
@@ -250,21 +261,18 @@ fn describe_obstacle(
 /// The changes of the model. Partitions that lack a replica come first. Internal topics come last, because a new leader
 /// of theirs interrupts groups and transactions. Otherwise the largest come first, because they determine the end.
 fn moves_of(model: &ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
-    let mut changed: Vec<u32> = model.changed().collect();
-    changed.sort_by_cached_key(|partition| {
-        let view = model.view(*partition);
-        let is_internal = view.topic_name().starts_with("__");
-        let bytes = model.partition(*partition).bytes;
-        (!view.is_under_replicated(), is_internal, Reverse(bytes))
-    });
-    let mut moves = Vec::with_capacity(changed.len());
-    for partition in changed {
+    let mut moves = Vec::with_capacity(model.changed().count());
+    for partition in model.changed() {
         let view = model.view(partition);
         let from: Box<[BrokerId]> = view.replicas().iter().copied().collect();
         let to = model.replicas(partition).iter().map(|it| model.broker(*it).id).collect();
         if from != to || (with_elections && needs_election(view)) {
-            moves.push(PlannedMove { partition: model.key(partition), from, to });
+            let is_internal = view.topic_name().starts_with("__");
+            let bytes = model.partition(partition).bytes;
+            let order = (!view.is_under_replicated(), is_internal, Reverse(bytes), partition);
+            moves.push((order, PlannedMove { partition: model.key(partition), from, to }));
         }
     }
-    moves
+    moves.sort_unstable_by_key(|(order, _)| *order);
+    moves.into_iter().map(|(_, planned)| planned).collect()
 }

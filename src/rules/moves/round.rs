@@ -13,6 +13,7 @@ use super::{PartitionKey, delays, target_of};
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
+use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
 use crate::rules::partition_change::Election;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
@@ -47,7 +48,7 @@ pub struct RunningTarget {
 }
 
 /// The number of running copies, against `yakt.moves.max` and `yakt.moves.max.per.broker`. Moves of other tools do not
-/// count, so that one of them that is stuck does not stop a decommission.
+/// count, nor do moves without a leader, so that one that is stuck does not stop a decommission.
 #[derive(Default)]
 pub(super) struct MoveSlots {
     total: usize,
@@ -62,8 +63,9 @@ impl MoveSlots {
         leader: Option<BrokerId>,
         adding: impl Iterator<Item = BrokerId>,
     ) {
+        let Some(leader) = leader else { return };
         self.total += 1;
-        leader.inspect(|it| *self.outgoing.entry(*it).or_default() += 1);
+        *self.outgoing.entry(leader).or_default() += 1;
         adding.for_each(|it| *self.incoming.entry(it).or_default() += 1);
     }
 
@@ -108,10 +110,11 @@ impl MoveRound {
                 changes.extend(abandon(&eligibility, partition, &running.abandoned));
             }
         }
-        let mut slots = running_slots(ctx);
+        let mut slots = running_slots(ctx, &mut lists);
         if is_current && intent.paused.is_none() {
+            let layers = ConfigLayers::of(ctx);
             for planned in &self.start {
-                changes.extend(start(ctx, &eligibility, planned, &mut slots, &mut lists));
+                changes.extend(start(ctx, &eligibility, &layers, planned, &mut slots, &mut lists));
             }
         }
         let mut records = match slots.total + self.running.len() {
@@ -142,13 +145,11 @@ impl MoveRound {
     }
 }
 
-fn running_slots(ctx: &DecisionContext<'_>) -> MoveSlots {
+fn running_slots<'a>(ctx: &DecisionContext<'a>, lists: &mut ThrottleLists<'a>) -> MoveSlots {
     let mut slots = MoveSlots::default();
     // Without the rates no move of the controller runs, however many of other tools do.
     if throttles::has_rates(ctx.image) {
-        for it in
-            ctx.image.reassigning().filter(|it| throttles::has_mark(ctx.image, *it) == Some(true))
-        {
+        for it in ctx.view.image.reassigning().filter(|it| lists.has_mark(*it) == Some(true)) {
             slots.take(it.leader(), it.adding().iter().copied());
         }
     }
@@ -158,6 +159,7 @@ fn running_slots(ctx: &DecisionContext<'_>) -> MoveSlots {
 fn start<'a>(
     ctx: &DecisionContext<'a>,
     eligibility: &LeaderEligibility<'_>,
+    layers: &ConfigLayers<'_>,
     planned: &PlannedMove,
     slots: &mut MoveSlots,
     lists: &mut ThrottleLists<'a>,
@@ -167,7 +169,7 @@ fn start<'a>(
     if view.is_reassigning() || *partition.replicas != *planned.from {
         return None;
     }
-    delays::check_start(ctx, view, planned).ok()?;
+    delays::check_start(ctx.image, layers, view, planned).ok()?;
     if !planned.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
             change.replicas = planned.to.to_vec().into();

@@ -15,6 +15,7 @@ use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::{MoveContext, PartitionKey, key_of, target_of, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
+use crate::rules::configs::ConfigLayers;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
@@ -183,7 +184,8 @@ impl MoveScheduler {
                 }
             }
             Some(at) => {
-                let is_stuck = self.running.is_empty() && self.progress.is_delayed_or_done();
+                let is_copying = self.running_views(ctx.view.image).any(|it| it.leader().is_some());
+                let is_stuck = !is_copying && self.progress.is_delayed_or_done();
                 let is_doubtful = is_stuck || self.is_outdated || !self.plan.obstacles.is_empty();
                 let partitions = ctx.view.image.counts().partitions;
                 let is_due =
@@ -193,6 +195,8 @@ impl MoveScheduler {
                 }
             }
         }
+        // The old plan is freed first.
+        self.plan = MovePlan::default();
         let plan = if self.only_leaders { planner::plan_leaders } else { planner::plan };
         self.plan = plan(ctx, &self.pinned);
         (self.basis, self.is_outdated) = (Some((basis, ctx.now)), false);
@@ -214,39 +218,40 @@ impl MoveScheduler {
             *reserved.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
         }
         let (mut start, mut delays, mut elections) = (Vec::new(), BTreeMap::new(), 0);
+        let layers = ConfigLayers::of(&ctx.view);
         for (position, planned) in self.plan.moves.iter().enumerate() {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
             };
-            let checked = delays::check_start(&ctx.view, partition, planned);
-            match checked.and_then(|()| self.check_space(ctx, planned, &reserved)) {
+            let checked = delays::check_start(image, &layers, partition, planned);
+            match checked.and_then(|()| self.check_space(ctx, partition, planned, &reserved)) {
                 Err(delay) => _ = delays.insert(position, delay),
-                Ok(has_space) if !has_space || !may_start => {}
-                Ok(_) if !planned.copies() => {
+                Ok(()) if !may_start => {}
+                Ok(()) if !planned.copies() => {
                     start.extend((elections < ELECTIONS_MAX).then(|| planned.clone()));
                     elections += 1;
                 }
-                Ok(_) if slots.is_free(settings, partition.leader(), planned) => {
+                Ok(()) if slots.is_free(settings, partition.leader(), planned) => {
                     slots.take(partition.leader(), planned.adding());
                     let bytes = ctx.sizes.bytes(planned.partition);
                     planned.adding().for_each(|it| *reserved.entry(it).or_default() += bytes);
                     start.push(planned.clone());
                 }
-                Ok(_) => {}
+                Ok(()) => {}
             }
         }
         (start, delays)
     }
 
-    /// Whether the copies fit beside the running ones, even if all of them go to the fullest disk. An error if they would
-    /// not fit alone.
+    /// Checks that the copies fit beside the running ones, even if all of them go to the fullest disk.
     fn check_space(
         &self,
         ctx: &MoveContext<'_>,
+        partition: PartitionView<'_>,
         planned: &PlannedMove,
         reserved: &BTreeMap<BrokerId, u64>,
-    ) -> Result<bool, MoveDelay> {
-        let (bytes, mut fits) = (ctx.sizes.bytes(planned.partition), true);
+    ) -> Result<(), MoveDelay> {
+        let (bytes, mut outcome) = (ctx.sizes.bytes(planned.partition), Ok(()));
         let is_early = self.first_failure.is_some_and(|at| (ctx.now - at).abs() < SIZES_WAIT_MS);
         for broker in planned.adding().filter(|_| self.had_sizes || is_early) {
             ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
@@ -255,15 +260,20 @@ impl MoveScheduler {
             if bytes.max(1) > space.at_once {
                 return Err(MoveDelay::NoSpace(broker));
             }
-            fits &= bytes + reserved.get(&broker).copied().unwrap_or(0) <= space.at_once;
-        }
-        // The size of a partition is unknown unless a broker that has it has reported.
-        let is_measured = planned.from.iter().any(|it| ctx.sizes.broker_bytes(*it).is_some());
-        match planned.from.first() {
-            Some(first) if self.had_sizes && planned.copies() && !is_measured => {
-                Err(MoveDelay::SizesUnknown(*first))
+            if bytes + reserved.get(&broker).copied().unwrap_or(0) > space.at_once {
+                outcome = Err(MoveDelay::SpaceReserved(broker));
             }
-            _ => Ok(fits),
+        }
+        // A replica that is out of sync may be much smaller than the partition.
+        let is_measured =
+            |it: &BrokerId| partition.is_in_sync(*it) && ctx.sizes.broker_bytes(*it).is_some();
+        match partition.leader() {
+            Some(leader)
+                if self.had_sizes && planned.copies() && !planned.from.iter().any(is_measured) =>
+            {
+                Err(MoveDelay::SizesUnknown(leader))
+            }
+            _ => outcome,
         }
     }
 

@@ -91,7 +91,13 @@ impl ReplicaSizes {
 
     /// The size of a partition; 0 if it is unknown.
     pub fn bytes(&self, (topic, index): PartitionKey) -> u64 {
-        self.partitions.get(&topic).and_then(|it| it.get(&index)).copied().unwrap_or(0)
+        self.of_topic(topic)(index)
+    }
+
+    /// The same for the partitions of one topic.
+    pub fn of_topic(&self, topic: TopicId) -> impl Fn(PartitionIndex) -> u64 {
+        let sizes = self.partitions.get(&topic);
+        move |index| sizes.and_then(|it| it.get(&index)).copied().unwrap_or(0)
     }
 
     /// The bytes that a new replica on this broker still lacks.

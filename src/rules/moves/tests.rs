@@ -384,12 +384,89 @@ fn partitions_that_lack_replicas_move_only_if_that_helps_them() {
 }
 
 #[test]
+fn a_move_that_would_stop_writes_waits_for_the_operator() {
+    let min_isr = |value| {
+        move |it: TestCluster| it.config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, value)
+    };
+    let cluster = || min_isr("2")(TestCluster::new().brokers(2).topic("a", &[&[1], &[1]]));
+    let mut it = Operation::of(cluster()).decommission(&[1]);
+    let report = it.finish();
+    assert_eq!((report.state, it.replicas(0)), (MoveState::Blocked, vec![1]));
+    assert!(report.reasons[0].contains("Set min.insync.replicas=1 for its topic"));
+    assert_eq!(it.with(min_isr("1")).finish().state, MoveState::Empty);
+
+    let mut it = Operation::of(cluster());
+    it.ask(MovesAction::Rebalance(Vec::new()), None);
+    assert_eq!(
+        (it.finish().state, it.replicas(0), it.replicas(1)),
+        (MoveState::Idle, vec![1], vec![1])
+    );
+}
+
+#[test]
+fn moves_that_have_lost_their_leader_do_not_hold_up_the_others() {
+    let cluster = TestCluster::new().brokers(3).topic("a", &[&[1][..]; 10]);
+    let mut it = Operation::of(cluster).decommission(&[1]);
+    it.cluster.settings.yakt_moves_max = 5;
+    it.round();
+    let mut it = it.with(|cluster| cluster.topic("b", &[&[2, 1]]));
+    it.stop(1);
+    assert_eq!((it.finish().state, it.moving()), (MoveState::Blocked, 5));
+    assert_eq!(numbers(&it.cluster.image.partition(topic_id("b"), 0).unwrap().replicas()), [2, 3]);
+}
+
+#[test]
+fn a_move_of_another_tool_right_after_a_cancellation_is_not_taken_back() {
+    let mut it =
+        Operation::of(TestCluster::new().brokers(4).topic("a", &[&[1, 2]])).decommission(&[1]);
+    it.round();
+    it.ask(MovesAction::CancelDecommission(vec![1]), None);
+    it.reassign(0, Some(&[4, 2]));
+    it.round();
+    assert_eq!(
+        (it.finish().state, it.replicas(0), it.configs()),
+        (MoveState::Idle, vec![4, 2], vec![])
+    );
+}
+
+#[test]
+fn a_reassignment_of_another_tool_pauses_a_rebalance_of_its_topic() {
+    for (topic, state) in [("a", MoveState::Paused), ("b", MoveState::Idle)] {
+        let cluster = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2, 1]]);
+        let mut it = Operation::of(cluster.topic("b", &[&[1]]));
+        it.ask(MovesAction::Rebalance(vec![topic.to_owned()]), None);
+        it.reassign(0, Some(&[2, 1]));
+        assert_eq!((it.finish().state, it.replicas(0)), (state, vec![2, 1]));
+    }
+}
+
+#[test]
+fn a_copy_needs_the_sizes_of_its_destination_and_of_a_replica_in_sync() {
+    let cluster =
+        TestCluster::new().brokers(4).topic("a", &[&[1, 2]]).partition("a", 0, &[2], 2, &[]);
+    let mut it = Operation::of(cluster).decommission(&[1]);
+    let mut round_with = |reporting: &[i32]| {
+        let (image, mut sizes) = (&it.cluster.image, ReplicaSizes::new(it.cluster.now));
+        for broker in ids(reporting) {
+            sizes.add(image, broker, &DescribeLogDirsResponse::default());
+        }
+        let (view, intent) = (it.cluster.ctx(0).view, MoveIntent::of(image));
+        it.scheduler.next_round(&MoveContext { view, intent: &intent, sizes: &sizes, now: 0 })
+    };
+    let (round, report) = round_with(&[1, 4]);
+    assert!(round.start.is_empty());
+    assert_eq!(report.reasons, ["a-0 waits until broker 2 reports its log directories"]);
+    assert_eq!(numbers(&round_with(&[2, 4]).0.start[0].to), [4, 2]);
+}
+
+#[test]
 fn running_copies_fit_on_the_fullest_volume() {
     let mut it = Operation::emptying(4);
     it.volumes =
         Some(|broker| if broker == 4 { vec![10_000 * MB, 300 * MB] } else { vec![10_000 * MB] });
     let report = it.round();
     assert_eq!((it.moving(), report.bytes_left, report.seconds_left), (2, Some(400 * MB), Some(8)));
+    assert!(report.reasons[0].contains("does not fit on broker 4 beside the running copies"));
     assert_eq!(
         (report.brokers[0].bytes_after, report.brokers[3].bytes_after),
         (Some(0), Some(400 * MB))

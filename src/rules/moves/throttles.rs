@@ -63,6 +63,15 @@ impl<'a> ThrottleLists<'a> {
         self.replace(topic, FOLLOWER_LIST, index, []);
     }
 
+    /// Whether this partition has the controller's mark. `None`: the lists of its topic cannot hold one.
+    pub fn has_mark(&mut self, partition: PartitionView<'a>) -> Option<bool> {
+        let marks = [LEADER_LIST, FOLLOWER_LIST].map(|key| {
+            let entries = self.entries(partition.topic_name(), key)?;
+            Some(entries.contains(&(partition.index(), MARK)))
+        });
+        marks.into_iter().flatten().max()
+    }
+
     /// The records for the lists that have changed.
     pub fn records(self) -> Vec<Record> {
         let record = |((topic, key), entries): ((&str, &str), Option<Entries>)| {
@@ -83,12 +92,15 @@ impl<'a> ThrottleLists<'a> {
         index: PartitionIndex,
         brokers: impl IntoIterator<Item = i32>,
     ) {
-        let entries =
-            self.lists.entry((topic, key)).or_insert_with(|| stored(self.image, topic, key));
-        if let Some(entries) = entries {
+        if let Some(entries) = self.entries(topic, key) {
             entries.retain(|(other, _)| *other != index);
             entries.extend(brokers.into_iter().map(|broker| (index, broker)));
         }
+    }
+
+    /// A list is parsed once, since another tool may have filled it with thousands of entries.
+    fn entries(&mut self, topic: &'a str, key: &'static str) -> Option<&mut Entries> {
+        self.lists.entry((topic, key)).or_insert_with(|| stored(self.image, topic, key)).as_mut()
     }
 }
 
@@ -115,17 +127,6 @@ pub fn marked_partitions(image: &Image) -> BTreeSet<(&str, PartitionIndex)> {
         marked.extend(marks.map(|(index, _)| (resource.name.as_str(), index)));
     }
     marked
-}
-
-/// Whether this partition has the controller's mark. `None`: the lists of its topic cannot hold one.
-pub fn has_mark(image: &Image, partition: PartitionView<'_>) -> Option<bool> {
-    let Some(config) = image.config(&ConfigResource::topic(partition.topic_name())) else {
-        return Some(false);
-    };
-    let lists = [LEADER_LIST, FOLLOWER_LIST].map(|key| config.get(key).unwrap_or_default());
-    let mark = format!("{}:{MARK}", partition.index());
-    let is_marked = lists.iter().any(|text| list(text).any(|entry| entry == mark));
-    (lists != ["*"; 2]).then_some(is_marked)
 }
 
 /// Whether the controller's rates are set.

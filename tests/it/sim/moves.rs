@@ -80,7 +80,8 @@ fn check_moves(image: &Image, settings: &Settings) {
     let mut incoming = BTreeMap::<_, usize>::new();
     for partition in image.reassigning() {
         assert!(
-            throttles::has_rates(image) && throttles::has_mark(image, partition) == Some(true),
+            throttles::has_rates(image)
+                && throttles::ThrottleLists::new(image).has_mark(partition) == Some(true),
             "{partition:?}"
         );
         partition.adding().iter().for_each(|broker| *incoming.entry(*broker).or_default() += 1);
