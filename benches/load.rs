@@ -7,7 +7,7 @@
 //! | file | what |
 //! |---|---|
 //! | `plan` | which stage measures what, and in which order the subjects take turns |
-//! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing, hostile, failover, broker_crash, backup, switch |
+//! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing, hostile, failover, broker_crash, backup, switch, moves |
 //! | `figures` `report` `chart` `growth` | the table of figures with their targets; medians and ratios as Markdown; a picture of each; how they grow |
 //! | `pages` | where `--write` puts them: README and the sections of `docs/benchmarks.md` |
 //! | `warm_up` | when a controller counts as warm |

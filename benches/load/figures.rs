@@ -192,4 +192,8 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure { digits: 2, ..Figure::more("backup.share", "CreateTopics at 64 connections beside a backup: share of the rate without it") }.target(0.9),
     Figure::less("restore.took", "yakt restore of 1,000,000 deleted partitions, s", 2),
     Figure::less("switch.in", "YAKt takes over 100,000 partitions from three of Apache's controllers: without a leader, s", 2).target(2.0),
+    Figure::plain("moves.create.p50", "CreateTopics during a decommission, 1 in flight: p50, times that before it", 2).target(1.2),
+    Figure::plain("moves.create.p99", "The same, p99", 2),
+    Figure::plain("moves.heartbeat.p50", "BrokerHeartbeat during a decommission, 1 in flight: p50, times that before it", 2).target(1.2),
+    Figure::plain("moves.heartbeat.p99", "The same, p99", 2),
 ];

@@ -21,6 +21,8 @@ const IN_README: &[(&str, Subject)] = &[
     ("idle.rss", Subject::Apache),
     ("crash.producer", Subject::Apache),
     ("failover.kill.p90", Subject::Apache),
+    ("create.1.cold", Subject::Tuned),
+    ("create.1.p50", Subject::Tuned),
 ];
 
 /// Stages that are measured together and share a table.
@@ -32,11 +34,19 @@ pub(crate) enum Section {
     History,
     Secured,
     Recovery,
+    Moves,
 }
 
 impl Section {
-    const ALL: [Self; 6] =
-        [Self::Writes, Self::Crashes, Self::Size, Self::History, Self::Secured, Self::Recovery];
+    const ALL: [Self; 7] = [
+        Self::Writes,
+        Self::Crashes,
+        Self::Size,
+        Self::History,
+        Self::Secured,
+        Self::Recovery,
+        Self::Moves,
+    ];
 
     fn of(stage: Stage) -> Self {
         match stage {
@@ -54,6 +64,7 @@ impl Section {
             Stage::History => Self::History,
             Stage::Locked => Self::Secured,
             Stage::Backup | Stage::Switch => Self::Recovery,
+            Stage::Moves => Self::Moves,
         }
     }
 

@@ -32,7 +32,8 @@ pub(super) async fn measure(subject: Subject, site: &Site, sheet: &mut Sheet) ->
         sheet.remark("No broker was killed, because Apache Kafka's jars are missing.".to_owned());
         return Ok(());
     }
-    let mut cluster = Cluster::start(site, subject, 1, "").await?;
+    // The brokers know only a bootstrap server, which is not enough for Apache's static voters.
+    let mut cluster = Cluster::start_standalone(site, subject, "", "").await?;
     let work = tempfile::tempdir_in(site.work())?;
     let work = work.path();
     subject::configure_logging(work)?;

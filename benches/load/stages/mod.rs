@@ -11,6 +11,7 @@ mod idle;
 pub(crate) mod image;
 mod load;
 mod locked;
+mod moves;
 mod propagate;
 mod restart;
 mod scale;
@@ -71,6 +72,8 @@ pub(crate) enum Stage {
     Backup,
     /// YAKt takes the place of three of Apache's controllers
     Switch,
+    /// Writes and heartbeats while a broker is decommissioned
+    Moves,
 }
 
 impl Stage {
@@ -92,7 +95,7 @@ impl Stage {
             (_, Subject::Yakt) | (Self::Load | Self::Propagate, _) => true,
             (Self::Three, _) | (Self::BrokerCrash, Subject::Apache) => is_first,
             (_, Subject::Tuned) | (Self::Image | Self::History | Self::Lan, _) => false,
-            (Self::Backup | Self::Switch, _) => false,
+            (Self::Backup | Self::Switch | Self::Moves, _) => false,
             (Self::Scale | Self::Heartbeats | Self::Locked | Self::Fencing | Self::Failover, _) => {
                 is_first
             }
@@ -160,6 +163,7 @@ async fn measure_one(
         Stage::Lan => failover::measure_lan(site, size, sheet).await,
         Stage::Backup => backup::measure(site, size, sheet).await,
         Stage::Switch => switch::measure(site, sheet).await,
+        Stage::Moves => moves::measure(site, size, sheet).await,
         Stage::Idle => Ok(()),
     }
 }

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerId, CreateTopicsRequest,
-    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerId, CreateTopicsRequest, CreateTopicsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
@@ -147,6 +148,22 @@ impl Job for Allocate {
     }
 
     fn check(self, answer: &AllocateProducerIdsResponse) -> Result<()> {
+        ok(answer.error_code)
+    }
+}
+
+/// A heartbeat of this broker.
+#[derive(Clone, Copy)]
+pub(super) struct Heartbeat(pub(super) Broker);
+
+impl Job for Heartbeat {
+    type Request = BrokerHeartbeatRequest;
+
+    fn request(self, _: u64) -> BrokerHeartbeatRequest {
+        self.0.heartbeat()
+    }
+
+    fn check(self, answer: &BrokerHeartbeatResponse) -> Result<()> {
         ok(answer.error_code)
     }
 }
