@@ -4,8 +4,9 @@
 //! heartbeat connections were all closed by its side, and whose listener refuses connections afterwards, has
 //! no process any more. A paused process, a lost network and a host without power close nothing.
 //!
-//! A closed connection alone proves little: proxies restart, and brokers reconnect. These cases wait for
-//! `broker.session.timeout.ms`:
+//! A closed connection alone proves little: proxies restart, and brokers reconnect. For that reason a session of
+//! ZooKeeper, and with it a broker of Pulsar or of Kafka before KRaft, outlives its connection; etcd has only timeouts,
+//! too. A controller has a second source, the broker's listeners. These cases wait for `broker.session.timeout.ms`:
 //!
 //! | case | recognized by |
 //! |---|---|

@@ -4,6 +4,7 @@
 //! the story moves. `scripts/stories --rewrite` writes what comes out into the files; commit only a
 //! difference that you can explain.
 
+mod crash_orders;
 mod security;
 mod stage;
 mod tell;
