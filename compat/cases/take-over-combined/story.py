@@ -63,6 +63,13 @@ class Combined(Cluster):
             self.brokers[id].start(wait=False)
         for server in self.brokers.values():
             server.wait_up()
+        # A client closes its connection to a broker that another one does not list yet.
+        for at in self.broker_addresses.values():
+            until(f"{at} lists all brokers", lambda at=at: self.count_brokers(at) == len(self.brokers))
+
+    @staticmethod
+    def count_brokers(at: str) -> int:
+        return len(clients.admin(at).list_topics(timeout=PATIENCE_SECONDS).brokers)
 
     def kafka(self, name: str, path: str) -> Server:
         command = [*JAVA, "-Xmx320m", "kafka.Kafka", path]
