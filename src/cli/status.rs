@@ -75,7 +75,7 @@ fn format_status(status: &ClusterStatus) -> String {
     text += &of_brokers(&status.brokers);
     let ClusterStatus { topics, partitions, leaderless, under_replicated, health, .. } = status;
     text += &format!(
-        "Partitions  {partitions} of {topics} topics; {leaderless} without a leader, {under_replicated} with \
+        "Partitions  {partitions} in {topics} topics; {leaderless} without a leader, {under_replicated} with \
          replicas out of sync\n"
     );
     if health.problems.is_empty() {
@@ -173,7 +173,7 @@ mod tests {
                         2  c2:9093  follows
                         3  c3:9093  follows
             Brokers     2 of 2 are alive
-            Partitions  12 of 2 topics; 0 without a leader, 0 with replicas out of sync
+            Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
         .assert_eq(&format_status(&status));
 
@@ -191,7 +191,7 @@ mod tests {
                         2  c2:9093  lags by 70 records for 12 s
                         3  c3:9093  no fetch received by this leader
             Brokers     1 of 2 are alive; fenced: 102
-            Partitions  12 of 2 topics; 1 without a leader, 6 with replicas out of sync
+            Partitions  12 in 2 topics; 1 without a leader, 6 with replicas out of sync
             Problems
               critical  1 partition is offline (no leader)
                         Clients can neither read nor write. Start the brokers that have the replicas.
