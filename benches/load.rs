@@ -81,7 +81,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 fn main() -> ExitCode {
-    match foreground::run(plan::Plan::parse().carry_out()) {
+    match foreground::run(plan::Plan::parse().execute()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("bench: {error:#}");

@@ -140,7 +140,7 @@ const RUNS: u32 = 3;
 
 impl Plan {
     /// Measures, and shows the table.
-    pub(crate) async fn carry_out(self) -> Result<()> {
+    pub(crate) async fn execute(self) -> Result<()> {
         if let Some(shape) = self.image_shape {
             return stages::image::print_shape(shape);
         }

@@ -327,14 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_above_and_for_each() {
+    fn a_refusal_is_reported_above_and_for_each() {
         let answer = request("a", 0, None).refuse(&refusal::not_controller(None));
         assert_eq!(answer.error_code, 41);
         assert_eq!(answer.responses[0].partitions[0].error_code, 41);
     }
 
     #[test]
-    fn a_partition_that_is_named_twice_is_judged_as_the_first_mention_left_it() {
+    fn a_partition_that_is_named_twice_is_evaluated_as_the_first_mention_left_it() {
         let mut fixture = TestCluster::new().brokers(4).topic("a", &[&[1, 2, 3]]);
         let partition = fixture.image.partition(topic_id("a"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();

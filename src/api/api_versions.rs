@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_to_come_is_told_which_there_are() {
+    fn a_version_to_come_learns_which_there_are() {
         let response = unsupported_api_versions();
         assert_eq!(response.error_code, 35);
         let own = ApiVersion::default().with_api_key(18).with_min_version(0).with_max_version(5);

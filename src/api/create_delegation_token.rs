@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_made_and_its_password_told_once() {
+    fn a_token_is_made_and_its_password_reported_once() {
         let mut fixture = fixture(30);
         let answer = fixture.send(&request(-1, &[("User", "bob")]), 3);
         let id = answer.token_id.to_string();

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_told_of_and_fenced_ones_to_those_who_ask() {
+    fn brokers_are_listed_and_fenced_ones_to_those_who_ask() {
         let world = World::of(vec![broker(1), broker(2), fence(1)]);
         for version in 0..=2 {
             check(&world, version, BROKERS, false, "2@host2:9092 controller 2");

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn every_topic_is_told_of_and_each_partition_in_need_found() {
+    fn every_topic_is_listed_and_each_partition_in_need_found() {
         let mut fixture = TestCluster::new().brokers(2);
         for topic in ["a", "b", "c", "d"] {
             fixture = fixture.topic(topic, &[&[1, 2], &[1, 2], &[1, 2]]);

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_room_is_counted_and_told_in_its_place() {
+    fn what_finds_no_room_is_counted_and_reported_in_its_place() {
         let log = StderrLog::default();
         let line = [b'x'; 1023];
         let line = [&line[..], b"\n"].concat();

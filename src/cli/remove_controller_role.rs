@@ -37,7 +37,7 @@ pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
             "Nothing has changed yet. To make these changes, repeat the command with --yes.",
         );
     }
-    let old = plan.carry_out()?;
+    let old = plan.execute()?;
     print_line(&format!(
         "Done; the old files are in {}. Start the broker with {}. To undo this before that: yakt broker-only -c {1} --undo",
         old.display(),

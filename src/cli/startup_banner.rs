@@ -67,7 +67,7 @@ mod tests {
     use crate::settings::Settings;
 
     #[test]
-    fn brokers_are_told_of_all_controllers() {
+    fn brokers_learn_of_all_controllers() {
         let place = |host: &str| (host.to_owned(), 9093);
         let servers = |hosts: &[&str]| hosts.iter().copied().map(place).collect();
         let told = |settings: &Settings, voters: &[Voter]| {

@@ -95,7 +95,7 @@ impl HealthMonitor {
     /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
         if !leader.is_leader_remote() {
-            return self.judge();
+            return self.evaluate();
         }
         let request = health_request(Some(&self.own_condition()));
         let call = KafkaRequest {
@@ -106,12 +106,12 @@ impl HealthMonitor {
         };
         let answer = tokio::time::timeout(LEADER_TIMEOUT, leader.ask_remote_leader(&call)).await;
         let Ok(Ok(body)) = answer else {
-            let mut health = self.judge();
+            let mut health = self.evaluate();
             health.add_unreachable_leader();
             return health;
         };
         // A leader of an older release sends none.
-        health_in(body).unwrap_or_else(|| self.judge())
+        health_in(body).unwrap_or_else(|| self.evaluate())
     }
 
     /// The result of the last exchange, without a request and without work.
@@ -124,7 +124,7 @@ impl HealthMonitor {
         });
         let health = valid.map(|it| it.health.clone());
         drop(known);
-        health.unwrap_or_else(|| self.judge())
+        health.unwrap_or_else(|| self.evaluate())
     }
 
     /// The response to a request with [`HEALTH_TAG`]: the health as this node judges it. Topics that the caller may not
@@ -141,13 +141,13 @@ impl HealthMonitor {
                 known.conditions.insert(condition.node_id, (now, condition));
             }
         }
-        let mut health = self.judge();
+        let mut health = self.evaluate();
         health.hide_topics(&view(&self.published(), &self.settings, caller, 0));
         serde_json::to_vec(&health).ok().map(Bytes::from)
     }
 
     /// The health as far as this node knows it.
-    fn judge(&self) -> ClusterHealth {
+    fn evaluate(&self) -> ClusterHealth {
         let (now, ticks) = (self.published(), self.clock.ticks());
         let quorum = &now.quorum;
         let mut nodes = vec![self.own_condition()];
@@ -166,7 +166,7 @@ impl HealthMonitor {
         nodes.dedup_by_key(|node| node.node_id);
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.feed.observer_rows(quorum.epoch));
-        health::judge(&ClusterCondition {
+        health::evaluate(&ClusterCondition {
             view: view(&now, &self.settings, &Caller::internal(), 0),
             replicas: &replicas,
             diverged_brokers: &self.feed.observers().diverged_brokers().all(),

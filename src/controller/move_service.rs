@@ -106,7 +106,7 @@ impl MoveService {
         caller: Caller,
         source: ChangeSource,
     ) -> RequestResult {
-        let (result, offset) = match self.carry_out(router, &request, caller, source).await {
+        let (result, offset) = match self.execute(router, &request, caller, source).await {
             Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
             Err(refusal) => {
                 let response = YaktRequest::Moves(request).refuse(&refusal);
@@ -116,7 +116,7 @@ impl MoveService {
         RequestResult { result, offset, times: RequestTimes::default() }
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         router: &LeaderRouter,
         request: &MovesRequest,

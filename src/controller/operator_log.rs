@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_is_told_in_words_and_cannot_break_the_line() {
+    fn an_origin_is_reported_in_words_and_cannot_break_the_line() {
         check("User:bob", "kcat", CREATE, "CreateTopics of User:bob (kcat)");
         check("User:bob", "", CREATE, "CreateTopics of User:bob");
         check("User:bob", "a\nb", CREATE, "CreateTopics of User:bob (a\\nb)");

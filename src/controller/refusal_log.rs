@@ -67,7 +67,7 @@ mod tests {
     use crate::refusal;
 
     #[test]
-    fn a_refusal_is_told_once_until_something_changes() {
+    fn a_refusal_is_reported_once_until_something_changes() {
         let mut refused = RefusalLog::default();
         let api = ApiKey::BrokerRegistration as i16;
         let duplicate = refusal::duplicate_broker_registration();

@@ -2,7 +2,7 @@
 //! difference between two states is described in the same words ([`diff_states`]).
 
 mod change_group;
-pub mod resource_keys;
+pub mod resource_name_format;
 mod state_diff;
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::rules::config_keys::is_secret;
 
 use change_group::ChangeGroup;
 pub use change_group::many;
-use resource_keys::{config_key, id, mechanism, quota_key, resource_type};
+use resource_name_format::{config_key, id, mechanism, quota_key, resource_type};
 pub use state_diff::{diff_states, diff_states_of_one_log};
 
 /// Kafka's number for topics in access control entries.

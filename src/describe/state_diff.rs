@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::resource_keys::id;
+use super::resource_name_format::id;
 use super::{ChangeDescriber, ChangeDescription, ChangeGroup, ResourceNames, leader, numbers};
 use crate::features::KRAFT_VERSION;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, NO_BROKER, PartitionIndex, TopicId, Voter};

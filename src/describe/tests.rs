@@ -51,7 +51,7 @@ fn what_is_gone_keeps_its_name() {
 }
 
 #[test]
-fn partitions_are_told_by_topic_and_reason() {
+fn partitions_are_reported_by_topic_and_reason() {
     let image = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3], &[3, 1]]).image;
     let change = |partition_id, leader, isr: Option<&[i32]>| {
         let isr = isr.map(|isr| isr.iter().copied().map(BrokerId).collect());
@@ -71,7 +71,7 @@ fn partitions_are_told_by_topic_and_reason() {
 }
 
 #[test]
-fn secrets_are_not_told() {
+fn secrets_are_not_reported() {
     let image = Image::default();
     let records = [
         config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2")),
@@ -87,7 +87,7 @@ fn secrets_are_not_told() {
 }
 
 #[test]
-fn a_brokers_life_is_told() {
+fn a_brokers_life_is_reported() {
     let change = |fenced, in_controlled_shutdown| {
         let broker_id = BrokerId(4);
         let change = BrokerRegistrationChangeRecord { broker_id, ..Default::default() };
@@ -104,7 +104,7 @@ fn a_brokers_life_is_told() {
 /// A record with the broker's current epoch changes its registration. A new epoch means that the broker was
 /// started.
 #[test]
-fn a_broker_that_is_registered_again_is_told_as_it_is_now() {
+fn a_broker_that_is_registered_again_is_reported_as_it_is_now() {
     let image = TestCluster::new().brokers(2).image;
     let broker = image.broker(BrokerId(2)).expect("there").to_record();
     let at = broker.end_points[0].clone();
@@ -210,7 +210,7 @@ fn a_topic_that_was_made_anew_is_another_one() {
 }
 
 #[test]
-fn all_that_a_new_cluster_has_is_told() {
+fn all_that_a_new_cluster_has_is_reported() {
     let told = diff_states(&Image::default(), &TestCluster::new().brokers(2).image);
     let actions: Vec<_> = told.iter().map(|it| it.action).collect();
     assert_eq!(actions.iter().filter(|it| **it == "broker.register").count(), 2, "{actions:?}");

@@ -10,7 +10,7 @@
 //! watermark. From a high watermark a broker would conclude that topics are deleted, and would mark their replicas as
 //! stray. The replica is remembered in `diverged_brokers.rs`.
 //!
-//! A broker that is behind skips the states in which it would delete records: see `broker_catch_up.rs`.
+//! A broker that is behind skips the states in which it would delete records: see `stale_state_guard.rs`.
 //!
 //! The decision is a pure function of the request and the published state. `delayed_fetch.rs` waits and asks again.
 
@@ -24,10 +24,10 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::PublishedState;
-use super::broker_catch_up;
 use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
+use super::stale_state_guard;
 use crate::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset, Uuid};
 use crate::text_normalization;
 use crate::time_and_random::Ticks;
@@ -175,7 +175,7 @@ pub fn decide(
         );
     }
     let offset = partition.fetch_offset;
-    let is_broker = broker_catch_up::is_broker(&published.image, asker);
+    let is_broker = stale_state_guard::is_broker(&published.image, asker);
     match position(published, offset, partition.last_fetched_epoch) {
         Position::Snapshot(_) if is_broker => {
             current_snapshot(asker, asked.awaited_snapshot_end, answer, wait_ms)
@@ -199,7 +199,7 @@ pub fn decide(
         Position::Valid
             if is_broker
                 && offset < published.log.end()
-                && broker_catch_up::has_missed_restoration(&published.image, asker, offset) =>
+                && stale_state_guard::has_missed_restoration(&published.image, asker, offset) =>
         {
             // A snapshot that is not beyond its log ends the process of a broker.
             let awaited = asked.awaited_snapshot_end.filter(|end| *end > offset);
@@ -229,7 +229,7 @@ fn current_snapshot(
     let end = awaited_end.unwrap_or_else(|| log.end());
     let is_current = |id: &SnapshotId| {
         id.end_offset >= end
-            || !broker_catch_up::have_replicas_changed(image, broker, id.end_offset)
+            || !stale_state_guard::have_replicas_changed(image, broker, id.end_offset)
     };
     match answer.published.latest_snapshot().filter(is_current) {
         Some(id) => FetchDecision::Answer(answer.snapshot(id)),
@@ -249,7 +249,7 @@ fn valid(
     let response = answer.records();
     if partition.fetch_offset < end {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX);
-        let defers_high_watermark = broker_catch_up::may_be_starting(
+        let defers_high_watermark = stale_state_guard::may_be_starting(
             &answer.published.image,
             replica(request, answer.asked.version).0,
             sent_high_watermark(partition, answer.asked),

@@ -15,11 +15,11 @@ pub mod snapshot_file;
 pub mod metadata_log;
 pub mod diverged_brokers;
 
-mod broker_catch_up;
+mod stale_state_guard;
 mod leader_check;
 mod published_state;
 #[cfg(test)]
 mod testing;
 
-pub use broker_catch_up::AwaitedSnapshots;
 pub use published_state::{PublishedState, QuorumContact, SuccessorQuorum};
+pub use stale_state_guard::AwaitedSnapshots;

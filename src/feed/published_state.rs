@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::broker_catch_up::AwaitedSnapshots;
 use super::metadata_log::MetadataLog;
 use super::snapshot_file::{Snapshot, SnapshotId};
+use super::stale_state_guard::AwaitedSnapshots;
 use crate::ids::{BrokerId, Epoch, Offset, QuorumView, Uuid, Voter};
 use crate::image::Image;
 use crate::time_and_random::Ticks;

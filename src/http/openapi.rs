@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn every_route_is_told_of_and_every_reference_leads_somewhere() {
+    fn every_route_is_listed_and_every_reference_leads_somewhere() {
         let routes = super::super::routes();
         let document = document(&routes);
         let told: Vec<_> = document["paths"].as_object().expect("paths").keys().collect();

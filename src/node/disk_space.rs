@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_room_is_told_once_until_it_has_halved() {
+    fn little_room_is_reported_once_until_it_has_halved() {
         let mut told = None;
         let mut news = |mib: u64| should_warn(&mut told, mib << 20, 1 << 30);
         assert!(!news(2_000));

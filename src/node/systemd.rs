@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_by_a_path_or_an_abstract_name() {
+    fn it_is_reported_by_a_path_or_an_abstract_name() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let name = format!("yakt-{}", path.display());

@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_with_another_directory_is_judged_anew() {
+    fn a_controller_with_another_directory_is_evaluated_anew() {
         let (own, _, shows) = node(1, &[(100, 50)]);
         let (other, other_id, _) = node(3, &[(900, 5)]);
         own.on_log_report(other_id, Some(&other.report_to(other_id)), None);

@@ -21,7 +21,7 @@ use super::fault_handler::FaultHandler;
 use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
-use super::membership::format_negotiation;
+use super::membership::peer_status_exchange;
 use super::openraft_types::{LogEntry, StoredMembership, TypeConfig, Vote, term_of};
 use super::peers::hard_states::HardStateMessage;
 use super::peers::identity_check::PeerIdentities;
@@ -206,7 +206,7 @@ impl PeerServer {
                 shared.level.log_incompatibility(from, problem.as_deref());
                 let (told, report) =
                     (HardStateMessage::take(&mut input)?, LogReport::take(&mut input)?);
-                format_negotiation::on_peer_hard_state(
+                peer_status_exchange::on_peer_hard_state(
                     &shared.identities,
                     &shared.log,
                     address.from,

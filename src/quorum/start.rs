@@ -24,7 +24,7 @@ use super::leadership::raft_role;
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
-use super::membership::{format_negotiation, join, quorum_bootstrap, skip_used_terms};
+use super::membership::{join, peer_status_exchange, quorum_bootstrap, skip_used_terms};
 use super::openraft_types::{Member, TypeConfig, raft_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
@@ -227,7 +227,7 @@ impl RaftEnvironment {
                 self.settings.metadata_log_dir.display()
             );
         }
-        format_negotiation::begin_asking(&self.identities, &self.store.log);
+        peer_status_exchange::begin_asking(&self.identities, &self.store.log);
         Ok(())
     }
 
@@ -299,9 +299,10 @@ impl RaftEnvironment {
             async move { handover.resign().await }
         };
         let (identities, log) = (self.identities.clone(), self.store.log.clone());
-        let agreeing = format_negotiation::negotiate_formats(raft.clone(), identities, log, resign);
+        let agreeing =
+            peer_status_exchange::negotiate_formats(raft.clone(), identities, log, resign);
         let fault = &self.fault;
-        let keeping_word = format_negotiation::check_own_hard_state(
+        let keeping_word = peer_status_exchange::check_own_hard_state(
             self.identities.clone(),
             self.store.log.clone(),
         );

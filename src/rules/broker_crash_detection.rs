@@ -11,12 +11,12 @@
 //! | case | recognized by |
 //! |---|---|
 //! | this controller closed the connection | [`close`](BrokerConnections::close) |
-//! | the broker has connected again, or accepts connections | [`keep`](BrokerConnections::keep) |
+//! | the broker has connected again, or accepts connections | [`forget_live_broker`](BrokerConnections::forget_live_broker) |
 //! | a firewall or NAT refuses all connections to the broker | its listeners have never accepted one |
 //! | the heartbeats come from a proxy | no listener of the broker has that address |
 //! | one address stands for several brokers | they have the same listener |
 //! | the broker closes one of its listeners | another one accepts connections |
-//! | a proxy or network cuts off several brokers | [`TOGETHER_MS`] |
+//! | a proxy or network cuts off several brokers | [`SIMULTANEOUS_DISCONNECT_MS`] |
 //! | a new active controller had no connection of the broker | the broker is unknown here |
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use crate::ids::{BrokerEpoch, BrokerId};
 use crate::time_and_random::Ticks;
 
 /// If two brokers close their connections within this time, neither counts as ended.
-pub const TOGETHER_MS: i64 = 1_000;
+pub const SIMULTANEOUS_DISCONNECT_MS: i64 = 1_000;
 /// After a search for listeners that accept connections, the next one waits this long.
 const SEARCH_EVERY_MS: i64 = 30_000;
 
@@ -69,7 +69,12 @@ impl BrokerConnections {
     }
 
     /// Notes that these listeners of the broker have accepted connections.
-    pub fn found(&mut self, broker: BrokerId, epoch: BrokerEpoch, listeners: Vec<SocketAddr>) {
+    pub fn set_listeners(
+        &mut self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        listeners: Vec<SocketAddr>,
+    ) {
         if let Some(connected) = self.get_mut(broker, epoch) {
             connected.listeners = listeners;
         }
@@ -97,7 +102,7 @@ impl BrokerConnections {
 
     /// The listeners that show whether the process of this broker has ended. Empty if the broker has connected
     /// again since it closed its last connection at `closed`, or if there are no such listeners.
-    pub fn listeners_of_suspect(
+    pub fn listeners_to_probe(
         &self,
         broker: BrokerId,
         epoch: BrokerEpoch,
@@ -121,12 +126,12 @@ impl BrokerConnections {
         now: Ticks,
     ) -> bool {
         let mut others = self.0.iter().filter(|(id, _)| **id != broker);
-        !self.listeners_of_suspect(broker, epoch, closed).is_empty()
+        !self.listeners_to_probe(broker, epoch, closed).is_empty()
             && !others.any(|(_, other)| other.is_recently_closed(now))
     }
 
     /// Notes that a suspect accepts connections, so that its process has not ended.
-    pub fn keep(&mut self, broker: BrokerId, epoch: BrokerEpoch, closed: Ticks) {
+    pub fn forget_live_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch, closed: Ticks) {
         if self.get_mut(broker, epoch).is_some_and(|suspect| suspect.closed == Some(closed)) {
             self.0.remove(&broker);
         }
@@ -143,7 +148,7 @@ impl ConnectedBroker {
     }
 
     fn is_recently_closed(&self, now: Ticks) -> bool {
-        self.closed.is_some_and(|closed| now.ms_since(closed) < TOGETHER_MS)
+        self.closed.is_some_and(|closed| now.ms_since(closed) < SIMULTANEOUS_DISCONNECT_MS)
     }
 }
 
@@ -168,7 +173,7 @@ mod tests {
         let mut connections = BrokerConnections::default();
         for (broker, port) in [(A, 9092), (B, 9093)] {
             connections.open(broker, EPOCH);
-            connections.found(broker, EPOCH, vec![listener(port)]);
+            connections.set_listeners(broker, EPOCH, vec![listener(port)]);
         }
         connections
     }
@@ -177,7 +182,7 @@ mod tests {
     fn a_broker_that_closed_its_connection_and_refuses_others_has_ended() {
         let mut connections = two();
         assert!(connections.close(A, EPOCH, true, ms(0)));
-        assert_eq!(connections.listeners_of_suspect(A, EPOCH, ms(0)), [listener(9092)]);
+        assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), [listener(9092)]);
         assert!(connections.has_ended(A, EPOCH, ms(0), ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ms(0), ms(300)), "it is connected");
     }
@@ -198,10 +203,10 @@ mod tests {
         let mut connections = two();
         connections.close(A, EPOCH, true, ms(0));
         connections.open(A, EPOCH);
-        assert_eq!(connections.listeners_of_suspect(A, EPOCH, ms(0)), []);
+        assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), []);
         connections.close(A, EPOCH, true, ms(5));
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)), "it has connected since");
-        connections.keep(A, EPOCH, ms(5));
+        connections.forget_live_broker(A, EPOCH, ms(5));
         assert!(!connections.has_ended(A, EPOCH, ms(5), ms(300)));
         connections.close(B, EPOCH, true, ms(100));
         assert!(connections.has_ended(B, EPOCH, ms(100), ms(400)), "the other one lives");
@@ -216,8 +221,13 @@ mod tests {
         assert!(!connections.has_ended(B, EPOCH, ms(250), ms(550)));
         let mut connections = two();
         connections.close(A, EPOCH, true, ms(0));
-        connections.close(B, EPOCH, true, ms(TOGETHER_MS));
-        assert!(connections.has_ended(B, EPOCH, ms(TOGETHER_MS), ms(TOGETHER_MS + 300)));
+        connections.close(B, EPOCH, true, ms(SIMULTANEOUS_DISCONNECT_MS));
+        assert!(connections.has_ended(
+            B,
+            EPOCH,
+            ms(SIMULTANEOUS_DISCONNECT_MS),
+            ms(SIMULTANEOUS_DISCONNECT_MS + 300)
+        ));
     }
 
     #[test]
@@ -227,7 +237,7 @@ mod tests {
         connections.close(A, EPOCH, true, ms(0));
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
         let mut connections = two();
-        connections.found(B, EPOCH, vec![listener(9093), listener(9092)]);
+        connections.set_listeners(B, EPOCH, vec![listener(9093), listener(9092)]);
         connections.close(A, EPOCH, true, ms(0));
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
     }
@@ -240,7 +250,7 @@ mod tests {
         let searches =
             [0, 2_000, SEARCH_EVERY_MS].map(|at| connections.begin_search(A, EPOCH, ms(at)));
         assert_eq!(searches, [true, false, true]);
-        connections.found(A, EPOCH, vec![listener(9092)]);
+        connections.set_listeners(A, EPOCH, vec![listener(9092)]);
         assert!(!connections.begin_search(A, EPOCH, ms(1_000_000)));
         connections.open(A, EPOCH + 1);
         assert!(connections.begin_search(A, EPOCH + 1, ms(1_000_000)));

@@ -326,7 +326,7 @@ impl ClusterHealth {
 }
 
 /// Judges the health of a cluster.
-pub fn judge(cluster: &ClusterCondition<'_>) -> ClusterHealth {
+pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let quorum = cluster.view.quorum;
     let (node_id, is_complete) = (quorum.node_id, quorum.active);
     ClusterHealth { node_id, is_complete, problems: problems(cluster) }

@@ -10,7 +10,7 @@
 //! | [`intent`] | what the operator has requested, as cluster-wide broker configurations |
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
 //! | [`planner`] `model` `balance` | which replica moves where |
-//! | [`scheduler`] `delays` | which moves start next, and why others wait |
+//! | [`scheduler`] `wait_reasons` | which moves start next, and why others wait |
 //! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` | what commands, HTTP and metrics show |
@@ -21,7 +21,7 @@ pub mod planner;
 mod model;
 mod balance;
 pub mod scheduler;
-mod delays;
+mod wait_reasons;
 pub mod round;
 pub mod throttles;
 pub mod other_tools;

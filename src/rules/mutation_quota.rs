@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_told() {
+    fn what_is_left_is_reported() {
         let mut fixture = quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
         assert_eq!(request_partitions(&mut fixture, 6, 33), (0, 0));
         let told =

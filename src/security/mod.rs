@@ -4,7 +4,7 @@
 //! connect to other controllers ([`ConnectionSecurity::connect`]).
 
 mod bearer_tokens;
-mod controller_keys;
+mod peer_public_keys;
 mod dial;
 mod own_certificate;
 pub mod identity_provider;
@@ -32,9 +32,9 @@ use crate::settings::{Settings, listener_security};
 use crate::sockets::ConnectionStream;
 use crate::tls::{StoreEvent, Tls, TlsUse};
 pub use bearer_tokens::TokenValidator;
-pub use controller_keys::ClientKey;
-use controller_keys::ShownKeys;
 pub use login_token::LoginTokenSource;
+pub use peer_public_keys::ClientKey;
+use peer_public_keys::ShownKeys;
 pub use tls_errors::describe_tls_error;
 
 /// The security of all listeners of this node. Clones share it.

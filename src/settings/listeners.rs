@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_a_host_alone() {
+    fn clients_get_a_host_alone() {
         for (typed, host) in [
             (" 127.0.0.1\r\n", "127.0.0.1"),
             ("[::1]", "::1"),

@@ -34,9 +34,9 @@ use crate::time_and_random::Ticks;
 
 use super::authorization;
 use super::context::WireContext;
+use super::possible_controller_hosts::VoterEndpoints;
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
-use super::voter_endpoints::VoterEndpoints;
 
 /// Host names of voters are resolved again after this time, when a connection comes from another address.
 const RESOLVED_EVERY_MS: i64 = 1_000;

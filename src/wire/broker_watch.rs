@@ -87,7 +87,7 @@ impl BrokerWatch {
     ) {
         let listeners = listeners_at(from, &end_points).await;
         if !listeners.is_empty() && probe_all(&listeners).await == Some(ProbeResult::Accepted) {
-            return lock(&self.connections).found(broker, epoch, listeners);
+            return lock(&self.connections).set_listeners(broker, epoch, listeners);
         }
         tracing::debug!(
             "the listeners of broker {} at {from} do not all accept connections of this controller: if its process \
@@ -97,18 +97,23 @@ impl BrokerWatch {
     }
 
     /// Reports that a broker has closed its last connection at `closed`, and again if its process has ended.
-    async fn examine(self: Arc<Self>, broker: BrokerId, epoch: BrokerEpoch, closed: Ticks) {
+    async fn probe_after_disconnect(
+        self: Arc<Self>,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        closed: Ticks,
+    ) {
         let gone = DisconnectedBroker { broker, epoch, at: closed, refuses: false };
         let mailbox = &self.context.leader.mailbox;
         mailbox.disconnect(gone);
         for pause in PROBE_PAUSES {
             sleep(pause).await;
             let listeners =
-                lock(&self.connections).listeners_of_suspect(broker, epoch, closed).to_vec();
+                lock(&self.connections).listeners_to_probe(broker, epoch, closed).to_vec();
             match probe_all(&listeners).await {
                 Some(ProbeResult::Refused) => {}
                 Some(ProbeResult::Accepted) => {
-                    return lock(&self.connections).keep(broker, epoch, closed);
+                    return lock(&self.connections).forget_live_broker(broker, epoch, closed);
                 }
                 _ => return,
             }
@@ -132,7 +137,7 @@ impl Drop for HeartbeatConnection {
         let Self { watch, broker, epoch, closed_by_broker } = self;
         let now = watch.context.clock.ticks();
         if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker, now) {
-            tokio::spawn(Arc::clone(watch).examine(*broker, *epoch, now));
+            tokio::spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::security::ConnectionSecurity;
 use super::authorization;
 use super::authorize_controller_requests::ControllerAccess;
 use super::broker_watch::BrokerWatch;
+use super::classify_request;
+use super::classify_request::{ParsedRequest, RequestTarget};
 use super::context::WireContext;
 use super::frame::{FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, RequestFrameHeader};
 use super::memory_budget::{BIG_BYTES_MAX, MemoryBudget, RequesterKind};
@@ -30,8 +32,6 @@ use super::pending_request::{
 use super::pre_auth_responses;
 use super::read_requests::ReadHandler;
 use super::rejection_log::RejectionLog;
-use super::request_parsing;
-use super::request_parsing::{ParsedRequest, RequestTarget};
 use super::session::ClientSession;
 
 /// Dispatches the requests of all connections.
@@ -91,7 +91,7 @@ impl Dispatcher {
         let head = RequestFrameHeader::take(&mut frame)?;
         let (rejections, access) = (&self.rejections, &self.controller_access);
         let opened =
-            request_parsing::open(&self.context, rejections, access, session, &head, frame)?;
+            classify_request::open(&self.context, rejections, access, session, &head, frame)?;
         let ParsedRequest { form, start, decoded } = opened;
         let memory = size.saturating_add(decoded);
         let (memory, started) = match session.memory.take(memory, RequesterKind::of(head.key)) {

@@ -15,8 +15,8 @@ use crate::settings::listeners::join;
 
 use super::dispatch::Dispatcher;
 use super::frame::PEER_KEY_MIN;
+use super::possible_controller_hosts::VoterEndpoints;
 use super::session::ClientSession;
-use super::voter_endpoints::VoterEndpoints;
 
 /// What is known about a client's key.
 pub(super) struct ControllerCheck {

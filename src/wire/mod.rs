@@ -10,9 +10,9 @@
 //! | [`connection`] | bytes to frames, frames to requests, responses in order to bytes |
 //! | [`authentication`] [`pre_auth_responses`] [`session`] | authentication, and the principal of the connection |
 //! | [`identify_controller_by_certificate`] | whether the client is another controller, by the key of its certificate |
-//! | [`voter_endpoints`] | the endpoints of the other voters, to recognize their connections |
+//! | [`possible_controller_hosts`] | the endpoints of the other voters, to recognize their connections |
 //! | [`frame`] | length prefix, request and response headers |
-//! | [`dispatch`] [`request_parsing`] | finds the API and its handler |
+//! | [`dispatch`] [`classify_request`] | finds the API and its handler |
 //! | [`read_requests`] [`auto_create_missing_topics`] | answers from the published state; automatic creation of topics |
 //! | [`authorization`] [`authorize_controller_requests`] | whether the caller may send the request, as a client or as a controller |
 //! | [`pending_request`] [`outcome`] | a request in flight; the format of its response |
@@ -32,7 +32,7 @@ mod rejection_log;
 pub mod connection;
 pub mod broker_watch;
 mod identify_controller_by_certificate;
-mod voter_endpoints;
+mod possible_controller_hosts;
 mod authorize_controller_requests;
 pub mod dispatch;
 pub mod context;
@@ -43,7 +43,7 @@ mod authorization;
 pub mod listener;
 pub mod auto_create_missing_topics;
 pub mod metadata_fetch;
-mod request_parsing;
+mod classify_request;
 pub mod outcome;
 pub mod read_requests;
 pub mod connection_limits;

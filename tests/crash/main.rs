@@ -52,7 +52,7 @@ use run::Tally;
 const SHOWN_MAX: usize = 5;
 
 fn main() -> ExitCode {
-    match carry_out(&Plan::parse()) {
+    match execute(&Plan::parse()) {
         Ok(tally) if tally.findings.is_empty() => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(error) => {
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn carry_out(plan: &Plan) -> Result<Tally> {
+fn execute(plan: &Plan) -> Result<Tally> {
     let site = Site::new(plan)?;
     let begun = Instant::now();
     let runtime = tokio::runtime::Runtime::new()?;

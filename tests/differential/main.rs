@@ -59,7 +59,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 fn main() -> ExitCode {
-    match foreground::run(plan::Plan::parse().carry_out()) {
+    match foreground::run(plan::Plan::parse().execute()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -66,7 +66,7 @@ pub(crate) struct Findings {
 
 impl Plan {
     /// Whether no difference was found but known ones.
-    pub(crate) async fn carry_out(&self) -> Result<bool> {
+    pub(crate) async fn execute(&self) -> Result<bool> {
         let (answers, known) = (Coverage::default().table(), Known::default().table());
         tables::put(&[("answers", &answers), ("known", &known)], self.write)?;
         if self.write {

@@ -392,7 +392,7 @@ const BAD: &[Bad] = &[
 ];
 
 #[test]
-fn each_is_answered_as_in_kafka_and_told_once() {
+fn each_is_answered_as_in_kafka_and_reported_once() {
     let directory = tempfile::tempdir().unwrap();
     let scene = Scene::begin(directory.path());
     for Bad { what, send, code, .. } in BAD {

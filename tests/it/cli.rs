@@ -316,7 +316,7 @@ fn no_directory_is_formatted_over_its_log() {
 }
 
 #[test]
-fn the_only_controller_goes_on_without_its_vote_when_it_is_told_to() {
+fn the_only_controller_goes_on_without_its_vote_when_it_is_asked_to() {
     let directory = directory();
     properties(directory.path(), "");
     let start = || {

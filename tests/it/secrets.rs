@@ -16,7 +16,7 @@ const SALTED_PASSWORD: &str = "the-salted-password-of-alice";
 const KEYSTORE_PASSWORD: &str = "the-password-of-a-keystore";
 
 #[test]
-fn no_secret_is_logged_or_told() {
+fn no_secret_is_logged_or_reported() {
     let directory = tempfile::tempdir().unwrap();
     let key = format!("delegation.token.secret.key={SECRET_KEY}");
     let node = Node::start(directory.path(), "trace", &key);

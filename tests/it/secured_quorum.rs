@@ -126,7 +126,7 @@ fn stays_a_quorum(kind: Certificates) {
 }
 
 #[test]
-fn a_command_without_tls_is_told_that_the_listener_uses_it() {
+fn a_command_without_tls_learns_that_the_listener_uses_it() {
     let quorum = Quorum::new(Certificates::Shared);
     let node = quorum.start(Path::new(YAKT), 0);
     let output = super::cli::yakt(&quorum.place(0), &["status", node.kafka()]).output().unwrap();

@@ -171,7 +171,7 @@ fn nothing_to_report_needs_no_sender() {
 }
 
 #[test]
-fn a_sender_in_another_epoch_is_not_heard_at_all() {
+fn a_sender_in_another_epoch_is_ignored() {
     let mut fixture = TestCluster::new().brokers(1);
     for (broker_id, epoch) in [(1, 999), (9, 1)] {
         let request = AlterPartitionRequest::default()

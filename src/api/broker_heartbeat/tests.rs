@@ -106,7 +106,7 @@ fn a_new_leader_lets_a_broker_begin_to_stop_again() {
 }
 
 #[test]
-fn only_a_registered_broker_in_its_epoch_is_heard() {
+fn only_a_registered_broker_in_its_epoch_is_accepted() {
     let mut fixture = fixture();
     let wrong_epoch = request(&fixture, 1).with_broker_epoch(999);
     assert_eq!(fixture.send(&wrong_epoch, 2).error_code, 77);

@@ -120,7 +120,7 @@ fn what_kafka_refuses() {
 }
 
 #[test]
-fn topics_are_judged_one_by_one() {
+fn topics_are_evaluated_one_by_one() {
     let fixture = TestCluster::new().brokers(2).topic("a_b", &[&[1]]);
     // Duplicates are last, also if they are listed three times.
     check(&fixture, &["x 1/1", "y 1/1", "x 1/1", "z 1/9", "x 1/1"], &[0, 38, 42]);

@@ -266,7 +266,7 @@ fn a_topic_has_no_default_that_cannot_be_read() {
 }
 
 #[test]
-fn an_answer_ends_where_it_has_told_enough() {
+fn an_answer_ends_where_it_has_enough() {
     let resource = |name: &'static str| {
         DescribeConfigsResource::default().with_resource_type(4).with_resource_name(name.into())
     };

@@ -89,7 +89,7 @@ fn brokers_are_nodes_and_topics_come_in_name_order() {
 }
 
 #[test]
-fn what_is_sent_is_what_is_told_in_every_version() {
+fn what_is_sent_is_what_is_reported_in_every_version() {
     let world = two_brokers();
     let mut every = request(&["orders", "nosuch", "a/b"]);
     every.include_topic_authorized_operations = true;
@@ -244,7 +244,7 @@ fn a_client_with_a_login_is_sent_to_brokers_with_the_same_protocol() {
 }
 
 #[test]
-fn operations_are_told_to_those_who_ask() {
+fn operations_are_reported_to_those_who_ask() {
     let world = two_brokers();
     let silent = world.answer(&request(&["orders"]), 9);
     assert_eq!(silent.topics[0].topic_authorized_operations, i32::MIN);

@@ -296,7 +296,7 @@ fn check_trusted(trust: DivergenceStatus, ask: Ask, expected: &str) {
 }
 
 #[test]
-fn a_broker_that_knows_more_is_told_nothing() {
+fn a_broker_that_knows_more_gets_nothing() {
     let ask = |offset, last_epoch| Ask { offset, last_epoch, high_watermark: -1, ..AT_END };
     let ahead = |end| format!("ahead of {end} 500, error 0 hw -1 leader 3000@5");
     check(&leader(), ask(12, 2), &ahead("10@2")); // epoch 2 was shorter here
@@ -319,7 +319,7 @@ fn a_broker_that_knows_more_is_told_nothing() {
 }
 
 #[test]
-fn an_admitted_broker_is_told_where_to_truncate_when_it_starts() {
+fn an_admitted_broker_learns_where_to_truncate_when_it_starts() {
     let ask = |high_watermark| Ask { offset: 12, last_epoch: 2, high_watermark, ..AT_END };
     let truncates = "answer, error 0 hw 24 diverging 10@2 leader 3000@5";
     let waits = "ahead of 10@2 500, error 0 hw -1 leader 3000@5";

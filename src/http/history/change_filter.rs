@@ -79,13 +79,13 @@ impl ChangeFilter {
     }
 
     /// Whether changes with this origin may match.
-    pub(crate) fn is_by(&self, origin: &RecordOrigin) -> bool {
+    pub(crate) fn matches_origin(&self, origin: &RecordOrigin) -> bool {
         let OriginFilter { principal, client, host, api: by } = &self.who;
         origin.source != ChangeSource::BackgroundTask(BackgroundTask::Idle)
-            && is_meant(principal, &origin.principal)
-            && is_meant(client, &origin.client_id)
-            && is_meant(host, &origin.host)
-            && is_meant(by, &api(origin.source).unwrap_or_default())
+            && matches_pattern(principal, &origin.principal)
+            && matches_pattern(client, &origin.client_id)
+            && matches_pattern(host, &origin.host)
+            && matches_pattern(by, &api(origin.source).unwrap_or_default())
     }
 
     /// Whether this change matches, apart from the search text.
@@ -95,11 +95,12 @@ impl ChangeFilter {
 
     /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.
     pub(crate) fn may_take(&self, action: &str, topics: &[Box<str>]) -> bool {
-        self.what.takes_action(action) && topics.iter().any(|it| is_meant(&self.what.topic, it))
+        self.what.takes_action(action)
+            && topics.iter().any(|it| matches_pattern(&self.what.topic, it))
     }
 
     /// Whether only changes of certain topics or resources match.
-    pub(crate) fn is_about_one(&self) -> bool {
+    pub(crate) fn selects_resource(&self) -> bool {
         self.what.topic.is_some() || self.what.key.is_some()
     }
 
@@ -132,8 +133,8 @@ impl ActionFilter {
 
     fn takes(&self, change: &ChangeDescription) -> bool {
         self.takes_action(change.action)
-            && is_meant(&self.key, &change.key)
-            && is_meant(&self.topic, change.topic.as_deref().unwrap_or_default())
+            && matches_pattern(&self.key, &change.key)
+            && matches_pattern(&self.topic, change.topic.as_deref().unwrap_or_default())
     }
 
     /// Whether changes with this action may match.
@@ -154,7 +155,7 @@ fn contains_text(change: &ChangeDescription, words: &str) -> bool {
     [&change.text, &change.key].into_iter().any(|text| text.to_lowercase().contains(words))
 }
 
-fn is_meant(wanted: &Option<String>, name: &str) -> bool {
+fn matches_pattern(wanted: &Option<String>, name: &str) -> bool {
     wanted.as_deref().is_none_or(|wanted| match wanted.strip_suffix('*') {
         Some(beginning) => match beginning.strip_prefix('*') {
             Some(part) => name.to_lowercase().contains(&part.to_lowercase()),

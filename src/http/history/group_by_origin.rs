@@ -33,7 +33,7 @@ fn entries(
     filter: &ChangeFilter,
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
-    let is_wanted = |origin: &RecordOrigin| filter.is_by(origin);
+    let is_wanted = |origin: &RecordOrigin| filter.matches_origin(origin);
     describe_by_origin(
         logged,
         names,
@@ -42,7 +42,7 @@ fn entries(
             changes.retain(|change| filter.takes(change));
             if !changes.is_empty() {
                 let stamp = Stamp { offset, time: logged.batch.time() };
-                let effects = (!filter.is_about_one()).then(|| PartitionEffects::of(records));
+                let effects = (!filter.selects_resource()).then(|| PartitionEffects::of(records));
                 entries.push(EntryJson::new(
                     stamp,
                     logged.batch.epoch(),

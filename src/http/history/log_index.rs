@@ -139,7 +139,7 @@ impl LogPart {
                     topics.entry(change.action).or_default().insert(topic.into());
                 }
             };
-            describe_by_origin(logged, &log.names, |origin| all.is_by(origin), add)?;
+            describe_by_origin(logged, &log.names, |origin| all.matches_origin(origin), add)?;
         }
         /// What a count, a name or an origin takes beside its text.
         const ITEM_BYTES: usize = 48;
@@ -162,7 +162,8 @@ impl LogPart {
 
     /// False if it has no entry for this filter.
     pub(super) fn may_match(&self, filter: &ChangeFilter) -> bool {
-        (self.origins.len() > ORIGINS_MAX || self.origins.iter().any(|it| filter.is_by(it)))
+        (self.origins.len() > ORIGINS_MAX
+            || self.origins.iter().any(|it| filter.matches_origin(it)))
             && self.topics.iter().any(|(action, topics)| filter.may_take(action, topics))
     }
 }

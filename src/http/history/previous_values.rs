@@ -8,7 +8,7 @@ use super::committed_log::CommittedLog;
 use super::state_at::{PastStates, replay};
 use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
-use crate::describe::resource_keys::{parse_config_key, quota_key};
+use crate::describe::resource_name_format::{parse_config_key, quota_key};
 use crate::feed::PublishedState;
 use crate::ids::{ConfigKind, ConfigResource};
 use crate::image::Image;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::kafka_json;
+use super::kafka_json_codec;
 use crate::api::message_schemas;
 use crate::api::message_schemas::{ANSWERS, MessageSchema};
 use crate::api::yakt_only::DryRunRequest;
@@ -82,13 +82,15 @@ pub(crate) async fn plan(
     let (answer, row) = planned_api(&body.text("api")?.unwrap_or_default())?;
     let version = *row.versions.end();
     let request = message_schemas::find(answer.key).ok_or_else(refusal::internal)?;
-    let bytes = kafka_json::write(request, version, required("request", body.object("request")?)?);
+    let bytes =
+        kafka_json_codec::write(request, version, required("request", body.object("request")?)?);
     let bytes = bytes.map_err(|why| HttpError::bad(format!("request: {why}.")))?;
     message_schemas::check_body(answer.key, version, &bytes)
         .map_err(|malformed| HttpError::bad(format!("request: {malformed}.")))?;
     let plan = DryRunRequest::new(answer.key, version, &bytes);
     let (planned, now) = context.plan(plan, client.caller.clone()).await?;
-    let told = planned.answer().ok().and_then(|body| kafka_json::read(answer, version, &body));
+    let told =
+        planned.answer().ok().and_then(|body| kafka_json_codec::read(answer, version, &body));
     let (Some(told), Ok(records)) = (told, planned.records()) else {
         return Err(refusal::internal().into());
     };

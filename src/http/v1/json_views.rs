@@ -17,7 +17,7 @@ use crate::image::{
 };
 use crate::records::{AccessControlEntryRecord, DelegationTokenRecord, UserScramCredentialRecord};
 
-pub(in crate::http) use crate::describe::resource_keys::{
+pub(in crate::http) use crate::describe::resource_name_format::{
     config_key, id, mechanism, quota_key, resource_type,
 };
 use crate::rules::config_keys::is_secret;

@@ -6,7 +6,7 @@ pub(super) mod cluster_quorum_snapshots;
 pub(super) mod deltas;
 pub(super) mod dry_run;
 pub(super) mod json_views;
-pub(super) mod kafka_json;
+pub(super) mod kafka_json_codec;
 pub(super) mod describe_topics;
 pub(super) mod describe_configs;
 pub(super) mod list_partitions;

@@ -35,7 +35,7 @@ const EARLIER_CONTROLLERS_MAX: usize = 32;
 /// Fails if the data directories of these settings cannot be created for this cluster. Changes nothing.
 pub fn check_migration_target(settings: &Settings, cluster_id: &str) -> Result<()> {
     let directory = &settings.metadata_log_dir;
-    check_is_whole(directory)?;
+    check_no_unfinished_migration(directory)?;
     ensure!(!Quorum::has_log(directory), "{} holds a log already", directory.display());
     kafka_start_guard::refuse_kafka_log(directory)?;
     ensure!(
@@ -124,11 +124,12 @@ where
     settings.directory_id = meta.directory_id;
     let ImportedLog { beginning, image, epoch, .. } = imported_log;
     let mut expected = image.clone();
-    let back = taken_back(image, epoch, now, settings.node_id)?;
+    let back = leader_change_batch(image, epoch, now, settings.node_id)?;
     back.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
     let end = expected.clone();
-    let raising =
-        || imported_log.may_be_old.then(|| raising(&end, epoch, now)).into_iter().flatten();
+    let raising = || {
+        imported_log.may_be_old.then(|| epoch_jump_batches(&end, epoch, now)).into_iter().flatten()
+    };
     let more = || back.clone().map(Ok).into_iter().chain(raising());
     for batch in raising() {
         expected.apply_batch(&batch?, &[])?;
@@ -145,7 +146,12 @@ where
 }
 
 /// A LeaderChange record for this node, if the log ends with the transfer of the quorum to other controllers.
-fn taken_back(image: &Image, epoch: Epoch, now: Millis, leader: BrokerId) -> Result<Option<Batch>> {
+fn leader_change_batch(
+    image: &Image,
+    epoch: Epoch,
+    now: Millis,
+    leader: BrokerId,
+) -> Result<Option<Batch>> {
     let Some(_) = image.features().handed_over_by() else { return Ok(None) };
     let voters = vec![leader];
     let record =
@@ -156,7 +162,11 @@ fn taken_back(image: &Image, epoch: Epoch, now: Millis, leader: BrokerId) -> Res
 
 /// The first batches, in this epoch, after a log that may be an older copy: they raise the counters that
 /// brokers compare.
-fn raising(image: &Image, epoch: Epoch, now: Millis) -> impl Iterator<Item = Result<Batch>> + '_ {
+fn epoch_jump_batches(
+    image: &Image,
+    epoch: Epoch,
+    now: Millis,
+) -> impl Iterator<Item = Result<Batch>> + '_ {
     let time = now.max(image.last_time());
     let metadata_version = image.features().metadata_version().unwrap_or_default();
     let open = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
@@ -172,7 +182,7 @@ fn raising(image: &Image, epoch: Epoch, now: Millis) -> impl Iterator<Item = Res
 }
 
 /// Refuses a directory in which a migration or a recovery was interrupted.
-pub(crate) fn check_is_whole(directory: &Path) -> Result<()> {
+pub(crate) fn check_no_unfinished_migration(directory: &Path) -> Result<()> {
     ensure!(
         !directory.join(UNFINISHED).exists(),
         "yakt take-over was interrupted in {}: remove that directory, and run it again",

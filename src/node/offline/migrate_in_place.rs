@@ -41,7 +41,7 @@ use migration_directory::{MigrationDirectory, check_is_not_sealed};
 /// Interval between two rounds of requests to the other voters.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 /// Minimum interval between two messages on what this voter waits for.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The migration of this voter.
 struct Migration<'a> {
@@ -89,7 +89,7 @@ pub async fn migrate_in_place(
         exported: migration.directory.exported_log(),
     };
     let server = tokio::spawn(server.serve(port.listen()?));
-    let agreed = Box::pin(migration.agree(&report)).await;
+    let agreed = Box::pin(migration.wait_for_selected_log(&report)).await;
     server.abort();
     agreed?;
     migration.directory.seal()?;
@@ -223,7 +223,7 @@ impl Migration<'_> {
     }
 
     /// Returns when the folder for the new contents has what this voter continues with.
-    async fn agree(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
+    async fn wait_for_selected_log(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
         let mut told: Option<(String, Instant)> = None;
         loop {
             let peers = self.ask_peers().await;
@@ -251,7 +251,10 @@ impl Migration<'_> {
                     Err(error) => format!("the download from controller {id} failed: {error:#}"),
                 },
             };
-            if told.as_ref().is_none_or(|(last, at)| *last != why && at.elapsed() >= TELL_EVERY) {
+            if told
+                .as_ref()
+                .is_none_or(|(last, at)| *last != why && at.elapsed() >= PROGRESS_INTERVAL)
+            {
                 (self.tell)(&format!("Waiting: {why}."));
                 told = Some((why, Instant::now()));
             }

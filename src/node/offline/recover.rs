@@ -20,7 +20,7 @@ use super::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, check_same_cluster, running_voters, unseen_brokers,
 };
 use super::migrate_from_kafka::{
-    ImportedLog, check_is_whole, earlier_controllers, write_imported_log,
+    ImportedLog, check_no_unfinished_migration, earlier_controllers, write_imported_log,
 };
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
 use crate::format::files_and_locks::{LockedDirectory, write_durably};
@@ -63,7 +63,7 @@ impl RecoveryPlan {
     /// with; by default the newest.
     pub async fn plan(settings: Settings, from: &[PathBuf], take: Option<&Path>) -> Result<Self> {
         let own = settings.metadata_log_dir.clone();
-        check_is_whole(&own)?;
+        check_no_unfinished_migration(&own)?;
         let (mut copies, mut unusable) = (Vec::new(), Vec::new());
         if !Quorum::has_log(&own) {
             unusable.push(format!("{}, the directory of this node, holds no log", own.display()));

@@ -90,7 +90,7 @@ impl RoleRemovalPlan {
     }
 
     /// Exchanges the files. Returns the folder of the old ones.
-    pub fn carry_out(&self) -> Result<PathBuf> {
+    pub fn execute(&self) -> Result<PathBuf> {
         let new = self.server.metadata_dir.join(NEW);
         fs::create_dir(&new).with_context(|| format!("cannot create {}", new.display()))?;
         let level = self.image.features().metadata_version();

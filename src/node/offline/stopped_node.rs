@@ -35,7 +35,7 @@ pub(crate) fn lock_directory(settings: &Settings) -> Result<(LockedDirectory, Me
 /// called before anything is formatted. Blocks.
 pub fn check_log_is_owned(settings: &Settings) -> Result<()> {
     let (directory, node) = (&settings.metadata_log_dir, settings.node_id.0);
-    migrate_from_kafka::check_is_whole(directory)?;
+    migrate_from_kafka::check_no_unfinished_migration(directory)?;
     set_aside_kafka_log(settings)?;
     if !Quorum::has_log(directory) || MetaProperties::read(directory)?.is_some() {
         return Ok(());

@@ -80,7 +80,7 @@ impl LogRetention {
                 index.indexed_batch_at_index(wanted).map_or(0, |indexed_batch| indexed_batch.index)
             }
         };
-        if !is_a_piece(&index, self.snapshots.history_floor(), floor) {
+        if !is_worth_compacting(&index, self.snapshots.history_floor(), floor) {
             return Ok(());
         }
         self.snapshots.raise_history_floor(floor).await?;
@@ -97,7 +97,7 @@ impl LogRetention {
 }
 
 /// Whether raising the floor from `old_floor` to `floor` is worth a compaction.
-fn is_a_piece(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool {
+fn is_worth_compacting(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool {
     let index_entries =
         index.indexed_batches().take_while(|indexed_batch| indexed_batch.index < floor).count()
             as u64;
@@ -180,8 +180,12 @@ mod tests {
         assert_eq!(retention.floor(&index(index_entries), 1_000, 95), 70);
         // Small entries are deleted by the thousand, large ones one by one.
         assert!(
-            is_a_piece(&index(index_entries), 0, 20) && !is_a_piece(&index(index_entries), 0, 0)
+            is_worth_compacting(&index(index_entries), 0, 20)
+                && !is_worth_compacting(&index(index_entries), 0, 0)
         );
-        assert!(is_a_piece(&index(1), 0, PIECE_ENTRIES) && !is_a_piece(&index(1), 0, 90));
+        assert!(
+            is_worth_compacting(&index(1), 0, PIECE_ENTRIES)
+                && !is_worth_compacting(&index(1), 0, 90)
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Which log formats a node reads, and which one the quorum writes.
 //!
 //! A format is the encoding of a log entry, on disk and between controllers (`raft_values.rs`). Each entry names its
-//! own. The leader asks all members for the newest format that they read (`membership/format_negotiation.rs`) and
+//! own. The leader asks all members for the newest format that they read (`membership/peer_status_exchange.rs`) and
 //! writes the newest that all of them do. So a new format comes into use when the last node runs a release that reads
 //! it, and until then each node can go back to the previous release. Once an entry of a format is in the log, the store
 //! records that (`meta/format`), and older releases refuse to open it.

@@ -11,7 +11,7 @@ use openraft::{Raft, ServerState};
 use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::fault_handler::FaultHandler;
-use crate::quorum::membership::voter_change_messages;
+use crate::quorum::membership::voter_change_log_lines;
 use crate::quorum::openraft_types::TypeConfig;
 use crate::quorum::peers::identity_check::PeerIdentities;
 
@@ -33,7 +33,7 @@ pub(crate) async fn watch(
     let mut voters = leadership.voters_now();
     loop {
         let before = std::mem::replace(&mut voters, leadership.voters_now());
-        voter_change_messages::of_voters(&before, &voters)
+        voter_change_log_lines::of_voters(&before, &voters)
             .iter()
             .for_each(|news| tracing::info!("{news}"));
         let (role, elected) = {

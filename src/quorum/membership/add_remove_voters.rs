@@ -17,8 +17,8 @@ use kafka_protocol::error::ResponseError;
 use openraft::Raft;
 use tokio::time;
 
-use super::format_negotiation;
 use super::membership_change::{MembershipChanges, votes};
+use super::peer_status_exchange;
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
@@ -175,7 +175,7 @@ impl VoterManager {
             !hello.is_some_and(|hello| hello.alone),
             "it has a quorum of its own: format it with --no-initial-controllers to join this one"
         );
-        format_negotiation::check(&self.identities, &self.log, &mut connection, id, member).await
+        peer_status_exchange::check(&self.identities, &self.log, &mut connection, id, member).await
     }
 
     /// Repairs the membership as long as this node leads: unknown directory ids, changes that a failed leader
@@ -210,7 +210,7 @@ impl VoterManager {
             return self.changes.write_again(nodes).await;
         }
         let as_it_is = |(id, known): (&u64, &Member)| {
-            let (now, status) = self.as_it_is(*id, known)?;
+            let (now, status) = self.member_as_reported(*id, known)?;
             let is_due = match status {
                 PeerStatus::OtherIdentity => returning.contains(&now.directory_id),
                 _ => now != *known,
@@ -230,7 +230,7 @@ impl VoterManager {
 
     /// The member with the identity of its last answer; `None` if it did not answer, or another node answers
     /// there.
-    fn as_it_is(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
+    fn member_as_reported(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
         if id == self.identities.me().node {
             return Some((own_member(&self.settings, Some(member))?, PeerStatus::Fine));
         }
@@ -254,7 +254,8 @@ impl VoterManager {
         let membership = effective.membership();
         let mut returning = BTreeSet::new();
         for (id, member) in membership.nodes() {
-            let Some((now, PeerStatus::OtherIdentity)) = self.as_it_is(*id, member) else {
+            let Some((now, PeerStatus::OtherIdentity)) = self.member_as_reported(*id, member)
+            else {
                 continue;
             };
             let may_return = if votes(membership, *id) && !may_lose_one(membership) {

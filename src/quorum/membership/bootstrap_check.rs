@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 
-use super::format_negotiation;
+use super::peer_status_exchange;
 use crate::ids::{BrokerId, Voter};
 use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
@@ -82,7 +82,7 @@ async fn connect_and_ask(
         let (heard, hello) = send_hello(identities, &mut connection, id, member, text).await?;
         let is_empty = hello.is_some_and(|hello| hello.empty);
         if let Some(log) = log.filter(|_| is_empty) {
-            format_negotiation::request_formats(identities, log, &mut connection, id, member)
+            peer_status_exchange::request_formats(identities, log, &mut connection, id, member)
                 .await?;
         }
         let is_formatted = is_empty && identities.divergence().is_formatted(id);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_waits_for_is_told_after_a_second_and_once_whatever_the_resolver_answers() {
+    fn what_it_waits_for_is_reported_after_a_second_and_once_whatever_the_resolver_answers() {
         let because = |words: &str| {
             let answers = BTreeMap::from([(2, Err(words.to_owned())), (3, Err(words.to_owned()))]);
             may_bootstrap(1, false, &answers).unwrap_err().what

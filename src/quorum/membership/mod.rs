@@ -2,10 +2,10 @@
 
 pub(super) mod add_remove_voters;
 pub(super) mod bootstrap_check;
-pub(super) mod format_negotiation;
+pub(super) mod peer_status_exchange;
 pub(super) mod join;
 pub(super) mod membership_change;
 pub(super) mod quorum_bootstrap;
 pub(super) mod detect_quorum_shutdown;
 pub(super) mod skip_used_terms;
-pub(super) mod voter_change_messages;
+pub(super) mod voter_change_log_lines;

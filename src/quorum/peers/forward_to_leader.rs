@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_not_sent_is_told_from_what_got_no_answer() {
+    async fn what_was_not_sent_is_distinguished_from_what_got_no_answer() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let hangs_up = std::thread::spawn(move || drop(listener.accept()));

@@ -4,7 +4,7 @@
 //! that it gave and entries that it acknowledged, and with its vote a majority could elect a leader that lacks
 //! committed entries. The copy is consistent, so the node cannot detect this from its own disk. So the other voters
 //! remember what it told them. A node that starts asks all others what they remember of it, before it votes. A leader
-//! repeats the exchange as long as it leads (`membership/format_negotiation.rs`). A node that finds out that its
+//! repeats the exchange as long as it leads (`membership/peer_status_exchange.rs`). A node that finds out that its
 //! directory is an older copy tells the others and ends. The hard states are also kept on disk, because all nodes may
 //! stop at once (`hard_states_file.rs`).
 //!
@@ -168,7 +168,7 @@ mod tests {
     use crate::quorum::openraft_types::{Vote, log_id};
 
     #[test]
-    fn what_is_told_is_these_bytes_for_ever_and_an_older_release_says_nothing() {
+    fn what_is_reported_is_these_bytes_for_ever_and_an_older_release_says_nothing() {
         let hard_state = HardState { vote: Some(Vote::new_committed(7, 3)), watermark: None };
         let remembered = HardState { vote: None, watermark: Some(log_id(6, 8)) };
         let told = HardStateMessage { hard_state, remembered, is_copy: true };

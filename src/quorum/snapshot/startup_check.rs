@@ -1,7 +1,7 @@
 //! Checks the snapshots at a start: complete pairs, damaged pairs, and unfinished files.
 //!
 //! A damaged pair counts as missing. The node starts from an older one if the log still reaches back to it
-//! (`log/store.rs`). Until that is certain no snapshot is removed. Damaged files are never removed: they get the suffix
+//! (`log/open_store.rs`). Until that is certain no snapshot is removed. Damaged files are never removed: they get the suffix
 //! `.damaged`.
 
 use std::fs::{self, File};

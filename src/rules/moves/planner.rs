@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
 use super::report::{count_text, size_text};
-use super::{MoveContext, PartitionKey, balance, delays, key_of, name_of};
+use super::{MoveContext, PartitionKey, balance, key_of, name_of, wait_reasons};
 use crate::ids::BrokerId;
 use crate::image::PartitionView;
 use crate::rules::configs::ConfigLayers;
@@ -102,7 +102,7 @@ fn plan_rebalance(
     let is_movable = |partition: PartitionView<'_>| {
         let key = key_of(partition);
         last_topic.take_if(|(topic, _)| *topic != key.0);
-        let of_topic = || (key.0, delays::min_isr(image, &layers, partition.topic_name()));
+        let of_topic = || (key.0, wait_reasons::min_isr(image, &layers, partition.topic_name()));
         let (_, min_isr) = *last_topic.get_or_insert_with(of_topic);
         partition.leader().is_some()
             && partition.replica_count() >= min_isr

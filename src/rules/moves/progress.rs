@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::delays::MoveDelay;
 use super::planner::{MovePlan, PlannedMove};
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
+use super::wait_reasons::MoveDelay;
 use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
 use crate::ids::{BrokerId, ConfigResource, Millis, listed};
 use crate::image::PartitionView;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::intent::MoveIntent;
 use super::planner::PlannedMove;
 use super::throttles::{self, ThrottleLists};
-use super::{PartitionKey, delays, target_of};
+use super::{PartitionKey, target_of, wait_reasons};
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
@@ -169,7 +169,7 @@ fn start<'a>(
     if view.is_reassigning() || *partition.replicas != *planned.from {
         return None;
     }
-    delays::check_start(ctx.image, layers, view, planned).ok()?;
+    wait_reasons::check_start(ctx.image, layers, view, planned).ok()?;
     if !planned.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
             change.replicas = planned.to.to_vec().into();

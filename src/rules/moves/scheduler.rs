@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::delays::{self, MoveDelay};
 use super::intent::MoveIntent;
 use super::planner::{self, MovePlan, PlannedMove};
 use super::progress::{MoveProgress, RoundState};
 use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
+use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, key_of, target_of, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
@@ -223,7 +223,7 @@ impl MoveScheduler {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
             };
-            let checked = delays::check_start(image, &layers, partition, planned);
+            let checked = wait_reasons::check_start(image, &layers, partition, planned);
             match checked.and_then(|()| self.check_space(ctx, partition, planned, &reserved)) {
                 Err(delay) => _ = delays.insert(position, delay),
                 Ok(()) if !may_start => {}

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::intent::MoveIntent;
-use super::{config_change, delays};
+use super::{config_change, wait_reasons};
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, PartitionIndex};
 use crate::image::{Image, Partition, PartitionView};
 use crate::records::Record;
@@ -50,7 +50,7 @@ impl<'a> ThrottleLists<'a> {
     /// the leader's side is left out while an old replica catches up. The new replicas stay throttled.
     pub fn throttle(&mut self, topic: &'a str, partition: &Partition) {
         let is_old = |broker: &&BrokerId| !partition.adding.contains(broker);
-        let is_recovering = delays::recovering_replica(self.image, partition).is_some();
+        let is_recovering = wait_reasons::recovering_replica(self.image, partition).is_some();
         let old = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
         self.replace(topic, LEADER_LIST, partition.index, old.map(|it| it.0).chain([MARK]));
         let new = partition.adding.iter().map(|it| it.0);

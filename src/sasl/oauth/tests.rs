@@ -196,7 +196,7 @@ fn a_new_key_counts_for_a_login_that_waits_for_it() {
 }
 
 #[test]
-fn a_token_for_the_user_of_this_nodes_own_is_told_apart() {
+fn a_token_for_the_user_of_this_nodes_own_is_distinguished() {
     let (issuer, other) = (Issuer::new(Algorithm::ES256, "e"), Issuer::new(Algorithm::ES256, "e"));
     let keys = Arc::new(known(&[issuer.jwk()]));
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
@@ -221,7 +221,7 @@ fn a_token_for_the_user_of_this_nodes_own_is_told_apart() {
 }
 
 #[test]
-fn claims_are_judged_as_kafka_does() {
+fn claims_are_evaluated_as_kafka_does() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
     let keys = known(&[issuer.jwk()]);
     let audience: &[(&str, &str)] = &[("expected.audience", "x, y")];

@@ -46,7 +46,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
-fn certificates_are_judged_as_java_judges_them() {
+fn certificates_are_evaluated_as_java_evaluates_them() {
     let (provider, now) = (provider(&keys(&[])), UnixTime::since_unix_epoch(NOW));
     let (cases, mut wrong) = (cases(), Vec::new());
     assert!(cases.len() > 60);

@@ -171,7 +171,7 @@ async fn a_poll_waits_for_what_it_asked_for() {
 }
 
 #[tokio::test]
-async fn what_is_gone_is_told_as_such() {
+async fn what_is_gone_is_reported_as_such() {
     let (node, client) = Node::with_client().await;
     let id = register(&client, 1).await;
     let topic = create(&client, "Likes").await.json()["topicUUID"].clone();

@@ -63,7 +63,7 @@ impl RemoteLeader for Judging {
 }
 
 #[tokio::test]
-async fn the_leader_judges_the_health_of_the_cluster() {
+async fn the_leader_evaluates_the_health_of_the_cluster() {
     let problem = json!({"name": "a_new_one", "severity": "warning", "count": 2, "summary": "s",
         "hint": "h", "object_type": "broker", "objects": ["1", "2"]});
     let told = json!({"node_id": 3001, "is_complete": true, "problems": [problem]});
@@ -111,7 +111,7 @@ async fn a_write_is_answered_when_this_node_has_it() {
 }
 
 #[tokio::test]
-async fn a_write_that_this_node_does_not_come_to_is_told_as_written() {
+async fn a_write_that_this_node_does_not_come_to_is_reported_as_written() {
     let (leader, _at_leader) = leading(|_| {}).await;
     let (follower, _published) = following(Arc::new(Direct(leader.clone())));
     let node = listening(follower).await;
@@ -139,7 +139,7 @@ async fn an_offset_that_a_follower_has_not_come_to_is_not_called_wrong() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_silent_or_unknown_is_told_apart() {
+async fn a_leader_that_is_silent_or_unknown_is_distinguished() {
     for (leader, status, outcome) in [
         (Arc::new(NoLeader) as Arc<dyn RemoteLeader>, 503, json!(null)),
         (Arc::new(Mute) as Arc<dyn RemoteLeader>, 504, json!("unknown")),

@@ -305,7 +305,7 @@ async fn what_is_wrong_is_said_with_400() {
 }
 
 #[tokio::test]
-async fn clients_are_told_a_host_that_they_can_connect_to() {
+async fn clients_get_a_host_that_they_can_connect_to() {
     let (_node, client) = Node::with_client().await;
     let register = |host: &str| {
         envelope(

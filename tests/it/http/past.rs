@@ -74,7 +74,7 @@ async fn the_audit_lists_changes_with_their_authors_newest_first() {
 }
 
 #[tokio::test]
-async fn old_values_are_told_on_request() {
+async fn old_values_are_reported_on_request() {
     let (node, client) = Node::with_client().await;
     create(&client, "a").await;
     for ms in ["5", "7"] {
@@ -203,7 +203,7 @@ impl Events {
 }
 
 #[tokio::test]
-async fn changes_are_told_as_they_come_and_nothing_twice() {
+async fn changes_are_reported_as_they_come_and_nothing_twice() {
     let (mut node, client) = Node::with_client().await;
     create(&client, "before").await;
     let mut events = Events::of(&node, "?action=topic", "").await;
@@ -258,7 +258,7 @@ async fn each_of_many_hears_what_it_asked_for() {
 }
 
 #[tokio::test]
-async fn the_state_of_any_moment_is_told_and_what_lies_between_two() {
+async fn the_state_of_any_moment_is_reported_and_what_lies_between_two() {
     let (node, client) = Node::with_client().await;
     create(&client, "a").await;
     let then = client.get("/v1/topics").await.offset();

@@ -332,7 +332,7 @@ async fn the_caller_travels_with_what_a_follower_passes_on() {
 }
 
 #[tokio::test]
-async fn a_name_on_loopback_is_judged_and_none_is_trusted() {
+async fn a_name_on_loopback_is_evaluated_and_none_is_trusted() {
     let node = authorized().await;
     let client = Client::of(node.address()).await;
     assert_eq!(client.get("/v1/deltas").await.status, 200);

@@ -170,7 +170,7 @@ async fn problems_have_names_that_stay() {
 }
 
 #[tokio::test]
-async fn unknown_routes_and_wrong_methods_are_told_in_json() {
+async fn unknown_routes_and_wrong_methods_are_reported_in_json() {
     let (_node, client) = Node::with_client().await;
     for (method, path, status) in [
         ("GET", "/nope", 404),

@@ -228,10 +228,10 @@ impl World {
         }
         let now = node.now(self.now);
         let effects = node.core.step(event, now);
-        self.carry_out(place, effects);
+        self.execute(place, effects);
     }
 
-    fn carry_out(&mut self, place: usize, effects: StepEffects) {
+    fn execute(&mut self, place: usize, effects: StepEffects) {
         let StepEffects { proposals, replies, barrier, resign, fences, .. } = effects;
         self.tally.add("brokers fenced because their process had ended", fences.process_ended);
         self.nodes[place].proposals.extend(proposals);

@@ -43,7 +43,7 @@ async fn error(client: &mut Client) -> i16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_is_created_once_for_all_who_ask_and_then_told() {
+async fn a_topic_is_created_once_for_all_who_ask_and_then_reported() {
     let server = Server::with(Settings::default(), with_broker(3000, Vec::new())).await;
     *server.fakes.hold.lock().unwrap() = true;
     let (mut first, mut second) = (server.connect().await, server.connect().await);

@@ -42,7 +42,8 @@ fn with_rights(leads: i32, rights: &[(&str, i8)]) -> PublishedState {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_who_may_act_as_a_broker_speaks_for_others_and_they_are_judged_by_their_own_names() {
+async fn only_who_may_act_as_a_broker_speaks_for_others_and_they_are_evaluated_by_their_own_names()
+{
     let broker = ("ANONYMOUS", CLUSTER_ACTION);
     for (rights, outer, inner) in [
         (&[("alice", ALTER)][..], 31, None),
@@ -137,7 +138,7 @@ async fn without_authentication_only_voters_hosts_speak_as_controllers() {
 
 /// An Apache broker ends its process at such a refusal, and one line may be missing in one controller's file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clusters_brokers_are_not_told_to_end_where_no_one_authenticates() {
+async fn a_clusters_brokers_are_not_shut_down_where_no_one_authenticates() {
     let mut published = with_rights(3000, &[]);
     let broker = RegisterBrokerRecord { broker_id: BrokerId(1), ..RegisterBrokerRecord::default() };
     let next = published.image.end_offset();

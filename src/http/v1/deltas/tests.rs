@@ -73,7 +73,7 @@ fn a_time_from_the_future_is_no_reason_to_tell_everything() {
 }
 
 #[test]
-fn what_is_told_of_a_topic_stays_true_while_it_grows() {
+fn what_is_reported_of_a_topic_stays_true_while_it_grows() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
     let told = |image: &Image| {
         let span =

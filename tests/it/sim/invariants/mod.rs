@@ -11,7 +11,7 @@ mod partition_epochs_never_fall;
 mod producer_ids_once;
 mod snapshots_lose_nothing;
 mod what_was_seen_stays;
-mod whoever_can_lead_leads;
+mod eligible_replicas_lead;
 
 use super::world::World;
 
@@ -35,7 +35,7 @@ const WHEN_CALM: &[(&str, Invariant)] = &[
     ("ahead is committed when idle", ahead_is_committed_when_idle::check),
     ("snapshots lose nothing", snapshots_lose_nothing::check),
     ("what was seen stays", what_was_seen_stays::check_calm),
-    ("whoever can lead leads", whoever_can_lead_leads::check),
+    ("whoever can lead leads", eligible_replicas_lead::check),
 ];
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {

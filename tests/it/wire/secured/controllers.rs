@@ -128,7 +128,7 @@ async fn a_controller_is_recognized_by_the_key_of_a_voter_and_not_by_its_names()
 }
 
 #[tokio::test]
-async fn only_a_node_that_knows_no_voter_hears_the_servers_that_it_was_told_to_join() {
+async fn only_a_node_that_knows_no_voter_hears_the_servers_that_it_has_to_join() {
     let authority = Authority::new();
     authority.sign("own", "node");
     authority.sign("server", "balancer");

@@ -46,7 +46,7 @@ const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// Nodes that start at the same time answer within this time. A node that is lost permanently delays this node's
 /// first vote by it.
-const HEARD_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between two requests to a node that does not answer yet.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
@@ -256,7 +256,7 @@ pub(crate) fn begin_asking(identities: &PeerIdentities, log: &RaftLog) {
 /// Asks the others at start. Ends this node if its directory is an older copy, after it has told the others.
 pub(crate) async fn check_own_hard_state(identities: PeerIdentities, log: RaftLog) {
     if identities.hard_states().is_asking() {
-        let until = Instant::now() + HEARD_WITHIN;
+        let until = Instant::now() + RESPONSE_TIMEOUT;
         let mut silent = identities.others();
         loop {
             silent = ask_all(&identities, &log, silent).await;

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_come_go_and_move_are_told() {
+    fn voters_that_come_go_and_move_are_reported() {
         let before = [(1, 10, 1), (2, 20, 2)];
         let check = |now: &[(i32, u128, u16)], expected: &[&str]| {
             assert_eq!(of_voters(&voters(&before), &voters(now)), expected);
