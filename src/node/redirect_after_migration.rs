@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::takeover::end_quorum_epoch;
 
 /// Within this time all followers have fetched the record that names the new controllers.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
+const FOLLOWER_FETCH_WAIT: Duration = Duration::from_millis(100);
 /// Interval between searches for their leader while there is none.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The same once there is a leader.
@@ -32,7 +32,7 @@ pub(super) async fn run(
     let mut known: Option<SuccessorQuorum> = None;
     while published.wait_for(|now| now.is_transferred()).await.is_ok() {
         if known.is_none() {
-            sleep(RESPONSE_TIMEOUT).await;
+            sleep(FOLLOWER_FETCH_WAIT).await;
         }
         let now = Arc::clone(&published.borrow());
         if !now.is_transferred() {

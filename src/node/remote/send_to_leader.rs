@@ -1,5 +1,7 @@
 //! Sends one of YAKt's own write requests to the leader, from a process that is not a node of the quorum.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, anyhow, bail};
 use kafka_protocol::error::ResponseError;
 
@@ -9,6 +11,10 @@ use crate::controller::forwarded_request_codec::{CHANGE_KEY, put_change, take_do
 use crate::quorum;
 use crate::rules::Caller;
 use crate::sockets::host_name;
+
+/// The servers are asked so many times while they answer that they do not lead, which outlasts an election.
+const ROUNDS_MAX: usize = 20;
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
 /// Asks for the cluster id and the leader, and sends the request there first.
 pub(crate) async fn send_to_cluster(
@@ -33,20 +39,28 @@ pub(crate) async fn send_to_leader(
     let caller = Caller { host: host_name().to_owned(), listener, ..Caller::internal() };
     let request = put_change(cluster_id, &caller, change)?;
     let mut why = anyhow!("no controller address was given");
-    for server in &controllers.servers {
-        let (host, port) = server;
-        let answer = quorum::ask_at(&controllers.security, server, CHANGE_KEY, &request).await;
-        match answer.and_then(take_done).map(|(_, answered)| YaktResponse::of(answered)) {
-            Ok(Ok(done)) => return Ok(done),
-            Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {
-                why = anyhow!("{host}:{port} does not lead: {}", refusal.text)
-            }
-            Ok(Err(refusal)) => bail!("{}", refusal.text),
-            Err(error) => {
-                why = error
-                    .context(format!("{host}:{port} does not answer for cluster {cluster_id}"));
+    for _ in 0..ROUNDS_MAX {
+        let mut has_follower = false;
+        for server in &controllers.servers {
+            let (host, port) = server;
+            let answer = quorum::ask_at(&controllers.security, server, CHANGE_KEY, &request).await;
+            match answer.and_then(take_done).map(|(_, answered)| YaktResponse::of(answered)) {
+                Ok(Ok(done)) => return Ok(done),
+                Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {
+                    has_follower = true;
+                    why = anyhow!("{host}:{port} does not lead: {}", refusal.text);
+                }
+                Ok(Err(refusal)) => bail!("{}", refusal.text),
+                Err(error) => {
+                    why = error
+                        .context(format!("{host}:{port} does not answer for cluster {cluster_id}"));
+                }
             }
         }
+        if !has_follower {
+            break;
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
     }
     Err(why).context("no leader found among the given controllers")
 }
