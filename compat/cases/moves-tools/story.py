@@ -36,13 +36,16 @@ def low_throttle(cluster: ToolsCluster) -> None:
             producer.poll(0)
         producer.flush()
 
-    threading.Thread(target=produce, daemon=True).start()
+    producing = threading.Thread(target=produce, daemon=True)
+    producing.start()
     cluster.command("decommission", "2", "--throttle", "20kB", "--yes")
     reason = cluster.await_state("blocked")["reasons"][0]
     say(f"with a throttle below the rate of the producer: {reason.split(': ')[1].split(',')[0]}")
     cluster.command("moves", "--throttle", "10MB")
     say(f"  with a higher one it ends: {cluster.await_state('empty')['state']}")
     over.set()
+    # A producer would create the deleted topic again.
+    producing.join()
     cluster.command("decommission", "2", "--cancel")
     clients.delete_topic(cluster.servers(), "busy")
 

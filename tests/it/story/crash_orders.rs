@@ -39,6 +39,7 @@ fn a_crash_fences_only_its_broker_and_frees_its_id_in_every_order() {
         for (step, event) in order.iter().enumerate() {
             let (played, before) = (&order[..=step], stage.committed.clone());
             stage.play(event);
+            stage.pass(1);
             let image = &stage.committed;
             let [old, new] = [&before, image].map(|it| it.broker(BrokerId(1)).unwrap());
             match played {

@@ -258,7 +258,7 @@ impl Stage {
     }
 
     /// Time passes; who is there sends heartbeats.
-    fn pass(&mut self, ms: i64) -> Vec<String> {
+    pub(super) fn pass(&mut self, ms: i64) -> Vec<String> {
         let mut lines = Vec::new();
         let end = self.now.ticks.plus_ms(ms);
         let mut next_heartbeat = self.now.ticks.plus_ms(HEARTBEAT_MS);
