@@ -30,6 +30,10 @@ window.complete = (since) => new Promise((done) => {{
 }});
 window.loaded = window.complete(0);
 """
+#: `shown` gives the time of the first frame after the document has loaded.
+FIRST_FRAME = """window.shown = new Promise((done) =>
+  addEventListener("DOMContentLoaded", () => requestAnimationFrame(() => setTimeout(() => done(performance.now())))));
+"""
 #: Requests and bytes with headers, until the first screen is complete.
 TRANSFERRED = """(end) => {
   const all = performance.getEntries().filter((it) => it.transferSize > 0 && it.startTime < end);
@@ -77,6 +81,19 @@ def first_screen(browser: Browser, cluster: Cluster, name: str, runs: int) -> No
     for visit, found in (("first visit", first), ("later visit", later)):
         ms, requests, size = (median(column) for column in zip(*found, strict=True))
         print(f"| {name}, {visit} | {ms:.0f} ms | {requests:.0f} | {size / 1000:.0f} kB |", flush=True)
+
+
+def browser_alone(browser: Browser, cluster: Cluster) -> None:
+    """The floor: the browser loads and shows one line of text from the same node."""
+    times = []
+    for _ in range(FIRST_SCREEN_RUNS):
+        page = browser.new_context(viewport=WIDE).new_page()
+        page.add_init_script(FIRST_FRAME)
+        wait_until_idle(browser)
+        page.goto(f"{cluster.root()}healthz")
+        times.append(page.evaluate("shown"))
+        page.context.close()
+    print(f"| the browser alone: one line of text | {median(times):.0f} ms | 1 | 0 kB |", flush=True)
 
 
 def screens(page: Page, cluster: Cluster, addresses: dict[str, str]) -> None:
@@ -135,6 +152,7 @@ def main() -> None:
     with chromium() as browser:
         with TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
             cluster.fill()
+            browser_alone(browser, cluster)
             first_screen(browser, cluster, "3 controllers, 4 topics", FIRST_SCREEN_RUNS)
         with TemporaryDirectory() as folder, Cluster(Path(folder), CONTROLLERS[:1]) as cluster:
             large_cluster(browser, cluster, topics)
