@@ -45,6 +45,7 @@ def brokers_restart(cluster: MovesCluster) -> None:
 
 def brokers_die(cluster: MovesCluster) -> None:
     cluster.fill("single", [[1]], 10 * MB)
+    clients.alter(cluster.servers(), "TOPIC", "single", "min.insync.replicas", "1")
     cluster.command("decommission", "1", "--throttle", "10kB", "--yes")
     until("broker 5 gets a copy", lambda: any(5 in it["to"] for it in cluster.await_copies()))
     cluster.brokers[5].kill()
