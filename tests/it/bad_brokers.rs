@@ -1,7 +1,7 @@
 //! What brokers and observers do wrong, and what happens to them in bad times: Kafka's answer for each, one line in the
 //! log that says who and why where somebody should look into it, and nobody else disturbed.
 //!
-//! Rows that name no test are sent to a running node by `each_is_answered_as_in_kafka_and_told_once`, three times each,
+//! Rows that name no test are sent to a running node by `each_is_answered_as_in_kafka_and_reported_once`, three times each,
 //! while another broker's heartbeats go on.
 //!
 //! | bad input | answer | in the log | shown by |
@@ -15,8 +15,8 @@
 //! | heartbeat of a broker that is not registered | STALE_BROKER_EPOCH | the id | |
 //! | stale leader epoch | FENCED_LEADER_EPOCH, and the leader | nothing: brokers get over it | |
 //! | leader epoch to come | UNKNOWN_LEADER_EPOCH | nothing | |
-//! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `a_broker_that_knows_more_is_told_nothing` |
-//! | … by a replica that somebody let in | where to truncate, once it starts | | `an_admitted_broker_is_told_where_to_truncate_when_it_starts` |
+//! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `a_broker_that_knows_more_gets_nothing` |
+//! | … by a replica that somebody let in | where to truncate, once it starts | | `an_admitted_broker_learns_where_to_truncate_when_it_starts` |
 //! | others that register meanwhile | INVALID_REGISTRATION | the broker that knows more | `registrations_are_refused_while_a_broker_has_diverged` |
 //! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `a_replica_is_where_its_broker_says` |
 //! | unknown directory, said to have failed | none | nothing | |

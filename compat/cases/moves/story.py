@@ -67,7 +67,7 @@ def rebalance(cluster: MovesCluster) -> None:
 
 def main() -> None:
     with MovesCluster("moves", controllers=3, brokers=4) as cluster:
-        cluster.add_controllers(release="4.0")
+        cluster.add_controllers(release="4.0", min_insync_replicas=1)
         cluster.start_brokers({1: "4.0", 2: "4.2", 3: None}, min_insync_replicas=1, offsets_topic_replication_factor=2)
         cluster.fill("large", spread([1, 2, 3], 12, 2), MB // 2)
         cluster.fill("single", spread([1, 2, 3], 3, 1), MB // 2)
