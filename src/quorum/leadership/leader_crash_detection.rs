@@ -36,7 +36,7 @@ const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// heartbeat interval.
 const TURNS_PER_HEARTBEAT: u32 = 4;
 /// A voter takes so many turns. After them the election timeout applies.
-const OWN_TURNS_MAX: usize = 8;
+const OWN_TURNS_MAX: usize = 12;
 
 /// Watches the leader of each term.
 pub(crate) struct LeaderWatch {
@@ -53,7 +53,9 @@ impl LeaderWatch {
         loop {
             let vote = metrics.borrow_and_update().vote;
             let next_vote = async {
-                while metrics.borrow_and_update().vote == vote {
+                // A candidate may lose, so only a new leader ends the watch of the last one.
+                let is_same = |now: Vote| now == vote || (vote.committed && !now.committed);
+                while is_same(metrics.borrow_and_update().vote) {
                     metrics.changed().await?;
                 }
                 anyhow::Ok(())
@@ -62,7 +64,7 @@ impl LeaderWatch {
                 if !vote.committed || vote.leader_id.voted_for == self.identities.me().node {
                     return pending().await;
                 }
-                // Only a new vote ends this, since the leader may accept connections again.
+                // Only a new leader ends this, since the leader may accept connections again.
                 loop {
                     self.wait_for_crash(vote.leader_id.voted_for).await;
                     self.replace_leader(vote).await?;
@@ -112,7 +114,7 @@ impl LeaderWatch {
         accepted.map(|_| connection).context("the leader does not accept this node")
     }
 
-    /// Ends the lease of the leader with this vote, and asks for pre-votes until the vote changes.
+    /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
     async fn replace_leader(&self, vote: Vote) -> Result<()> {
         let (me, leader) = (self.identities.me().node, vote.leader_id.voted_for);
         tracing::info!(
@@ -126,15 +128,23 @@ impl LeaderWatch {
             .ok();
         let mut others = self.identities.other_voters();
         others.retain(|voter| *voter != leader);
-        let turn = self.heartbeat / TURNS_PER_HEARTBEAT;
+        let mut turn = self.heartbeat / TURNS_PER_HEARTBEAT;
         let earlier = others.iter().filter(|voter| **voter < me).count() as u32;
         // The first candidate waits for a part of a turn, until the others have ended the lease.
         sleep(turn * earlier + turn / 4).await;
+        let mut last_seen = vote;
         for _ in 0..OWN_TURNS_MAX {
             // The metrics show a new vote only when it is on the disk.
-            let is_unchanged =
-                self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await?;
-            if is_unchanged && self.identities.may_become_candidate() {
+            let current = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
+            let is_unchanged = std::mem::replace(&mut last_seen, current) == current;
+            if !is_unchanged {
+                // An election is under way. If it has no winner after a round, the turns were too short for the
+                // disks or the network, and the vote was split.
+                turn *= 2;
+                sleep(turn * earlier).await;
+            } else if (current == vote || !current.committed)
+                && self.identities.may_become_candidate()
+            {
                 self.raft.trigger().elect(true).await?;
             }
             sleep(turn * (others.len() as u32 + 1)).await;
