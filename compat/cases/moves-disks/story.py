@@ -5,6 +5,7 @@ Broker 1 is in rack a, broker 2 in rack b. Rack c has brokers 3, 4 with a small 
 
 import glob
 import os
+import re
 import shutil
 import subprocess
 
@@ -68,7 +69,9 @@ def logins_and_racks(cluster: MovesCluster, authority: Authority) -> None:
     plan = cluster.report("rebalance")
     say(f"with the right one: {[round(it['bytes'] / MB) for it in plan['brokers']]} MB; notes: {plan['notes']}")
     refused = cluster.run("decommission", "2", "--yes")
-    say(f"the only broker of a rack, status {refused.returncode}: {refused.stdout.splitlines()[1].strip()}")
+    # The largest partitions are named first, and their sizes differ by chance.
+    obstacle = re.sub(r"large-\d+", "large-N", refused.stdout.splitlines()[1].strip())
+    say(f"the only broker of a rack, status {refused.returncode}: {obstacle}")
     say(f"  the state is {cluster.ask('/v1/moves')['state']}")
 
 
