@@ -16,7 +16,7 @@
 //! | stale leader epoch | FENCED_LEADER_EPOCH, and the leader | nothing: brokers get over it | |
 //! | leader epoch to come | UNKNOWN_LEADER_EPOCH | nothing | |
 //! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `a_broker_that_knows_more_gets_nothing` |
-//! | … by a replica that somebody let in | where to truncate, once it starts | | `an_admitted_broker_learns_where_to_truncate_when_it_starts` |
+//! | … by a replica that an operator has admitted | where to truncate, once it starts | | `an_admitted_broker_learns_where_to_truncate_when_it_starts` |
 //! | others that register meanwhile | INVALID_REGISTRATION | the broker that knows more | `registrations_are_refused_while_a_broker_has_diverged` |
 //! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `a_replica_is_where_its_broker_says` |
 //! | unknown directory, said to have failed | none | nothing | |

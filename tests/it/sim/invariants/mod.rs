@@ -35,7 +35,7 @@ const WHEN_CALM: &[(&str, Invariant)] = &[
     ("ahead is committed when idle", ahead_is_committed_when_idle::check),
     ("snapshots lose nothing", snapshots_lose_nothing::check),
     ("what was seen stays", what_was_seen_stays::check_calm),
-    ("whoever can lead leads", eligible_replicas_lead::check),
+    ("eligible replicas lead", eligible_replicas_lead::check),
 ];
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
