@@ -24,7 +24,7 @@ pub(super) struct DecommissionArgs {
     /// Move the replicas to this broker, unless it has the partition already.
     #[arg(long, value_name = "ID")]
     to: Option<i32>,
-    /// Move replicas also if their partitions end up in fewer racks.
+    /// Move replicas also if their partitions end up in fewer racks, or with more replicas in one rack.
     #[arg(long)]
     allow_fewer_racks: bool,
     /// Begin although some replicas cannot move yet.
@@ -151,7 +151,9 @@ fn format_response(
             return "Cancelled. Running moves are taken back; completed moves stay.".to_owned();
         }
         _ if report.state == MoveState::Idle => {
-            return "No decommission or rebalance is in progress.".to_owned();
+            lines.push("No decommission or rebalance is in progress.".to_owned());
+            lines.extend(report.notes.iter().map(|text| format!("  {text}.")));
+            return lines.join("\n");
         }
         _ if is_plan => lines.push(format!("Plan: {}", format_totals(report))),
         _ => lines.push(format!("State: {}; {}", report.state.name(), format_totals(report))),

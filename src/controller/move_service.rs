@@ -18,12 +18,12 @@ use super::{BackgroundTask, BoxedFuture, ChangeSource};
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::feed::PublishedState;
-use crate::ids::{Epoch, Millis, Offset};
+use crate::ids::{Epoch, Millis, Offset, listed};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
-use crate::rules::moves::intent::MoveIntent;
+use crate::rules::moves::intent::{MoveIntent, stored_epochs};
 use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::scheduler::MoveScheduler;
@@ -111,6 +111,12 @@ impl MoveService {
         lock(&self.report).as_ref().filter(|(of, _)| *of == epoch).map(|(_, it)| Arc::clone(it))
     }
 
+    /// The same for this state, in which a broker that was empty in the last round may have replicas.
+    pub fn current(&self, now: &PublishedState) -> Option<Arc<MovesReport>> {
+        let latest = self.latest(now.quorum.epoch)?;
+        Some(latest.corrected_for(&now.image).map_or(latest, Arc::new))
+    }
+
     /// Answers a request on the leader.
     pub(super) async fn answer(
         &self,
@@ -141,7 +147,7 @@ impl MoveService {
         change.check(&view(&now, &controller.settings, &caller, 0))?;
         if request.is_read() {
             // A read never waits, because followers forward it in one order with their writes.
-            let latest = self.latest(now.quorum.epoch).map(Arc::unwrap_or_clone);
+            let latest = self.current(&now).map(Arc::unwrap_or_clone);
             return Ok((
                 respond(latest.unwrap_or_else(|| report_before_first_round(&now.image)), None),
                 0,
@@ -174,7 +180,8 @@ impl MoveService {
         // The plan of the response is the one that is carried out.
         *guard = (epoch, trial);
         self.publish(epoch, Arc::new(report.clone()));
-        Ok((respond(report, None), offset))
+        let now = Arc::clone(&controller.published.borrow());
+        Ok((respond(report.corrected_for(&now.image).unwrap_or(report), None), offset))
     }
 
     /// One round, if this node leads.
@@ -185,7 +192,7 @@ impl MoveService {
         if guard.0 != epoch {
             *guard = (epoch, MoveScheduler::default());
         }
-        if self.latest(epoch).is_some_and(|it| it.state == MoveState::Idle)
+        if self.latest(epoch).is_some_and(|it| it.state == MoveState::Idle && it.notes.is_empty())
             && guard.1.is_idle(&now.image)
         {
             return Ok(());
@@ -200,7 +207,15 @@ impl MoveService {
             let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
             let caller =
                 Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
+            let gone = round.frees_broker_ids.then(|| listed(round.intent.gone.iter().copied()));
             submit(controller, Box::new(round), caller, source).await?;
+            let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
+            if let Some(brokers) = gone.filter(|_| is_done()) {
+                tracing::info!(
+                    brokers,
+                    "decommission ended: brokers that register with these ids get partitions"
+                );
+            }
         }
         self.publish(epoch, Arc::new(report));
         Ok(())

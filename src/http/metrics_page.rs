@@ -67,7 +67,7 @@ pub(super) async fn page(
     }
     own(&mut page, &context);
     cluster(&mut page, &context, &now);
-    let moves = context.leader.moves.latest(now.quorum.epoch).filter(|_| now.quorum.active);
+    let moves = context.leader.moves.current(&now).filter(|_| now.quorum.active);
     move_metrics::add_to(&mut page, moves.as_deref());
     process_metrics::add_to(&mut page, &context.settings.metadata_log_dir);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.text())

@@ -10,10 +10,11 @@
 //! | [`intent`] | what the operator has requested, as cluster-wide broker configurations |
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
 //! | [`planner`] [`planned_move`] `model` `balance` | which replica moves where |
+//! | `rack_spread` | which moves make the failure of a rack worse |
 //! | [`scheduler`] `wait_reasons` | which moves start next, and why others wait |
 //! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
-//! | [`report`] `progress` | what commands, HTTP and metrics show |
+//! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
 
 pub mod intent;
 pub mod sizes;
@@ -21,6 +22,7 @@ pub mod planned_move;
 pub mod planner;
 mod model;
 mod balance;
+mod rack_spread;
 pub mod scheduler;
 mod wait_reasons;
 pub mod round;
@@ -28,6 +30,9 @@ pub mod throttles;
 pub mod other_tools;
 pub mod report;
 mod progress;
+mod notes;
+#[cfg(test)]
+mod fault_tests;
 #[cfg(test)]
 mod planner_tests;
 #[cfg(test)]

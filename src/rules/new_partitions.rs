@@ -8,7 +8,7 @@ use kafka_protocol::error::ResponseError;
 
 use super::DecisionContext;
 use super::leader_eligibility::{default_directory, is_active, metadata_version};
-use super::moves::intent::{MoveIntent, stored_decommissions};
+use super::moves::intent::{MoveIntent, stored_decommissions, stored_epochs};
 use super::placement::{Racks, UsableBroker};
 use crate::features::gate;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
@@ -22,7 +22,7 @@ pub struct RacksMark {
     registrations: Registrations,
     /// Leaving brokers.
     leaving_ids: BTreeSet<BrokerId>,
-    decommissions: String,
+    decommissions: [String; 2],
 }
 
 /// The brokers that can get new replicas: all registered ones, including fenced ones, except those that are
@@ -34,7 +34,8 @@ pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     let mark = RacksMark {
         registrations: ctx.image.registrations(),
         leaving_ids: leaving_ids.clone(),
-        decommissions: stored_decommissions(ctx.image).to_owned(),
+        decommissions: [stored_decommissions(ctx.image), stored_epochs(ctx.image)]
+            .map(str::to_owned),
     };
     ctx.soft_state
         .racks

@@ -332,7 +332,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number("yakt.moves.disk.max.percent", 1..=100, |settings, value| settings.yakt_moves_disk_max_percent = value as u64,
         "moves fill the disks of a broker to at most this percentage"),
     SupportedKey::number("yakt.moves.broker.timeout.ms", 1_000..=LONG_MAX, |settings, value| settings.yakt_moves_broker_timeout_ms = value,
-        "how long moves wait for a broker that is down, before they are planned without it"),
+        "how long moves wait for a broker that is down, before they are planned without it; how long the id of a decommissioned broker stays reserved"),
     SupportedKey::flag("yakt.moves.sizes", |settings, value| settings.yakt_moves_sizes = value,
         "ask brokers for the sizes of replicas and for free space during moves; false: balance by count"),
     SupportedKey::text("yakt.moves.client.config", |settings, value| {

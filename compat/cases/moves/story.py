@@ -49,6 +49,13 @@ def decommission(cluster: MovesCluster) -> None:
     cluster.brokers[2].terminate()
     until("it is unregistered", lambda: 2 not in cluster.broker_ids())
     say(f"stopped, it is unregistered; the state is {cluster.await_state('idle')['state']}")
+    cluster.brokers[2].start()
+    cluster.await_state("empty")
+    until("it is unfenced", lambda: not any(it["fenced"] for it in cluster.ask("/v1/brokers")["brokers"]))
+    clients.create_topic(cluster.servers(), "later", 6, 2)
+    say(f"started again, it is still decommissioned, and has {len(cluster.partitions('broker=2'))} replicas of a new topic")
+    cluster.brokers[2].terminate()
+    cluster.await_state("idle")
 
 
 def rebalance(cluster: MovesCluster) -> None:

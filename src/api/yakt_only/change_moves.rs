@@ -16,9 +16,12 @@ use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::throttles;
 use crate::rules::{Decision, DecisionContext};
 
-/// Most brokers that are decommissioned at one time, and most topics that a rebalance names. With these the stored values
-/// stay below the 32,767 bytes of a configuration.
+/// Most brokers that are decommissioned at one time. With these limits the stored values stay below the 32,767 bytes of a
+/// configuration.
 const DECOMMISSIONS_MAX: usize = 500;
+/// The same with the brokers that are gone.
+const DECOMMISSIONS_AND_GONE_MAX: usize = 1_000;
+/// Most topics that a rebalance names.
 const TOPICS_MAX: usize = 100;
 
 /// A request about decommissions and rebalances.
@@ -45,7 +48,7 @@ pub enum MovesAction {
         brokers: Vec<i32>,
         /// The broker that gets their replicas.
         to: Option<i32>,
-        /// Whether partitions may end up in fewer racks.
+        /// Whether partitions may end up in fewer racks, or with more replicas in one rack.
         allows_fewer_racks: bool,
         /// Whether to begin although some replicas have no destination.
         is_forced: bool,
@@ -92,12 +95,14 @@ impl MovesRequest {
                 add_decommissions(&mut intent, image, brokers, options)?;
             }
             MovesAction::CancelDecommission(brokers) => {
-                if let Some(id) = brokers.iter().find(|id| !intent.is_leaving(BrokerId(**id))) {
+                let is_known = |id| intent.is_leaving(id) || intent.gone.contains(&id);
+                if let Some(id) = brokers.iter().find(|id| !is_known(BrokerId(**id))) {
                     return Err(invalid_request(format!(
                         "Broker {id} is not being decommissioned."
                     )));
                 }
                 intent.decommissions.retain(|broker, _| !brokers.contains(&broker.0));
+                intent.gone.retain(|broker| !brokers.contains(&broker.0));
             }
             MovesAction::Rebalance(topics) => {
                 if topics.len() > TOPICS_MAX {
@@ -118,7 +123,10 @@ impl MovesRequest {
                     .ok_or_else(|| invalid_request("No rebalance is in progress."))?;
             }
         }
-        Ok(if intent.is_idle() { MoveIntent::default() } else { intent })
+        if intent.is_idle() {
+            (intent.paused, intent.throttle) = (None, None);
+        }
+        Ok(intent)
     }
 
     pub(super) fn decide(
@@ -158,6 +166,12 @@ fn add_decommissions(
     if brokers.is_empty() || intent.decommissions.len() > DECOMMISSIONS_MAX {
         let text = format!("1 to {DECOMMISSIONS_MAX} brokers can be decommissioned at one time.");
         return Err(invalid_request(text));
+    }
+    if intent.decommissions.len() + intent.gone.len() > DECOMMISSIONS_AND_GONE_MAX {
+        return Err(invalid_request(format!(
+            "At most {DECOMMISSIONS_AND_GONE_MAX} brokers can be decommissioned, including those that are unregistered. \
+             Wait for yakt.moves.broker.timeout.ms, or cancel their decommissions."
+        )));
     }
     match options.to {
         Some(to) if image.broker(to).is_none() => Err(unknown(to)),

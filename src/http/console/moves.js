@@ -74,13 +74,15 @@ export function Moves() {
   return html`
     <h1>Moves</h1>
     <${Answer} read=${read}>${(/** @type {any} */ it) =>
-      it.state === "idle" ? html`<${Idle} />` : html`<${Progress} report=${it} />`}<//>
+      it.state === "idle" ? html`<${Idle} notes=${it.notes} />` : html`<${Progress} report=${it} />`}<//>
     <h2>Reassignments in progress, of any tool</h2>
     <${PartitionTable} query=${{ state: "reassigning" }} none="No partition is being reassigned." />`;
 }
 
-const Idle = () => html`
+/** @param {{ notes: string[] }} props */
+const Idle = ({ notes }) => html`
   <p class="none">No decommission or rebalance is in progress.</p>
+  ${notes.map((text) => html`<p class="note" key=${text}>${text}.</p>`)}
   <${Command} about="Show the plan for removing a broker" command="yakt decommission ID HOST:PORT" />
   <${Command} about="Show the plan for an even distribution" command="yakt rebalance HOST:PORT" />`;
 

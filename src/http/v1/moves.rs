@@ -39,7 +39,7 @@ pub(crate) const DECOMMISSION: &[Parameter] = &[
     },
     Parameter {
         name: "allow_fewer_racks",
-        about: "true: partitions may end up in fewer racks.",
+        about: "true: partitions may end up in fewer racks, or with more replicas in one rack.",
         kind: "boolean",
     },
     Parameter {

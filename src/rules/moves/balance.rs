@@ -166,7 +166,11 @@ fn even_out_replicas(
         let bytes = model.partition(partition).bytes;
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
         let crowding = model.others_in_rack(partition, from, model.broker(from).rack);
-        let keeps_spread = |rack| model.others_in_rack(partition, from, rack) <= crowding;
+        let keeps_spread = |rack: usize| {
+            // A broker without a rack may be in any rack.
+            let is_known = model.brokers[rack].has_rack || !model.broker(from).has_rack;
+            is_known && model.others_in_rack(partition, from, rack) <= crowding
+        };
         let keeps_bytes = |to| {
             let load = |broker| model.load(broker, Measure::Bytes);
             measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes)

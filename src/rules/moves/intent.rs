@@ -6,19 +6,25 @@
 //! | key | value |
 //! |---|---|
 //! | `yakt.decommission` | brokers, separated by commas: `3`, `3;to=7`, `3;fewer-racks` |
+//! | `yakt.decommission.epochs` | the same brokers and those that are gone, each with its broker epoch: `3:120,4:-1` |
 //! | `yakt.rebalance` | `*`, or topics |
 //! | `yakt.moves.paused` | the reason |
 //! | `yakt.moves.throttle` | bytes per second |
+//!
+//! A decommission outlasts the registration of its broker, because a broker that has stopped may only be restarting. Older
+//! releases delete its entry in `yakt.decommission` when they unregister it. They keep `yakt.decommission.epochs`, also
+//! when they cancel a decommission. The epoch distinguishes the two cases: a cancellation leaves the registration as it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::config_change;
-use crate::ids::{BrokerId, ConfigKind, ConfigResource};
+use crate::ids::{BrokerEpoch, BrokerId, ConfigKind, ConfigResource};
 use crate::image::Image;
 use crate::records::Record;
 use crate::text_normalization::list;
 
 const DECOMMISSION: &str = "yakt.decommission";
+const EPOCHS: &str = "yakt.decommission.epochs";
 const REBALANCE: &str = "yakt.rebalance";
 const PAUSED: &str = "yakt.moves.paused";
 const THROTTLE: &str = "yakt.moves.throttle";
@@ -26,12 +32,15 @@ const THROTTLE: &str = "yakt.moves.throttle";
 pub(super) const SAVED_RATES: &str = "yakt.moves.saved.rates";
 const ALL_TOPICS: &str = "*";
 const FEWER_RACKS: &str = "fewer-racks";
+const NOT_REGISTERED: BrokerEpoch = -1;
 
 /// What the operator has requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MoveIntent {
     /// The brokers to empty.
     pub decommissions: BTreeMap<BrokerId, Decommission>,
+    /// Decommissioned brokers that are empty and unregistered. One that registers is among the `decommissions` again.
+    pub gone: BTreeSet<BrokerId>,
     /// The topics to rebalance; an empty set means all. `None`: no rebalance.
     pub rebalance: Option<BTreeSet<String>>,
     /// Why no move may start.
@@ -45,7 +54,7 @@ pub struct MoveIntent {
 pub struct Decommission {
     /// The broker that replaces it.
     pub to: Option<BrokerId>,
-    /// Whether a partition may end up in fewer racks.
+    /// Whether a partition may end up in fewer racks, or with more replicas in one rack.
     pub allows_fewer_racks: bool,
 }
 
@@ -54,12 +63,43 @@ impl MoveIntent {
     pub fn of(image: &Image) -> Self {
         let Some(config) = image.config(&ConfigResource::cluster()) else { return Self::default() };
         let topics = |text| list(text).filter(|it| *it != ALL_TOPICS).map(str::to_owned).collect();
-        Self {
+        let mut intent = Self {
             decommissions: list(stored_decommissions(image)).filter_map(parse_entry).collect(),
+            gone: BTreeSet::new(),
             rebalance: config.get(REBALANCE).map(topics),
             paused: config.get(PAUSED).map(str::to_owned),
             throttle: config.get(THROTTLE).and_then(|text| text.parse().ok()),
+        };
+        for (broker, epoch) in list(stored_epochs(image)).filter_map(parse_epoch) {
+            intent.add_earlier_decommission(image, broker, epoch);
         }
+        intent
+    }
+
+    /// Adds a broker that was decommissioned when it had this epoch.
+    fn add_earlier_decommission(&mut self, image: &Image, broker: BrokerId, epoch: BrokerEpoch) {
+        if self.is_leaving(broker) {
+            return;
+        }
+        if is_gone(image, broker) {
+            self.gone.insert(broker);
+        } else if current_epoch(image, broker) != epoch {
+            self.decommissions.insert(broker, Decommission::default());
+            // An older release may also have cancelled the decommission before the restart, so the operator decides.
+            if image.replica_count(broker) > 0 {
+                let id = broker.0;
+                self.paused.get_or_insert_with(|| format!(
+                    "broker {id} was decommissioned, has registered again and has replicas. To keep it, use \
+                     `yakt decommission {id} --cancel`"
+                ));
+            }
+        }
+    }
+
+    /// Counts a decommissioned broker as gone.
+    pub(super) fn set_gone(&mut self, broker: BrokerId) {
+        self.decommissions.remove(&broker);
+        self.gone.insert(broker);
     }
 
     /// Whether neither a decommission nor a rebalance is requested.
@@ -89,8 +129,13 @@ impl MoveIntent {
             true => ALL_TOPICS.to_owned(),
             false => topics.iter().map(String::as_str).collect::<Vec<_>>().join(","),
         };
+        let leaving = self.decommissions.keys().map(|id| (id, current_epoch(image, *id)));
+        let epochs: BTreeMap<_, _> =
+            self.gone.iter().map(|id| (id, NOT_REGISTERED)).chain(leaving).collect();
+        let epochs: Vec<_> = epochs.iter().map(|(id, epoch)| format!("{}:{epoch}", id.0)).collect();
         let values = [
             (DECOMMISSION, (!entries.is_empty()).then(|| entries.join(","))),
+            (EPOCHS, (!epochs.is_empty()).then(|| epochs.join(","))),
             (REBALANCE, self.rebalance.as_ref().map(topics)),
             (PAUSED, self.paused.clone().filter(|_| !self.is_idle())),
             (THROTTLE, self.throttle.filter(|_| !self.is_idle()).map(|rate| rate.to_string())),
@@ -105,12 +150,31 @@ pub fn stored_decommissions(image: &Image) -> &str {
     image.config_value(&ConfigResource::cluster(), DECOMMISSION).unwrap_or_default()
 }
 
+/// The stored text of the epochs of decommissioned brokers, to notice a change cheaply.
+pub fn stored_epochs(image: &Image) -> &str {
+    image.config_value(&ConfigResource::cluster(), EPOCHS).unwrap_or_default()
+}
+
+/// Whether this broker is unregistered and has no replicas.
+pub(super) fn is_gone(image: &Image, broker: BrokerId) -> bool {
+    image.broker(broker).is_none() && image.replica_count(broker) == 0
+}
+
+fn current_epoch(image: &Image, broker: BrokerId) -> BrokerEpoch {
+    image.broker(broker).map_or(NOT_REGISTERED, |it| it.epoch)
+}
+
 /// Whether only the controller may change this key. Otherwise AlterConfigs on the cluster would suffice to move
 /// partitions, for which Kafka requires Alter.
 pub fn is_managed_key(resource: &ConfigResource, key: &str) -> bool {
     resource.kind == ConfigKind::Broker
         && resource.name.is_empty()
-        && [DECOMMISSION, REBALANCE, PAUSED, THROTTLE, SAVED_RATES].contains(&key)
+        && [DECOMMISSION, EPOCHS, REBALANCE, PAUSED, THROTTLE, SAVED_RATES].contains(&key)
+}
+
+fn parse_epoch(entry: &str) -> Option<(BrokerId, BrokerEpoch)> {
+    let (broker, epoch) = entry.split_once(':')?;
+    Some((BrokerId(broker.parse().ok()?), epoch.parse().ok()?))
 }
 
 fn parse_entry(entry: &str) -> Option<(BrokerId, Decommission)> {

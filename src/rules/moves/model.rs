@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashMap;
 use rustc_hash::FxBuildHasher;
 
+use super::rack_spread::{self, RackLoss, ReplicaLocation};
 use super::sizes::FreeSpace;
 use super::{MoveContext, PartitionKey, key_of};
 use crate::ids::{BrokerId, PartitionIndex};
@@ -54,6 +55,8 @@ pub(super) struct ClusterModel<'a> {
     pub(super) brokers: Vec<ModelBroker>,
     pub(super) partitions: Vec<ModelPartition>,
     topics: Vec<TopicView<'a>>,
+    /// By broker.
+    locations: Vec<ReplicaLocation<'a>>,
     replicas: Vec<u32>,
     positions: HashMap<BrokerId, u32, FxBuildHasher>,
     /// The number of racks with a destination.
@@ -109,6 +112,7 @@ impl<'a> ClusterModel<'a> {
             brokers: Vec::new(),
             partitions: Vec::with_capacity(image.counts().partitions),
             topics: Vec::new(),
+            locations: Vec::new(),
             replicas: Vec::with_capacity(
                 image.brokers().map(|it| image.replica_count(it.id)).sum(),
             ),
@@ -120,6 +124,7 @@ impl<'a> ClusterModel<'a> {
         for registration in image.brokers() {
             let (id, percent) = (registration.id, ctx.view.settings.yakt_moves_disk_max_percent);
             let position = model.position(id) as usize;
+            model.locations[position] = ReplicaLocation::of(image, id);
             let broker = &mut model.brokers[position];
             // Brokers without a rack share one, as in Kafka's placement.
             broker.rack = *racks.entry(registration.rack.as_deref()).or_insert(position);
@@ -187,6 +192,9 @@ impl<'a> ClusterModel<'a> {
     /// The position of a broker. One that is not registered is added, in a rack of its own.
     pub(super) fn position(&mut self, id: BrokerId) -> u32 {
         *self.positions.entry(id).or_insert_with(|| {
+            let unregistered =
+                ReplicaLocation { rack: None, is_registered: false, is_active: false };
+            self.locations.push(unregistered);
             self.brokers.push(ModelBroker {
                 id,
                 rack: self.brokers.len(),
@@ -249,6 +257,23 @@ impl<'a> ClusterModel<'a> {
     pub(super) fn others_in_rack(&self, partition: u32, except: u32, rack: usize) -> usize {
         let others = self.replicas(partition).iter().filter(|it| **it != except);
         others.filter(|it| self.broker(**it).rack == rack).count()
+    }
+
+    /// What the partition loses if its replica on `from` moves to an active broker of this rack.
+    pub(super) fn rack_loss(&self, partition: u32, from: u32, rack: usize) -> Option<RackLoss> {
+        // A rack has the position of its first broker.
+        let to = ReplicaLocation { is_active: true, ..self.locations[rack] };
+        let (replicas, locate) =
+            (self.replicas(partition), |it: &u32| self.locations[*it as usize]);
+        let after = replicas.iter().map(|it| if *it == from { to } else { locate(it) });
+        rack_spread::loss(replicas.iter().map(locate), after)
+    }
+
+    /// The racks with a ranked destination that lacks the partition.
+    pub(super) fn free_racks(&self, partition: u32) -> impl Iterator<Item = usize> + '_ {
+        let lacks = move |(_, broker): &(u64, u32)| !self.replicas(partition).contains(broker);
+        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
+        racks.filter(move |rack| self.ranking.racks[*rack].iter().any(lacks))
     }
 
     /// Whether this broker has the space for the partition.

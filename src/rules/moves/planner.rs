@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
+use super::notes::name_brokers;
 use super::planned_move::PlannedMove;
+use super::rack_spread::RackLoss;
 use super::report::{count_text, size_text};
 use super::{MoveContext, PartitionKey, balance, key_of, name_of, wait_reasons};
 use crate::ids::BrokerId;
@@ -42,7 +44,7 @@ pub struct MoveObstacle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ObstacleCause {
     TooFewBrokers,
-    FewerRacks,
+    Racks(RackLoss),
     NoSpace,
     ReplacementUnavailable,
 }
@@ -152,32 +154,31 @@ fn destination(
 ) -> Result<u32, ObstacleCause> {
     let replacement = options.to.map(|to| model.position(to));
     let replicas = model.replicas(partition);
-    let others_in = |rack| model.others_in_rack(partition, from, rack);
-    let source = model.broker(from);
-    let needs_new_rack =
-        source.has_rack && others_in(source.rack) == 0 && !options.allows_fewer_racks;
-    let keeps_racks = |to: u32| !needs_new_rack || others_in(model.broker(to).rack) == 0;
+    let loss = |rack| model.rack_loss(partition, from, rack);
+    let forbidden_loss = |rack| loss(rack).filter(|_| !options.allows_fewer_racks);
     if let Some(to) = replacement.filter(|to| !replicas.contains(to)) {
-        return match (model.broker(to).accepts, keeps_racks(to), model.fits(partition, to)) {
+        let broker = model.broker(to);
+        return match (broker.accepts, forbidden_loss(broker.rack), model.fits(partition, to)) {
             (false, _, _) => Err(ObstacleCause::ReplacementUnavailable),
-            (_, false, _) => Err(ObstacleCause::FewerRacks),
+            (_, Some(loss), _) => Err(ObstacleCause::Racks(loss)),
             (_, _, false) => Err(ObstacleCause::NoSpace),
             _ => Ok(to),
         };
     }
-    let mut levels = 0..if needs_new_rack { 1 } else { replicas.len() };
-    let lightest = |level| {
-        model.lightest(partition, u64::MAX, usize::MAX, |it| others_in(it) == level, |_| true)
+    let lightest = |may_lose: bool| {
+        (0..replicas.len()).find_map(|level| {
+            let is_allowed = |rack| {
+                model.others_in_rack(partition, from, rack) == level
+                    && (may_lose || loss(rack).is_none())
+            };
+            model.lightest(partition, u64::MAX, usize::MAX, is_allowed, |_| true)
+        })
     };
-    levels.find_map(lightest).ok_or_else(|| {
-        let mut free = model.destinations().filter(|it| !replicas.contains(it)).peekable();
-        if free.peek().is_none() {
-            ObstacleCause::TooFewBrokers
-        } else if free.any(keeps_racks) {
-            ObstacleCause::NoSpace
-        } else {
-            ObstacleCause::FewerRacks
-        }
+    let found = lightest(false).or_else(|| options.allows_fewer_racks.then(|| lightest(true))?);
+    found.ok_or_else(|| match model.free_racks(partition).map(forbidden_loss).min() {
+        None => ObstacleCause::TooFewBrokers,
+        Some(None) => ObstacleCause::NoSpace,
+        Some(Some(loss)) => ObstacleCause::Racks(loss),
     })
 }
 
@@ -200,14 +201,7 @@ fn describe_obstacle(
                  lower the replication factor"
             )
         }
-        ObstacleCause::FewerRacks => {
-            let rack = ctx.view.image.broker(broker).and_then(|it| it.rack.as_deref());
-            format!(
-                "they would be in fewer racks without rack {}. Add a broker to that rack, or use \
-                 --allow-fewer-racks",
-                rack.unwrap_or_default()
-            )
-        }
+        ObstacleCause::Racks(loss) => describe_rack_loss(ctx, broker, loss),
         ObstacleCause::NoSpace => {
             let bytes =
                 partitions.iter().map(|it| model.partition(*it).bytes).fold(0, u64::saturating_add);
@@ -229,6 +223,43 @@ fn describe_obstacle(
     };
     let count = count_text(partitions.len(), "replica");
     format!("{count} of broker {} cannot move ({}): {why}", broker.0, names.join(", "))
+}
+
+fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -> String {
+    let image = ctx.view.image;
+    let rack = image.broker(broker).map(|it| it.rack.as_deref());
+    let others = || image.brokers().filter(|it| it.id != broker);
+    let down = others().filter(|it| !it.is_active());
+    let (cause, remedy) = match (loss, rack) {
+        (RackLoss::WhileBrokerIsDown, _) => (
+            "one rack would have more of the replicas whose brokers are up".to_owned(),
+            format!("Start the brokers that are down ({})", name_brokers(down.map(|it| it.id))),
+        ),
+        (RackLoss::UnknownRack, _) => {
+            let without_rack = others().filter(|it| it.rack.is_none()).map(|it| it.id);
+            (
+                "they would go to a broker without a rack, which may share one with their other replicas".to_owned(),
+                format!("Set broker.rack on the brokers without one ({})", name_brokers(without_rack)),
+            )
+        }
+        (_, Some(Some(rack))) => {
+            let mut spare = down.filter(|it| it.rack.as_deref() == Some(rack) && !ctx.intent.is_leaving(it.id));
+            (
+                match loss {
+                    RackLoss::FewerRacks => format!("they would be in fewer racks without rack {rack}"),
+                    _ => format!("outside rack {rack}, the failure of one rack would take more of their replicas"),
+                },
+                spare.next().map_or_else(|| "Add a broker to that rack".to_owned(), |it| {
+                    format!("Start broker {} of that rack", it.id.0)
+                }),
+            )
+        }
+        _ => (
+            "the rack of the broker is unknown, and the failure of one rack might take more of their replicas".to_owned(),
+            "Add a broker to a rack that they lack".to_owned(),
+        ),
+    };
+    format!("{cause}. {remedy}, or use --allow-fewer-racks")
 }
 
 /// The changes of the model. Partitions that lack a replica come first. Internal topics come last, because a new leader

@@ -46,6 +46,10 @@ impl Layout {
             *replicas = numbers(&it.to);
             assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), it.from.len());
             assert!(self.rack_count(replicas) >= self.rack_count(&numbers(&it.from)), "{it:?}");
+            assert!(
+                self.most_in_one_rack(replicas) <= self.most_in_one_rack(&numbers(&it.from)),
+                "{it:?}"
+            );
             assert!(!it.adding().any(|broker| intent.is_leaving(broker)));
             it.adding().for_each(|broker| *arriving.entry(broker.0).or_default() += *bytes);
         }
@@ -58,6 +62,12 @@ impl Layout {
 
     fn rack_count(&self, replicas: &[i32]) -> usize {
         replicas.iter().map(|it| self.racks[*it as usize - 1]).collect::<BTreeSet<_>>().len()
+    }
+
+    fn most_in_one_rack(&self, replicas: &[i32]) -> usize {
+        let rack = |broker: &i32| self.racks[*broker as usize - 1];
+        let in_rack = |it| replicas.iter().filter(|other| rack(other) == rack(it)).count();
+        replicas.iter().map(in_rack).max().unwrap()
     }
 
     fn loads(&self, weight: fn(u64) -> u64) -> Vec<u64> {
@@ -134,6 +144,16 @@ proptest! {
         let on_leaving = |it: &Layout| it.loads(|_| 1)[..2].iter().sum::<u64>();
         prop_assert_eq!(copies(&plan), on_leaving(&layout) - on_leaving(&after));
         prop_assert_eq!(plan.obstacles.is_empty(), on_leaving(&after) == 0);
+    }
+
+    #[test]
+    fn a_decommission_never_puts_more_replicas_into_one_rack(
+        racks in prop::collection::vec(prop::sample::select(&["a", "b", "c"][..]), 8),
+        replicas in prop::collection::vec(prop::sample::subsequence((1..=8).collect::<Vec<i32>>(), 4..=6), 1..10),
+    ) {
+        let partitions = replicas.into_iter().map(|it| (it, 0)).collect();
+        let (after, plan) = Layout { racks, partitions, disk: None }.after(&decommission(&[1, 2]));
+        prop_assert_eq!(plan.obstacles.is_empty(), after.loads(|_| 1)[..2] == [0, 0]);
     }
 
     #[test]

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::notes::notes;
 use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
 use super::wait_reasons::MoveDelay;
 use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
-use crate::ids::{BrokerId, ConfigResource, Millis, listed};
+use crate::ids::{BrokerId, Millis};
 use crate::image::PartitionView;
 use crate::rules::reassignment::without;
 
 /// Most moves in a report.
 const LISTED_MAX: usize = 1_000;
-/// Most reasons in a report, and most brokers in a note.
+/// Most reasons in a report.
 const REASONS_MAX: usize = 10;
 /// The rate is measured over this time.
 const RATE_WINDOW_MS: Millis = 60_000;
@@ -90,7 +91,8 @@ impl MoveProgress {
         let image = ctx.view.image;
         let throttle = throttles::rate(image, ctx.intent);
         if ctx.intent.is_idle() && state.running.is_empty() {
-            return MovesReport { throttle, ..MovesReport::default() };
+            let notes = notes(ctx, MoveState::Idle);
+            return MovesReport { throttle, notes, ..MovesReport::default() };
         }
         let mut draft = ReportDraft::new(ctx, throttle);
         let find = |key: &PartitionKey| image.partition(key.0, key.1);
@@ -403,41 +405,4 @@ impl<'a> ReportDraft<'a> {
             ..report
         }
     }
-}
-
-fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
-    let (image, mut notes) = (ctx.view.image, Vec::new());
-    if state == MoveState::Empty {
-        return notes;
-    }
-    let failure =
-        ctx.sizes.failures().next().map(|(broker, why)| format!("broker {}: {why}", broker.0));
-    if !ctx.sizes.is_known() {
-        let why = match ctx.view.settings.yakt_moves_sizes {
-            true => failure.unwrap_or_else(|| "no broker has reported".to_owned()),
-            false => "yakt.moves.sizes=false".to_owned(),
-        };
-        notes.push(format!("Sizes are unknown ({why}). Partitions are placed by count, and free space is not checked"));
-    } else if let Some(failure) = failure {
-        let brokers = listed(ctx.sizes.failures().map(|(broker, _)| broker).take(REASONS_MAX));
-        notes.push(format!(
-            "Brokers without sizes get no replicas until they report: {brokers} ({failure})"
-        ));
-    }
-    let has_rate = |id: &BrokerId| {
-        throttles::RATES
-            .iter()
-            .any(|key| image.config_value(&ConfigResource::broker(*id), key).is_some())
-    };
-    let own: Vec<_> = image.brokers().map(|it| it.id).filter(has_rate).take(REASONS_MAX).collect();
-    if !own.is_empty() {
-        notes.push(format!(
-            "Brokers with a throttled rate of their own use that one: {}",
-            listed(own)
-        ));
-    }
-    if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
-        notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
-    }
-    notes
 }

@@ -3,6 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::intent::MoveIntent;
+use crate::ids::BrokerId;
+use crate::image::Image;
+
 /// The state of decommissions and rebalances; in a dry run, the state right after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
@@ -106,6 +110,38 @@ pub struct PartitionMove {
     pub bytes: Option<u64>,
     /// Bytes still to copy.
     pub bytes_left: Option<u64>,
+}
+
+impl MovesReport {
+    /// This report, corrected for a newer image; `None` if it needs no correction. Operators stop a broker that is reported
+    /// as empty, so that must hold when they read it: since the report was made, the broker may have got a replica, or
+    /// its decommission may have ended.
+    pub fn corrected_for(&self, image: &Image) -> Option<Self> {
+        let intent = MoveIntent::of(image);
+        let is_wrong = |it: &BrokerMoves| {
+            let id = BrokerId(it.id);
+            it.decommission == Some(MoveState::Empty)
+                && (image.replica_count(id) > 0 || !intent.is_leaving(id))
+        };
+        let is_state_wrong = self.state == MoveState::Empty && intent.is_emptying(image);
+        if !is_state_wrong && !self.brokers.iter().any(is_wrong) {
+            return None;
+        }
+        let mut report = self.clone();
+        for row in report.brokers.iter_mut().filter(|it| is_wrong(it)) {
+            row.replicas = image.replica_count(BrokerId(row.id));
+            row.decommission = intent.is_leaving(BrokerId(row.id)).then_some(MoveState::Waiting);
+        }
+        if is_state_wrong {
+            report.state = MoveState::Waiting;
+            report
+                .reasons
+                .push("A decommissioned broker has new replicas, which wait for a plan".to_owned());
+        } else if report.state == MoveState::Empty && intent.is_idle() {
+            (report.state, report.brokers) = (MoveState::Idle, Vec::new());
+        }
+        Some(report)
+    }
 }
 
 impl MoveState {

@@ -4,14 +4,16 @@
 //! The scheduler made the round from an older image, possibly under another leader. So everything is checked again, and
 //! what no longer applies is skipped.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::intent::MoveIntent;
+use super::intent::{MoveIntent, is_gone};
 use super::planned_move::PlannedMove;
+use super::rack_spread::ReplicaLocation;
 use super::throttles::{self, ThrottleLists};
 use super::{PartitionKey, wait_reasons};
 use crate::ids::BrokerId;
-use crate::image::{BrokerRegistration, PartitionView};
+use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
@@ -35,6 +37,8 @@ pub struct MoveRound {
     pub is_quiet: bool,
     /// Whether the rebalance is complete.
     pub ends_rebalance: bool,
+    /// Whether the decommissioned brokers have been gone for so long that their ids are free for ordinary brokers.
+    pub frees_broker_ids: bool,
 }
 
 /// A running move.
@@ -108,14 +112,22 @@ impl MoveRound {
             let Some(partition) = find(running.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running.abandoned.is_empty() {
-                changes.extend(abandon(&eligibility, partition, &running.abandoned));
+                changes.extend(abandon(image, &eligibility, partition, &running.abandoned));
             }
         }
         let mut slots = running_slots(ctx, &mut lists);
         if is_current && intent.paused.is_none() {
             let layers = ConfigLayers::of(ctx);
             for planned in &self.start {
-                changes.extend(start(ctx, &eligibility, &layers, planned, &mut slots, &mut lists));
+                changes.extend(start(
+                    ctx,
+                    &intent,
+                    &eligibility,
+                    &layers,
+                    planned,
+                    &mut slots,
+                    &mut lists,
+                ));
             }
         }
         let mut records = match slots.total + self.running.len() {
@@ -131,12 +143,13 @@ impl MoveRound {
         if self.ends_rebalance {
             intent.rebalance = None;
         }
-        // The configuration outlives a registration, and would empty a new broker with the same id.
-        intent
-            .decommissions
-            .retain(|id, _| image.broker(*id).is_some() || image.replica_count(*id) > 0);
+        if self.frees_broker_ids {
+            intent.gone.clear();
+        }
+        let leaving = self.intent.decommissions.keys();
+        leaving.filter(|id| is_gone(image, **id)).for_each(|id| intent.set_gone(*id));
         let stopped = stopped_and_empty(ctx, &intent);
-        stopped.inspect(|it| _ = intent.decommissions.remove(&it.id));
+        stopped.inspect(|it| intent.set_gone(it.id));
         records.extend(intent.records(image));
         let decision = Decision::write(records, ());
         match stopped {
@@ -159,6 +172,7 @@ fn running_slots<'a>(ctx: &DecisionContext<'a>, lists: &mut ThrottleLists<'a>) -
 
 fn start<'a>(
     ctx: &DecisionContext<'a>,
+    intent: &MoveIntent,
     eligibility: &LeaderEligibility<'_>,
     layers: &ConfigLayers<'_>,
     planned: &PlannedMove,
@@ -170,7 +184,7 @@ fn start<'a>(
     if view.is_reassigning() || *partition.replicas != *planned.from {
         return None;
     }
-    wait_reasons::check_start(ctx.image, layers, view, planned).ok()?;
+    wait_reasons::check_start(ctx.image, intent, layers, view, planned).ok()?;
     if !planned.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
             change.replicas = planned.to.to_vec().into();
@@ -190,20 +204,32 @@ fn start<'a>(
 
 /// Keeps an old replica for each of these new ones. Unlike a cancellation, this preserves the order of the replicas and
 /// new ones that are in sync already, and never needs an unclean election.
+///
+/// A broker deletes a replica that is given up. So nothing is given up while the partition has no leader: the copy may be
+/// all that is left. Nor is a replica in the ELR, which has all committed records.
 fn abandon(
+    image: &Image,
     eligibility: &LeaderEligibility<'_>,
     view: PartitionView<'_>,
     abandoned: &[BrokerId],
 ) -> Option<PartitionChangeRecord> {
+    view.leader()?;
     let partition = view.to_owned();
     let mut old: Vec<_> =
         partition.removing.iter().filter(|it| !partition.adding.contains(it)).collect();
-    old.sort_by_key(|it| partition.isr.contains(it));
+    let is_given_up = |it: &BrokerId| {
+        abandoned.contains(it) && !partition.isr.contains(it) && !partition.elr.contains(it)
+    };
+    let rack = |it: &BrokerId| ReplicaLocation::of(image, *it).rack;
     let mut target = target_of(view);
-    for replica in
-        target.iter_mut().filter(|it| abandoned.contains(it) && !partition.isr.contains(it))
-    {
-        *replica = *old.pop()?;
+    while let Some(place) = target.iter().position(is_given_up) {
+        let staying = || target.iter().filter(|it| !is_given_up(it));
+        // The old replica with the most records, and among those the one whose rack would lack a replica.
+        old.sort_by_key(|old| {
+            let in_rack = staying().filter(|it| rack(it) == rack(old)).count();
+            (partition.isr.contains(old), partition.elr.contains(old), Reverse(in_rack))
+        });
+        target[place] = *old.pop()?;
     }
     eligibility.reassign(view.topic(), &partition, &target)
 }

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::intent::MoveIntent;
+use super::intent::{MoveIntent, stored_epochs};
 use super::planned_move::PlannedMove;
 use super::planner::{self, MovePlan};
 use super::progress::{MoveProgress, RoundState};
+use super::rack_spread::{self, RackLoss};
 use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::wait_reasons::{self, MoveDelay};
@@ -17,8 +18,9 @@ use super::{MoveContext, PartitionKey, key_of, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
 use crate::rules::configs::ConfigLayers;
+use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::{target_of, without};
 
 /// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
 const REPLAN_MS: Millis = 5_000;
@@ -54,6 +56,8 @@ pub struct MoveScheduler {
     first_failure: Option<Millis>,
     /// Whether the last round found nothing that belongs to the controller.
     is_clean: bool,
+    /// Since when this leader has seen that all decommissioned brokers are gone.
+    gone_since: Option<Millis>,
     progress: MoveProgress,
 }
 
@@ -63,14 +67,17 @@ struct PlanBasis {
     intent: MoveIntent,
     is_emptying: bool,
     has_sizes: bool,
-    /// The possible destinations. A restart of one does not change the plan.
-    brokers: Vec<BrokerId>,
+    /// The possible destinations with their racks. A restart in the same rack does not change the plan.
+    brokers: Vec<(BrokerId, Option<String>)>,
 }
 
 impl MoveScheduler {
     /// Whether there is nothing to do, without reading more than one configuration.
     pub fn is_idle(&self, image: &Image) -> bool {
-        self.is_clean && MoveIntent::of(image).is_idle() && !throttles::has_rates(image)
+        self.is_clean
+            && MoveIntent::of(image).is_idle()
+            && stored_epochs(image).is_empty()
+            && !throttles::has_rates(image)
     }
 
     /// The replicas that the plan cannot move.
@@ -102,15 +109,26 @@ impl MoveScheduler {
         let is_quiet = self.plan.moves.iter().enumerate().all(|(position, it)| {
             !it.copies() || delays.get(&position).is_some_and(|delay| delay.blocks())
         }) || intent.paused.is_some();
+        let frees_broker_ids = self.have_brokers_stayed_away(ctx);
         if intent.is_idle() && running.is_empty() {
-            *self = Self { is_clean: ended.is_empty(), ..Self::default() };
+            let gone_since = self.gone_since;
+            *self = Self { is_clean: ended.is_empty(), gone_since, ..Self::default() };
         } else {
             self.is_clean = false;
         }
-        (
-            MoveRound { intent: intent.clone(), start, running, ended, is_quiet, ends_rebalance },
-            report,
-        )
+        let intent = intent.clone();
+        let round =
+            MoveRound { intent, start, running, ended, is_quiet, ends_rebalance, frees_broker_ids };
+        (round, report)
+    }
+
+    /// Whether all decommissioned brokers have been gone for `yakt.moves.broker.timeout.ms`. Each leader counts from zero,
+    /// because no broker can register while there is none.
+    fn have_brokers_stayed_away(&mut self, ctx: &MoveContext<'_>) -> bool {
+        let are_gone = ctx.intent.decommissions.is_empty() && !ctx.intent.gone.is_empty();
+        self.gone_since = are_gone.then(|| self.gone_since.unwrap_or(ctx.now));
+        let timeout_ms = ctx.view.settings.yakt_moves_broker_timeout_ms;
+        self.gone_since.is_some_and(|since| ctx.now - since >= timeout_ms)
     }
 
     /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
@@ -225,7 +243,7 @@ impl MoveScheduler {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
             };
-            let checked = wait_reasons::check_start(image, &layers, partition, planned);
+            let checked = wait_reasons::check_start(image, ctx.intent, &layers, partition, planned);
             match checked.and_then(|()| self.check_space(ctx, partition, planned, &reserved)) {
                 Err(delay) => _ = delays.insert(position, delay),
                 Ok(()) if !may_start => {}
@@ -290,26 +308,46 @@ impl PlanBasis {
         let brokers =
             image.brokers().filter(|it| has_uncordoned_dirs(it) && !ctx.is_given_up(it.id));
         Self {
-            intent: MoveIntent { throttle: None, ..ctx.intent.clone() },
+            intent: MoveIntent { throttle: None, gone: BTreeSet::new(), ..ctx.intent.clone() },
             is_emptying: ctx.intent.is_emptying(image),
             has_sizes: ctx.sizes.is_known(),
-            brokers: brokers.map(|it| it.id).collect(),
+            brokers: brokers.map(|it| (it.id, it.rack.clone())).collect(),
         }
     }
 }
 
-/// A running move with the new replicas that should be given up: all if its operation was cancelled.
+/// A running move with the new replicas that should be given up: all if its operation was cancelled, or if a broker has
+/// restarted in a rack that makes the move harmful.
 fn running_target(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> RunningTarget {
     let intent = ctx.intent;
-    let is_wanted =
+    let is_requested =
         intent.rebalance.is_some() || partition.removing().iter().any(|it| intent.is_leaving(*it));
+    let from = without(&partition.replicas(), partition.adding()).into();
+    let running =
+        PlannedMove { partition: key_of(partition), from, to: target_of(partition).into() };
+    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, &running);
+    // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.
+    let is_wanted = is_requested && loss.is_none_or(|it| it == RackLoss::WhileBrokerIsDown);
     let new = partition.adding().iter().copied().filter(|it| !partition.is_in_sync(*it));
     let abandoned = new.filter(|it| !is_wanted || intent.is_leaving(*it) || ctx.is_given_up(*it));
-    RunningTarget {
-        partition: key_of(partition),
-        to: target_of(partition),
-        abandoned: abandoned.collect(),
+    let mut abandoned: Vec<_> = abandoned.collect();
+    // If some new replicas stay, some old ones leave, first those that are out of sync. One that is only restarting may be
+    // the last of its rack.
+    if abandoned.len() < partition.adding().len() && is_old_replica_returning(ctx, partition) {
+        abandoned.clear();
     }
+    RunningTarget { partition: running.partition, to: running.to.into(), abandoned }
+}
+
+/// Whether a replica that the move removes is out of sync, and is expected to catch up.
+fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> bool {
+    let (image, owned) = (ctx.view.image, partition.to_owned());
+    let mut old = owned.removing.iter().filter(|it| !owned.adding.contains(it));
+    old.any(|id| {
+        let has_disk =
+            image.broker(*id).zip(owned.directory(*id)).is_some_and(|(it, dir)| is_online(it, dir));
+        !owned.isr.contains(id) && has_disk && !ctx.is_given_up(*id)
+    })
 }
 
 /// A broker that a rebalance waits for. It may be restarting, and a plan without it would be uneven.

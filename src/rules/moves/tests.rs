@@ -25,7 +25,7 @@ use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, MIN_INSYNC_REPLICAS, overrides};
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
 use crate::rules::test_cluster::{TestCluster, ids, numbers, topic_id};
-use crate::rules::{BrokerChangePlan, Decision, broker_changes, new_partitions};
+use crate::rules::{BrokerChangePlan, Decision, SoftStateChange, broker_changes, new_partitions};
 
 pub(super) const MB: u64 = 1_000_000;
 const LEADERS: &str = "leader.replication.throttled.replicas";
@@ -65,25 +65,25 @@ pub(super) fn measure(
 }
 
 /// A cluster with its leader's scheduler.
-struct Operation {
-    cluster: TestCluster,
-    scheduler: MoveScheduler,
+pub(super) struct Operation {
+    pub(super) cluster: TestCluster,
+    pub(super) scheduler: MoveScheduler,
     /// The volumes of each broker; `None`: brokers report nothing. Every partition has 100 MB.
-    volumes: Option<fn(i32) -> Vec<u64>>,
+    pub(super) volumes: Option<fn(i32) -> Vec<u64>>,
 }
 
 impl Operation {
-    fn of(cluster: TestCluster) -> Self {
+    pub(super) fn of(cluster: TestCluster) -> Self {
         Self { cluster, scheduler: MoveScheduler::default(), volumes: None }
     }
 
     /// Four brokers; broker 1 has `count` partitions with brokers 2 and 3.
-    fn emptying(count: usize) -> Self {
+    pub(super) fn emptying(count: usize) -> Self {
         let replicas: Vec<&[i32]> = vec![&[1, 2, 3]; count];
         Self::of(TestCluster::new().brokers(4).topic("a", &replicas)).decommission(&[1])
     }
 
-    fn decommission(mut self, brokers: &[i32]) -> Self {
+    pub(super) fn decommission(mut self, brokers: &[i32]) -> Self {
         let brokers = brokers.to_vec();
         self.ask(
             MovesAction::Decommission {
@@ -97,11 +97,11 @@ impl Operation {
         self
     }
 
-    fn with(self, edit: impl FnOnce(TestCluster) -> TestCluster) -> Self {
+    pub(super) fn with(self, edit: impl FnOnce(TestCluster) -> TestCluster) -> Self {
         Self { cluster: edit(self.cluster), ..self }
     }
 
-    fn ask(&mut self, action: MovesAction, throttle: Option<u64>) {
+    pub(super) fn ask(&mut self, action: MovesAction, throttle: Option<u64>) {
         let request = YaktRequest::Moves(MovesRequest {
             action,
             throttle,
@@ -112,7 +112,7 @@ impl Operation {
         self.cluster.apply(decision);
     }
 
-    fn next_round(&mut self) -> (MoveRound, MovesReport) {
+    pub(super) fn next_round(&mut self) -> (MoveRound, MovesReport) {
         let cluster = &self.cluster;
         let sizes =
             self.volumes.map(|it| measure(cluster, |_, _| 100 * MB, it)).unwrap_or_default();
@@ -125,12 +125,12 @@ impl Operation {
         })
     }
 
-    fn decide(&mut self, round: &MoveRound) {
+    pub(super) fn decide(&mut self, round: &MoveRound) {
         let decision = round.decide(&self.cluster.ctx(0));
         self.cluster.apply(decision);
     }
 
-    fn round(&mut self) -> MovesReport {
+    pub(super) fn round(&mut self) -> MovesReport {
         self.cluster.advance_ms(500);
         let (round, report) = self.next_round();
         self.decide(&round);
@@ -138,7 +138,7 @@ impl Operation {
     }
 
     /// All replicas on active brokers join the ISR.
-    fn catch_up(&mut self) {
+    pub(super) fn catch_up(&mut self) {
         let ctx = self.cluster.ctx(0);
         let eligibility = LeaderEligibility::of(&ctx);
         let changes = ctx.image.partitions().filter(|it| it.leader().is_some()).filter_map(|it| {
@@ -150,7 +150,7 @@ impl Operation {
         self.cluster.write(changes);
     }
 
-    fn finish(&mut self) -> MovesReport {
+    pub(super) fn finish(&mut self) -> MovesReport {
         for _ in 0..50 {
             self.round();
             self.catch_up();
@@ -158,10 +158,11 @@ impl Operation {
         self.round()
     }
 
-    fn stop(&mut self, broker: i32) {
+    pub(super) fn stop(&mut self, broker: i32) {
         let ctx = self.cluster.ctx(0);
         let plan = BrokerChangePlan::fence(ctx.image.broker(BrokerId(broker)).unwrap());
-        let decision = broker_changes::add_plan(Decision::answer(()), &ctx, plan);
+        let end = SoftStateChange::SessionOver { broker: BrokerId(broker) };
+        let decision = broker_changes::add_plan(Decision::answer(()).with_live(end), &ctx, plan);
         self.cluster.apply(decision);
     }
 
@@ -178,23 +179,23 @@ impl Operation {
         assert_eq!(self.cluster.apply(decision).responses[0].partitions[0].error_code, 0);
     }
 
-    fn moving(&self) -> usize {
+    pub(super) fn moving(&self) -> usize {
         self.cluster.image.reassigning().count()
     }
 
-    fn replicas(&self, index: i32) -> Vec<i32> {
+    pub(super) fn replicas(&self, index: i32) -> Vec<i32> {
         numbers(&self.cluster.image.partition(topic_id("a"), index).unwrap().replicas())
     }
 
-    /// The configurations that moves write, as `key=value`.
-    fn configs(&self) -> Vec<String> {
+    /// The configurations that moves write, as `key=value`, without the broker epochs.
+    pub(super) fn configs(&self) -> Vec<String> {
         let all = self.cluster.image.configs().flat_map(|(_, config)| config.iter());
-        all.filter(|(key, _)| *key != MIN_INSYNC_REPLICAS)
+        all.filter(|(key, _)| ![MIN_INSYNC_REPLICAS, "yakt.decommission.epochs"].contains(key))
             .map(|(key, value)| format!("{key}={value}"))
             .collect()
     }
 
-    fn list(&self, key: &str) -> Option<&str> {
+    pub(super) fn list(&self, key: &str) -> Option<&str> {
         self.cluster.image.config_value(&ConfigResource::topic("a"), key)
     }
 }
@@ -222,6 +223,8 @@ fn a_decommission_empties_the_broker_and_unregisters_it_when_it_has_stopped() {
     it.stop(1);
     assert_eq!(it.finish().state, MoveState::Idle);
     assert!(it.cluster.image.broker(BrokerId(1)).is_none() && it.configs().is_empty());
+    it.cluster.advance_ms(600_000);
+    it.finish();
     assert!(it.scheduler.is_idle(&it.cluster.image));
 }
 
@@ -587,6 +590,7 @@ fn the_intent_is_read_as_it_was_written() {
     };
     cluster.write([
         record("yakt.decommission", "3,4;to=7;fewer-racks"),
+        record("yakt.decommission.epochs", "3:-1,4:-1,5:-1"),
         record("yakt.rebalance", "a,b"),
         record("yakt.moves.paused", "why"),
         record("yakt.moves.throttle", "5"),
@@ -595,6 +599,6 @@ fn the_intent_is_read_as_it_was_written() {
     assert_eq!(intent.decommissions[&BrokerId(4)].to, Some(BrokerId(7)));
     assert_eq!(
         (intent.records(&cluster.image).len(), MoveIntent::default().records(&cluster.image).len()),
-        (0, 4)
+        (0, 5)
     );
 }

@@ -7,8 +7,9 @@
 //! A broker requires `min.insync.replicas` in-sync replicas, or all if the partition has fewer. New replicas count from
 //! the start of their copy, so a move stops the writes to a partition whose replication factor is below that minimum.
 
-use super::name_of;
+use super::intent::MoveIntent;
 use super::planned_move::PlannedMove;
+use super::{name_of, rack_spread};
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::{Image, Partition, PartitionView};
 use crate::rules::configs::{ConfigLayers, overrides};
@@ -24,6 +25,7 @@ pub(super) enum MoveDelay {
     UnderMinIsr,
     CatchingUp(BrokerId),
     DestinationUnavailable(BrokerId),
+    LosesRacks,
     SizesUnknown(BrokerId),
     SpaceReserved(BrokerId),
 }
@@ -64,6 +66,10 @@ impl MoveDelay {
             Self::DestinationUnavailable(it) => {
                 format!("{name} waits for broker {}, which is down or cordoned", it.0)
             }
+            Self::LosesRacks => format!(
+                "{name} waits for a new plan: with the brokers as they are now, its move would make the failure of a \
+                 rack worse"
+            ),
             Self::SizesUnknown(it) => {
                 format!("{name} waits until broker {} reports its log directories", it.0)
             }
@@ -74,6 +80,7 @@ impl MoveDelay {
 /// Checks what the metadata says about the start of a move.
 pub(super) fn check_start(
     image: &Image,
+    intent: &MoveIntent,
     layers: &ConfigLayers<'_>,
     partition: PartitionView<'_>,
     planned: &PlannedMove,
@@ -84,6 +91,9 @@ pub(super) fn check_start(
     let accepts = |id| image.broker(id).is_some_and(|it| it.is_active() && has_uncordoned_dirs(it));
     if let Some(broker) = planned.adding().find(|broker| !accepts(*broker)) {
         return Err(MoveDelay::DestinationUnavailable(broker));
+    }
+    if rack_spread::forbidden_loss(image, intent, planned).is_some() {
+        return Err(MoveDelay::LosesRacks);
     }
     let min_isr = min_isr(image, layers, partition.topic_name());
     if planned.copies() && partition.replica_count() < min_isr && !partition.is_under_replicated() {

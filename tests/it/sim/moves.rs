@@ -19,6 +19,15 @@ use super::world::World;
 /// The broker that is decommissioned. Another one shares its rack.
 const LEAVING: usize = 0;
 const STEPS: usize = 1_500;
+/// The default run takes further seeds until each of the [`EVENTS`] has happened.
+const SEEDS_MIN: u64 = 6;
+const SEEDS_MAX: u64 = 40;
+const EVENTS: [&str; 4] = [
+    "moves that were submitted",
+    "moves that were abandoned",
+    "processes that crashed",
+    "elections",
+];
 /// The maximum number of fault-free rounds until the decommission ends.
 const CALM_ROUNDS_MAX: usize = 400;
 
@@ -125,9 +134,14 @@ fn run_calmly(
 fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let seeds = number("YAKT_SIM_SEED")
-        .map_or(0..6, |seed| seed..seed + number("YAKT_SIM_SEEDS").unwrap_or(1));
+        .map_or(0..SEEDS_MAX, |seed| seed..seed + number("YAKT_SIM_SEEDS").unwrap_or(1));
     let mut tally = super::Tally::default();
+    let missing = |tally: &super::Tally| EVENTS.into_iter().find(|what| tally.of(what) == 0);
+    let is_default_run = number("YAKT_SIM_SEED").is_none();
     for seed in seeds {
+        if is_default_run && seed >= SEEDS_MIN && missing(&tally).is_none() {
+            break;
+        }
         let settings = Settings { yakt_moves_broker_timeout_ms: 1_000, ..Settings::default() };
         let (mut world, mut tasks) =
             (World::new(seed), MoveTasks { settings, schedulers: BTreeMap::new() });
@@ -162,8 +176,11 @@ fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
         let is_empty = |image: &Image| {
             !MoveIntent::of(image).is_idle() && image.replica_count(id(LEAVING)) == 0
         };
-        let is_gone =
-            |image: &Image| image.broker(id(LEAVING)).is_none() && !throttles::has_rates(image);
+        let is_gone = |image: &Image| {
+            image.broker(id(LEAVING)).is_none()
+                && MoveIntent::of(image) == MoveIntent::default()
+                && !throttles::has_rates(image)
+        };
         run_calmly(&mut world, &mut tasks, false, is_empty)
             .and_then(|()| run_calmly(&mut world, &mut tasks, true, is_gone))
             .unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
@@ -176,12 +193,5 @@ fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
         tally.merge(&world.tally);
     }
     println!("{tally}");
-    for what in [
-        "moves that were submitted",
-        "moves that were abandoned",
-        "processes that crashed",
-        "elections",
-    ] {
-        assert!(tally.of(what) > 0 || number("YAKT_SIM_SEED").is_some(), "never happened: {what}");
-    }
+    assert_eq!(missing(&tally).filter(|_| is_default_run), None, "this never happened");
 }

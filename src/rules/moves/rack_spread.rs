@@ -1,0 +1,141 @@
+//! Whether a move makes the failure of a rack worse for its partition.
+//!
+//! The planner, the start of a move and every round of a running move use this rule, because a broker can go down, or
+//! restart in another rack, at any time.
+
+use super::intent::MoveIntent;
+use super::planned_move::PlannedMove;
+use crate::ids::BrokerId;
+use crate::image::Image;
+
+/// Where a replica is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplicaLocation<'a> {
+    pub(super) rack: Option<&'a str>,
+    /// The rack of an unregistered broker is unknown. It may have been the only broker of that rack.
+    pub(super) is_registered: bool,
+    pub(super) is_active: bool,
+}
+
+/// How a move makes the failure of a rack worse, in ascending order of severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RackLoss {
+    /// One rack gets more of the replicas whose brokers are up. It ends when the other brokers return.
+    WhileBrokerIsDown,
+    /// A replica goes to a broker without `broker.rack`, which may be in any rack.
+    UnknownRack,
+    /// The largest number of replicas in one rack rises.
+    CrowdedRack,
+    FewerRacks,
+}
+
+impl<'a> ReplicaLocation<'a> {
+    pub(super) fn of(image: &'a Image, broker: BrokerId) -> Self {
+        let registration = image.broker(broker);
+        Self {
+            rack: registration.and_then(|it| it.rack.as_deref()),
+            is_registered: registration.is_some(),
+            is_active: registration.is_some_and(|it| it.is_active()),
+        }
+    }
+
+    /// Brokers without a rack share one, as in Kafka's placement.
+    fn shares_rack(&self, other: &Self) -> bool {
+        self.is_registered && other.is_registered && self.rack == other.rack
+    }
+}
+
+/// The loss of a move, unless the operator has allowed it for one of the brokers that lose their replica.
+pub(super) fn forbidden_loss(
+    image: &Image,
+    intent: &MoveIntent,
+    planned: &PlannedMove,
+) -> Option<RackLoss> {
+    let is_allowed = |id| intent.decommissions.get(&id).is_some_and(|it| it.allows_fewer_racks);
+    if !planned.copies() || planned.removing().any(is_allowed) {
+        return None;
+    }
+    let locate = |list: &[BrokerId]| -> Vec<_> {
+        list.iter().map(|id| ReplicaLocation::of(image, *id)).collect()
+    };
+    loss(locate(&planned.from).iter().copied(), locate(&planned.to).iter().copied())
+}
+
+/// The loss of a partition whose replicas are `before` and then `after`.
+pub(super) fn loss<'a>(before: impl Replicas<'a>, after: impl Replicas<'a>) -> Option<RackLoss> {
+    let is_active = |it: &ReplicaLocation<'_>| it.is_active;
+    if before.clone().count() < 2 || before.clone().all(|it| it.rack.is_none()) {
+        None
+    } else if count_without_rack(after.clone()) > count_without_rack(before.clone()) {
+        Some(RackLoss::UnknownRack)
+    } else if count_racks(after.clone()) < count_racks(before.clone()) {
+        Some(RackLoss::FewerRacks)
+    } else if count_survivors(after.clone()) < count_survivors(before.clone()) {
+        Some(RackLoss::CrowdedRack)
+    } else if count_survivors(after.filter(is_active)) < count_survivors(before.filter(is_active)) {
+        Some(RackLoss::WhileBrokerIsDown)
+    } else {
+        None
+    }
+}
+
+/// The replicas of one partition. The planner has millions, so they are not collected.
+pub(super) trait Replicas<'a>: Iterator<Item = ReplicaLocation<'a>> + Clone {}
+
+impl<'a, T: Iterator<Item = ReplicaLocation<'a>> + Clone> Replicas<'a> for T {}
+
+fn count_without_rack<'a>(replicas: impl Replicas<'a>) -> usize {
+    replicas.filter(|it| it.is_registered && it.rack.is_none()).count()
+}
+
+fn count_racks<'a>(replicas: impl Replicas<'a>) -> usize {
+    let racks = replicas.filter_map(|it| it.rack);
+    let is_first = |(at, rack): &(usize, &str)| !racks.clone().take(*at).any(|it| it == *rack);
+    racks.clone().enumerate().filter(is_first).count()
+}
+
+/// The replicas that remain if the rack with the most of them fails.
+fn count_survivors<'a>(replicas: impl Replicas<'a>) -> usize {
+    let in_rack = |it| replicas.clone().filter(|other| other.shares_rack(&it)).count().max(1);
+    replicas.clone().count() - replicas.clone().map(in_rack).max().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RackLoss::*;
+    use super::*;
+
+    /// A letter is a rack, `-` no rack and `?` an unregistered broker. `!` follows a broker that is down.
+    fn locations(text: &str) -> impl Replicas<'_> {
+        text.split(' ').map(|it| ReplicaLocation {
+            rack: Some(&it[..1]).filter(|rack| !"-?".contains(rack)),
+            is_registered: it != "?",
+            is_active: it != "?" && !it.ends_with('!'),
+        })
+    }
+
+    #[test]
+    fn a_move_loses_racks_if_fewer_replicas_survive_or_fewer_racks_remain() {
+        let cases = [
+            ("a b c", "d b c", None),
+            ("a a b", "b a b", None),
+            ("a", "-", None),
+            ("? - -", "- - -", None),
+            ("- - -", "a a -", None),
+            ("? a b b", "a a b b", None),
+            ("a! a b", "b a b", None),
+            ("a b c", "b b c", Some(FewerRacks)),
+            ("c! a b", "a a b", Some(FewerRacks)),
+            ("c a b b", "a a b b", Some(FewerRacks)),
+            ("a a b b", "b a b b", Some(CrowdedRack)),
+            ("? a b", "a a b", Some(CrowdedRack)),
+            ("- a b", "a a b", Some(CrowdedRack)),
+            ("c a b", "- a b", Some(UnknownRack)),
+            ("? a b", "- a b", Some(UnknownRack)),
+            ("a a! b", "b a! b", Some(WhileBrokerIsDown)),
+        ];
+        for (before, after, expected) in cases {
+            assert_eq!(loss(locations(before), locations(after)), expected, "{before} to {after}");
+        }
+    }
+}
