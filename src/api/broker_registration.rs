@@ -54,11 +54,8 @@ impl WriteRequest for BrokerRegistrationRequest {
         let existing = ctx.view.image.broker(self.broker_id);
         let same_incarnation =
             existing.is_some_and(|broker| broker.incarnation_id == self.incarnation_id);
-        if let Some(broker) = existing.filter(|_| !same_incarnation) {
-            let timeout_ms = ctx.settings.broker_session_timeout_ms;
-            if ctx.soft_state.has_session(broker.id, broker.epoch, ctx.ticks, timeout_ms) {
-                return Err(refusal::duplicate_broker_registration());
-            }
+        if existing.is_some_and(|broker| !same_incarnation && !may_replace(self, ctx, broker)) {
+            return Err(refusal::duplicate_broker_registration());
         }
         if self.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
@@ -102,6 +99,31 @@ impl WriteRequest for BrokerRegistrationRequest {
     fn broker(&self) -> Option<BrokerId> {
         Some(self.broker_id)
     }
+}
+
+/// Whether a new process may replace the registered one. In Kafka it waits until the session is over. Here it need not
+/// wait if the registered process is fenced, has closed its connections, and has released the lock of a log directory.
+fn may_replace(
+    request: &BrokerRegistrationRequest,
+    ctx: &DecisionContext<'_>,
+    broker: &BrokerRegistration,
+) -> bool {
+    let timeout_ms = ctx.settings.broker_session_timeout_ms;
+    if !ctx.soft_state.has_session(broker.id, broker.epoch, ctx.ticks, timeout_ms) {
+        return true;
+    }
+    let has_its_directory = is_clean_restart(request, ctx, broker)
+        || broker.log_dirs.iter().any(|id| request.log_dirs.contains(id));
+    broker.fenced && ctx.soft_state.is_ending(broker.id) && has_its_directory
+}
+
+/// Whether the registered process has flushed its logs, and left its epoch in the directories of the new one.
+fn is_clean_restart(
+    request: &BrokerRegistrationRequest,
+    ctx: &DecisionContext<'_>,
+    broker: &BrokerRegistration,
+) -> bool {
+    ctx.version >= PREVIOUS_EPOCH_SINCE && broker.epoch == request.previous_broker_epoch
 }
 
 /// Updates the registration of the same process.
@@ -286,8 +308,7 @@ fn start(
     record: RegisterBrokerRecord,
     existing: Option<&BrokerRegistration>,
 ) -> Decision<BrokerRegistrationResponse> {
-    let clean = ctx.version >= PREVIOUS_EPOCH_SINCE
-        && existing.is_some_and(|broker| broker.epoch == request.previous_broker_epoch);
+    let clean = existing.is_some_and(|broker| is_clean_restart(request, ctx, broker));
     let decision = Decision::answer(accepted(record.broker_epoch));
     broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, clean))
 }
@@ -296,6 +317,7 @@ fn start(
 mod tests {
     use super::*;
     use crate::ids::{DivergedBroker, Uuid};
+    use crate::rules::DisconnectedBroker;
     use crate::rules::test_cluster::{CLUSTER_ID, NODE, TestCluster, all_features, directory_id};
     use kafka_protocol::protocol::StrBytes;
 
@@ -414,6 +436,22 @@ mod tests {
         assert_eq!((broker.registered_at, broker.log_dirs.len()), (offset, 1));
         // It has no session before its first heartbeat, so another process may take its id.
         assert_eq!(fixture.send(&request(3, 2), 4).error_code, 0);
+    }
+
+    #[test]
+    fn only_a_fenced_broker_is_replaced_early_and_only_on_its_directories() {
+        for (is_fenced, directory, code) in [(false, 1, 101), (true, 9, 101), (true, 1, 0)] {
+            let fenced: &[i32] = if is_fenced { &[1] } else { &[] };
+            let mut fixture = TestCluster::new().brokers(2).fenced(fenced).begin();
+            let broker = BrokerId(1);
+            let epoch = fixture.image.broker(broker).expect("the fixture has it").epoch;
+            let at = fixture.ticks;
+            fixture.live.touch(broker, epoch, at);
+            let request = request(1, 7).with_log_dirs(vec![directory_id(directory)]);
+            assert_eq!(fixture.send(&request, 4).error_code, 101, "its process may be alive");
+            fixture.live.disconnect(&DisconnectedBroker { broker, epoch, at, refuses: true });
+            assert_eq!(fixture.send(&request, 4).error_code, code, "{is_fenced} {directory}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::controller::event_loop_metrics::ControllerMetrics;
 use crate::controller::mailbox::{
-    BROKER_MAILBOX_MAX, ControllerHandle, DISCONNECTS_MAX, MAILBOX_MAX,
+    BROKER_MAILBOX_MAX, ControllerHandle, DISCONNECTS_MAX, FETCHES_MAX, MAILBOX_MAX,
 };
 use crate::controller::operator_log::OperatorLog;
 use crate::controller::quorum_controller::{
@@ -18,9 +18,9 @@ use crate::controller::{QuorumEvent, RaftClient};
 use crate::feed::observers::Observers;
 use crate::locks::lock;
 use crate::metrics::Metrics;
-use crate::rules::DisconnectedBroker;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::mutation_quota::QuotaBuckets;
+use crate::rules::{BrokerFetch, DisconnectedBroker};
 use crate::time_and_random::Clock;
 
 /// Most requests taken from a mailbox at a time, before quorum events are polled again.
@@ -36,6 +36,7 @@ pub struct ControllerLoop {
     brokers: mpsc::Receiver<QueuedRequest>,
     touches: Arc<Mutex<Vec<SeenHeartbeat>>>,
     disconnects: mpsc::Receiver<DisconnectedBroker>,
+    fetches: mpsc::Receiver<BrokerFetch>,
     mutations: Arc<Mutex<QuotaBuckets>>,
     observers: Arc<Observers>,
     /// Whether `QuorumController` was notified of diverged brokers.
@@ -56,6 +57,7 @@ impl ControllerLoop {
         let (clients_in, clients) = mpsc::channel(MAILBOX_MAX);
         let (brokers_in, brokers) = mpsc::channel(BROKER_MAILBOX_MAX);
         let (disconnects_in, disconnects) = mpsc::channel(DISCONNECTS_MAX);
+        let (fetches_in, fetches) = mpsc::channel(FETCHES_MAX);
         let touches = Arc::new(Mutex::new(Vec::new()));
         let mutations = Arc::<Mutex<QuotaBuckets>>::default();
         let handle = ControllerHandle {
@@ -63,6 +65,7 @@ impl ControllerLoop {
             brokers: brokers_in,
             touches: Arc::clone(&touches),
             disconnects: disconnects_in,
+            fetches: fetches_in,
             clock: Arc::clone(&clock),
             mutations: Arc::clone(&mutations),
         };
@@ -77,6 +80,7 @@ impl ControllerLoop {
                 brokers,
                 touches,
                 disconnects,
+                fetches,
                 mutations,
                 observers: Arc::default(),
                 is_warned: false,
@@ -103,6 +107,7 @@ impl ControllerLoop {
     pub async fn run(mut self) {
         let mut from_brokers = Vec::new();
         let mut from_clients = Vec::new();
+        let mut fetches = Vec::new();
         loop {
             let wake = self.wake();
             let takes_requests = self.core.takes_requests();
@@ -131,6 +136,9 @@ impl ControllerLoop {
                         // other requests in.
                         tokio::task::yield_now().await;
                     }
+                }
+                1.. = self.fetches.recv_many(&mut fetches, FETCHES_MAX) => {
+                    self.step(ControllerEvent::Fetches(std::mem::take(&mut fetches)));
                 }
                 taken = self.clients.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if taken == 0 { return }

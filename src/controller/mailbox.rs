@@ -12,7 +12,7 @@ use crate::controller::quorum_controller::{
 use crate::locks::lock;
 use crate::refusal;
 use crate::rules::mutation_quota::{QuotaBalance, QuotaBuckets};
-use crate::rules::{Caller, DisconnectedBroker};
+use crate::rules::{BrokerFetch, Caller, DisconnectedBroker};
 use crate::time_and_random::Clock;
 
 /// Most client requests that wait for a decision. Further ones are refused with a retriable error.
@@ -25,6 +25,8 @@ const TOUCHES_MAX: usize = 65_536;
 /// Most closed connections of brokers that wait for the controller. Further ones are ignored, so that those
 /// brokers keep their sessions.
 pub(super) const DISCONNECTS_MAX: usize = 1_024;
+/// Most reports of Fetches that wait for the controller. Further ones are ignored, which can only delay a fence.
+pub(super) const FETCHES_MAX: usize = 16_384;
 
 /// Queues requests for the controller. Clones are cheap. Calls from one task keep their order.
 #[derive(Clone)]
@@ -33,6 +35,7 @@ pub struct ControllerHandle {
     pub(super) brokers: mpsc::Sender<QueuedRequest>,
     pub(super) touches: Arc<Mutex<Vec<SeenHeartbeat>>>,
     pub(super) disconnects: mpsc::Sender<DisconnectedBroker>,
+    pub(super) fetches: mpsc::Sender<BrokerFetch>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) mutations: Arc<Mutex<QuotaBuckets>>,
 }
@@ -52,6 +55,10 @@ pub trait Mailbox: Send + Sync {
 
     /// Reports that a broker has closed its connections.
     fn disconnect(&self, gone: DisconnectedBroker);
+
+    /// Reports a Fetch of the metadata log. Without such reports a crashed broker is fenced when the others have
+    /// sent their next heartbeats.
+    fn report_fetch(&self, _fetch: BrokerFetch) {}
 }
 
 impl Mailbox for ControllerHandle {
@@ -96,6 +103,10 @@ impl Mailbox for ControllerHandle {
     fn disconnect(&self, gone: DisconnectedBroker) {
         // Without this report the session of the broker expires as usual.
         let _ = self.disconnects.try_send(gone);
+    }
+
+    fn report_fetch(&self, fetch: BrokerFetch) {
+        let _ = self.fetches.try_send(fetch);
     }
 }
 

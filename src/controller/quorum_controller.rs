@@ -46,7 +46,7 @@ use crate::controller::task_schedule::TaskSchedule;
 use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
 use crate::records::Record;
-use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
+use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, crashed_brokers};
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
 
@@ -103,9 +103,10 @@ impl QuorumController {
                 asks.into_iter().for_each(|ask| self.on_request(ask, now, &mut effects))
             }
             ControllerEvent::Heartbeats(touches) => self.on_touches(&touches),
-            ControllerEvent::Disconnected(gone) => {
+            ControllerEvent::Disconnected(gone) => self.on_disconnected(&gone, now, &mut effects),
+            ControllerEvent::Fetches(fetches) => {
                 if let Some(lead) = &mut self.lead {
-                    lead.live.disconnect(&gone);
+                    fetches.iter().for_each(|fetch| lead.live.note_fetch(fetch));
                 }
             }
             ControllerEvent::BrokerLogs(heard) => {
@@ -255,10 +256,19 @@ impl LeaderState {
         slices.count() < SLICES_IN_FLIGHT_MAX
     }
 
-    /// When the next silent broker is due to be fenced, unless too many proposals are in flight.
+    /// When the next crashed or silent broker is due to be fenced, unless too many proposals are in flight.
     fn next_fence(&self, timeout_ms: i64) -> Option<Ticks> {
-        let has_room = self.parked.len() < PROPOSALS_BEFORE_FENCES_MAX;
-        if has_room { self.live.next_expiry(timeout_ms) } else { None }
+        if self.parked.len() >= PROPOSALS_BEFORE_FENCES_MAX {
+            None
+        } else if self.can_fence_crashed_broker() {
+            Some(self.last_step)
+        } else {
+            self.live.next_expiry(timeout_ms)
+        }
+    }
+
+    fn can_fence_crashed_broker(&self) -> bool {
+        crashed_brokers::next_to_fence(&self.ahead, &self.live).is_some()
     }
 
     /// Marks the newest proposal as a slice.

@@ -15,7 +15,7 @@ const INTERNAL_TOPICS_MS: i64 = 5_000;
 /// A task that is due. Tasks that go through all partitions continue where the last run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DueTask {
-    /// Fence a broker whose session has expired.
+    /// Fence a broker that has crashed, or whose session has expired.
     Expiry,
     /// Elect leaders for partitions without one, where that has become possible, also under the previous
     /// controller.

@@ -1,34 +1,42 @@
 //! Whether the process of a broker has ended, as far as its connections to the active controller tell.
 //!
-//! The kernel closes all connections and listeners of a process that ends, however it ends. So a broker whose
-//! heartbeat connections were all closed by its side, and whose listener refuses connections afterwards, has
-//! no process any more. A paused process, a lost network and a host without power close nothing.
+//! The kernel closes all connections and listeners of a process that ends, however it ends. It closes a connection
+//! with FIN unless there is unread data. A firewall that rejects sends resets, and never FIN. So a process has ended if
 //!
-//! A closed connection alone proves little: proxies restart, and brokers reconnect. For that reason a session of
-//! ZooKeeper, and with it a broker of Pulsar or of Kafka before KRaft, outlives its connection; etcd has only timeouts,
-//! too. A controller has a second source, the broker's listeners. These cases wait for `broker.session.timeout.ms`:
+//! 1. it has closed its last heartbeat connection with FIN,
+//! 2. at the same time it has closed, with FIN, an idle connection that this controller keeps to its listener, and
+//! 3. its listeners then refuse connections.
+//!
+//! The second shows that the listener was reachable until then. A paused process, a lost network and a host without
+//! power close nothing. These cases wait for `broker.session.timeout.ms`:
 //!
 //! | case | recognized by |
 //! |---|---|
-//! | this controller closed the connection | [`close`](BrokerConnections::close) |
+//! | this controller closed the connection, or it was reset | [`close`](BrokerConnections::close) |
 //! | the broker has connected again, or accepts connections | [`forget_live_broker`](BrokerConnections::forget_live_broker) |
-//! | a firewall or NAT refuses all connections to the broker | its listeners have never accepted one |
+//! | a firewall or NAT refuses all connections to the broker | its listeners have not accepted one lately |
+//! | the broker gives up a heartbeat, and a firewall refuses new connections | the idle connection stays open |
 //! | the heartbeats come from a proxy | no listener of the broker has that address |
 //! | one address stands for several brokers | they have the same listener |
 //! | the broker closes one of its listeners | another one accepts connections |
-//! | a proxy or network cuts off several brokers | [`SIMULTANEOUS_DISCONNECT_MS`] |
+//! | a proxy cuts off several brokers | [`SIMULTANEOUS_DISCONNECT_MS`] |
 //! | a new active controller had no connection of the broker | the broker is unknown here |
+//!
+//! `crashed_brokers.rs` decides when a broker whose process has ended is fenced.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::time_and_random::Ticks;
 
-/// If two brokers close their connections within this time, neither counts as ended.
+/// A broker does not count as ended if another one has closed its connections within this time before the decision.
 pub const SIMULTANEOUS_DISCONNECT_MS: i64 = 1_000;
-/// After a search for listeners that accept connections, the next one waits this long.
-const SEARCH_EVERY_MS: i64 = 30_000;
+/// The listeners are checked, and the idle connection is replaced, at this interval. It is far below the default of
+/// `connections.max.idle.ms`, after which a living broker would close that connection.
+pub const SEARCH_INTERVAL_MS: i64 = 30_000;
+/// The idle connection of an ending process may be seen closed this much earlier than its heartbeat connection.
+const CLOSE_SPREAD_MS: i64 = 50;
 
 /// The connections on which brokers send heartbeats to this controller.
 #[derive(Debug, Default)]
@@ -45,6 +53,10 @@ struct ConnectedBroker {
     search_at: Ticks,
     /// When the broker closed its last connection.
     closed: Option<Ticks>,
+    /// When the broker closed the idle connection to its listener.
+    idle_closed: Option<Ticks>,
+    /// The source address and the time of its newest heartbeat.
+    heartbeat: Option<(IpAddr, Ticks)>,
 }
 
 impl BrokerConnections {
@@ -58,17 +70,52 @@ impl BrokerConnections {
         connected.closed = None;
     }
 
+    /// Notes a heartbeat on an open connection.
+    pub fn note_heartbeat(
+        &mut self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        from: IpAddr,
+        now: Ticks,
+    ) {
+        if let Some(connected) = self.get_mut(broker, epoch) {
+            connected.heartbeat = Some((from, now));
+        }
+    }
+
+    /// The epoch of the process that fetches with this id, on a connection whose first Fetch arrived at `since`.
+    ///
+    /// A Fetch names no broker epoch, and a new process fetches while it waits for the session of its predecessor. So
+    /// the registered process must have sent a heartbeat from the same address after the connection was opened.
+    pub fn epoch_of_fetcher(
+        &self,
+        broker: BrokerId,
+        from: IpAddr,
+        since: Ticks,
+    ) -> Option<BrokerEpoch> {
+        let connected = self.0.get(&broker).filter(|connected| connected.open > 0)?;
+        let (address, at) = connected.heartbeat?;
+        (address == from && since < at).then_some(connected.epoch)
+    }
+
+    /// Notes that the broker has closed the idle connection to its listener with FIN.
+    pub fn close_idle(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) {
+        if let Some(connected) = self.get_mut(broker, epoch) {
+            connected.idle_closed = Some(now);
+        }
+    }
+
     /// Whether to search now for listeners of this broker that accept connections.
     pub fn begin_search(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) -> bool {
         let Some(connected) = self.get_mut(broker, epoch) else { return false };
-        let is_due = connected.listeners.is_empty() && connected.search_at <= now;
+        let is_due = connected.search_at <= now;
         if is_due {
-            connected.search_at = now.plus_ms(SEARCH_EVERY_MS);
+            connected.search_at = now.plus_ms(SEARCH_INTERVAL_MS);
         }
         is_due
     }
 
-    /// Notes that these listeners of the broker have accepted connections.
+    /// Notes that these listeners of the broker have accepted connections; none if the search has failed.
     pub fn set_listeners(
         &mut self,
         broker: BrokerId,
@@ -80,7 +127,7 @@ impl BrokerConnections {
         }
     }
 
-    /// Notes the end of a connection. Returns whether the broker has no other one and closed this one itself.
+    /// Notes the end of a connection. Returns whether the broker has no other one and closed this one with FIN.
     pub fn close(
         &mut self,
         broker: BrokerId,
@@ -126,7 +173,9 @@ impl BrokerConnections {
         now: Ticks,
     ) -> bool {
         let mut others = self.0.iter().filter(|(id, _)| **id != broker);
+        let idle_closed = self.0.get(&broker).and_then(|suspect| suspect.idle_closed);
         !self.listeners_to_probe(broker, epoch, closed).is_empty()
+            && idle_closed.is_some_and(|at| closed.ms_since(at) <= CLOSE_SPREAD_MS)
             && !others.any(|(_, other)| other.is_recently_closed(now))
     }
 
@@ -144,7 +193,15 @@ impl BrokerConnections {
 
 impl ConnectedBroker {
     fn new(epoch: BrokerEpoch) -> Self {
-        Self { epoch, open: 0, listeners: Vec::new(), search_at: Ticks(i64::MIN), closed: None }
+        Self {
+            epoch,
+            open: 0,
+            listeners: Vec::new(),
+            search_at: Ticks(i64::MIN),
+            closed: None,
+            idle_closed: None,
+            heartbeat: None,
+        }
     }
 
     fn is_recently_closed(&self, now: Ticks) -> bool {
@@ -178,10 +235,41 @@ mod tests {
         connections
     }
 
+    /// Closes both connections of a broker, as the end of its process does.
+    fn end(connections: &mut BrokerConnections, broker: BrokerId, at: i64) -> bool {
+        connections.close_idle(broker, EPOCH, ms(at));
+        connections.close(broker, EPOCH, true, ms(at))
+    }
+
+    #[test]
+    fn the_idle_connection_must_close_with_the_heartbeat_connection() {
+        for (idle_closed, has_ended) in
+            [(None, false), (Some(900), false), (Some(990), true), (Some(1_100), true)]
+        {
+            let mut connections = two();
+            connections.close(A, EPOCH, true, ms(1_000));
+            idle_closed.into_iter().for_each(|at| connections.close_idle(A, EPOCH, ms(at)));
+            let actual = connections.has_ended(A, EPOCH, ms(1_000), ms(1_150));
+            assert_eq!(actual, has_ended, "{idle_closed:?}");
+        }
+    }
+
+    #[test]
+    fn a_fetch_of_a_new_process_is_not_credited_to_the_registered_one() {
+        let mut connections = two();
+        let address = listener(0).ip();
+        connections.note_heartbeat(A, EPOCH, address, ms(100));
+        assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), Some(EPOCH));
+        assert_eq!(connections.epoch_of_fetcher(A, address, ms(101)), None);
+        assert_eq!(connections.epoch_of_fetcher(A, IpAddr::from([127, 0, 0, 2]), ms(99)), None);
+        end(&mut connections, A, 200);
+        assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), None);
+    }
+
     #[test]
     fn a_broker_that_closed_its_connection_and_refuses_others_has_ended() {
         let mut connections = two();
-        assert!(connections.close(A, EPOCH, true, ms(0)));
+        assert!(end(&mut connections, A, 0));
         assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), [listener(9092)]);
         assert!(connections.has_ended(A, EPOCH, ms(0), ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ms(0), ms(300)), "it is connected");
@@ -201,27 +289,27 @@ mod tests {
     #[test]
     fn a_broker_that_connects_again_or_accepts_connections_lives() {
         let mut connections = two();
-        connections.close(A, EPOCH, true, ms(0));
+        end(&mut connections, A, 0);
         connections.open(A, EPOCH);
         assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), []);
-        connections.close(A, EPOCH, true, ms(5));
+        end(&mut connections, A, 5);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)), "it has connected since");
         connections.forget_live_broker(A, EPOCH, ms(5));
         assert!(!connections.has_ended(A, EPOCH, ms(5), ms(300)));
-        connections.close(B, EPOCH, true, ms(100));
+        end(&mut connections, B, 100);
         assert!(connections.has_ended(B, EPOCH, ms(100), ms(400)), "the other one lives");
     }
 
     #[test]
     fn several_brokers_at_once_are_cut_off_and_have_not_ended() {
         let mut connections = two();
-        connections.close(A, EPOCH, true, ms(0));
-        connections.close(B, EPOCH, true, ms(250));
+        end(&mut connections, A, 0);
+        end(&mut connections, B, 250);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ms(250), ms(550)));
         let mut connections = two();
-        connections.close(A, EPOCH, true, ms(0));
-        connections.close(B, EPOCH, true, ms(SIMULTANEOUS_DISCONNECT_MS));
+        end(&mut connections, A, 0);
+        end(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
         assert!(connections.has_ended(
             B,
             EPOCH,
@@ -234,11 +322,11 @@ mod tests {
     fn a_listener_proves_nothing_if_it_never_accepted_or_belongs_to_several() {
         let mut connections = BrokerConnections::default();
         connections.open(A, EPOCH);
-        connections.close(A, EPOCH, true, ms(0));
+        end(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
         let mut connections = two();
         connections.set_listeners(B, EPOCH, vec![listener(9093), listener(9092)]);
-        connections.close(A, EPOCH, true, ms(0));
+        end(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
     }
 
@@ -248,10 +336,10 @@ mod tests {
         assert!(!connections.begin_search(A, EPOCH, ms(0)), "it is not connected");
         connections.open(A, EPOCH);
         let searches =
-            [0, 2_000, SEARCH_EVERY_MS].map(|at| connections.begin_search(A, EPOCH, ms(at)));
+            [0, 2_000, SEARCH_INTERVAL_MS].map(|at| connections.begin_search(A, EPOCH, ms(at)));
         assert_eq!(searches, [true, false, true]);
         connections.set_listeners(A, EPOCH, vec![listener(9092)]);
-        assert!(!connections.begin_search(A, EPOCH, ms(1_000_000)));
+        assert!(connections.begin_search(A, EPOCH, ms(1_000_000)), "evidence is renewed");
         connections.open(A, EPOCH + 1);
         assert!(connections.begin_search(A, EPOCH + 1, ms(1_000_000)));
         assert!(!connections.close(A, EPOCH, true, ms(1_000_000)), "the earlier process");

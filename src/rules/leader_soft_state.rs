@@ -6,6 +6,7 @@
 //! late (`BrokerHeartbeatTracker`, `BrokerHeartbeatManager`, 4.3.1).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::PlanKind;
 use super::block_registration_on_divergence::BrokerLogPositions;
@@ -30,6 +31,8 @@ pub struct LeaderSoftState {
     brokers: BTreeMap<BrokerId, BrokerSession>,
     /// Every broker with a session, the longest silent first. Times are as in [`BrokerSession::contact`].
     contacts: BTreeSet<(Ticks, BrokerId)>,
+    /// Brokers whose processes have ended, each with the end offset of the log at that time.
+    crash_offsets: BTreeMap<BrokerId, Offset>,
     /// Total time in microseconds for which the controller was paused. Heartbeat times use a clock that
     /// excludes these pauses, so a pause extends all sessions without updating them.
     away: i64,
@@ -53,9 +56,13 @@ struct BrokerSession {
     /// Its newest heartbeat, on the clock that excludes pauses of the controller.
     contact: Option<Ticks>,
     metadata_offset: Offset,
+    /// The offset of its newest Fetch that was reported. Fetches are reported only after a crash.
+    fetch_offset: Offset,
     shutdown_offset: Option<Offset>,
     /// Since its newest heartbeat this leader has allowed the broker to end its process.
     may_stop: bool,
+    /// It has closed its connections after it was allowed to stop. It may still be writing to its disks.
+    is_stopping: bool,
     /// Its process has ended since its newest heartbeat, without a controlled shutdown.
     has_crashed: bool,
 }
@@ -71,6 +78,17 @@ pub struct DisconnectedBroker {
     pub at: Ticks,
     /// Whether its listener refuses connections since then, so that its process has ended.
     pub refuses: bool,
+}
+
+/// A Fetch of the metadata log by the registered process of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BrokerFetch {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its epoch.
+    pub epoch: BrokerEpoch,
+    /// The broker has received all records before this offset.
+    pub offset: Offset,
 }
 
 /// A block of producer ids that this node allocated for its own clients, without those that are already used.
@@ -187,6 +205,9 @@ impl LeaderSoftState {
             if begun.is_some_and(|begun| begun.contact.is_some()) {
                 live.set_contact(*broker, Some(session.contact.unwrap_or(LONG_AGO)));
                 live.edit(*broker, |begun| begun.has_crashed = session.has_crashed);
+                if let Some(offset) = self.crash_offsets.get(broker) {
+                    live.set_crash_offset(*broker, *offset);
+                }
             }
         }
         live
@@ -242,31 +263,61 @@ impl LeaderSoftState {
         let at = Ticks(at.0.saturating_sub(self.away));
         if session.epoch == epoch && session.contact.is_none_or(|contact| contact < at) {
             self.set_contact(broker, Some(at));
-            self.edit(broker, |session| (session.may_stop, session.has_crashed) = (false, false));
+            self.edit(broker, |session| {
+                session.may_stop = false;
+                session.is_stopping = false;
+                session.has_crashed = false;
+            });
         }
     }
 
-    /// Ends the session of a broker whose process has ended: the broker closed its connections after it was
-    /// allowed to stop, or its listener refuses connections, too. A new process can register at once. If the
-    /// broker is not fenced yet, its session expires now. Ignored if the broker has sent a heartbeat since.
+    /// Notes that a broker has closed its connections: after it was allowed to stop, or because its process has
+    /// ended. Its session remains. Ignored if the broker has sent a heartbeat since.
     pub fn disconnect(&mut self, gone: &DisconnectedBroker) {
         let at = Ticks(gone.at.0.saturating_sub(self.away));
-        let session = self.brokers.get(&gone.broker).filter(|session| {
+        let session = self.brokers.get_mut(&gone.broker).filter(|session| {
             session.epoch == gone.epoch && session.contact.is_some_and(|contact| contact <= at)
         });
-        match session {
-            Some(session) if session.may_stop => self.set_contact(gone.broker, None),
-            Some(_) if gone.refuses => {
-                self.set_contact(gone.broker, Some(LONG_AGO));
-                self.edit(gone.broker, |session| session.has_crashed = true);
-            }
-            _ => {}
+        if let Some(session) = session {
+            session.is_stopping = session.may_stop;
+            session.has_crashed |= gone.refuses && !session.may_stop;
         }
     }
 
     /// Whether the process of this broker is known to have ended without a controlled shutdown.
     pub fn has_crashed(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|session| session.has_crashed)
+    }
+
+    /// Whether the process of this broker has crashed or is completing its shutdown.
+    pub fn is_ending(&self, broker: BrokerId) -> bool {
+        self.brokers.get(&broker).is_some_and(|session| session.has_crashed || session.is_stopping)
+    }
+
+    /// Notes that the records from this offset on are written after the crash of this broker.
+    pub fn set_crash_offset(&mut self, broker: BrokerId, offset: Offset) {
+        self.crash_offsets.entry(broker).or_insert(offset);
+    }
+
+    /// The crashed brokers that still have a session, each with the first offset after its crash.
+    pub fn crash_offsets(&self) -> &BTreeMap<BrokerId, Offset> {
+        &self.crash_offsets
+    }
+
+    /// Notes how far a broker has fetched the log. It does not extend the session.
+    pub fn note_fetch(&mut self, fetch: &BrokerFetch) {
+        let session = self.brokers.get_mut(&fetch.broker);
+        if let Some(session) = session.filter(|session| session.epoch == fetch.epoch) {
+            session.fetch_offset = fetch.offset;
+        }
+    }
+
+    /// Whether a heartbeat or a Fetch shows that one of these records is the last that this broker has received.
+    pub fn has_received(&self, broker: BrokerId, offsets: &Range<Offset>) -> bool {
+        self.brokers.get(&broker).is_some_and(|session| {
+            offsets.contains(&session.metadata_offset)
+                || offsets.contains(&session.fetch_offset.saturating_sub(1))
+        })
     }
 
     /// Extends all sessions, because the controller was paused for `ms`.
@@ -408,6 +459,7 @@ impl LeaderSoftState {
         if let Some(old) = std::mem::replace(&mut session.contact, contact) {
             self.contacts.remove(&(old, broker));
         }
+        self.crash_offsets.remove(&broker);
         if let Some(new) = contact {
             self.contacts.insert((new, broker));
         }
@@ -426,8 +478,10 @@ impl BrokerSession {
             epoch,
             contact: None,
             metadata_offset: -1,
+            fetch_offset: 0,
             shutdown_offset: None,
             may_stop: false,
+            is_stopping: false,
             has_crashed: false,
         }
     }
@@ -483,41 +537,40 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_crashed_has_no_session() {
+    fn a_crash_is_noted_until_the_next_heartbeat_and_keeps_the_session() {
         let gone = |at, refuses| DisconnectedBroker { broker: A, epoch: 10, at: ms(at), refuses };
-        let crashed = |live: &LeaderSoftState| {
-            live.expired(ms(2_000), TIMEOUT_MS)
-                .map(|(broker, _)| (broker, live.has_crashed(broker)))
-        };
         let mut live = two();
         live.disconnect(&gone(1_000, false));
         live.disconnect(&DisconnectedBroker { epoch: 9, ..gone(1_000, true) });
-        assert_eq!(crashed(&live), None, "its listener may accept connections");
+        assert!(!live.is_ending(A), "its listener may accept connections");
         live.touch(A, 10, ms(1_500));
         live.disconnect(&gone(1_000, true));
-        assert_eq!(crashed(&live), None, "it has sent a heartbeat since");
+        assert!(!live.has_crashed(A), "it has sent a heartbeat since");
         live.disconnect(&gone(1_600, true));
-        assert_eq!(crashed(&live), Some((A, true)));
-        assert!(!live.has_session(A, 10, ms(2_000), TIMEOUT_MS));
+        live.set_crash_offset(A, 7);
+        assert!(live.has_crashed(A) && live.has_session(A, 10, ms(2_000), TIMEOUT_MS));
+        assert_eq!(live.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)), "B was silent first");
         live.touch(A, 10, ms(1_700));
-        assert_eq!(crashed(&live), None, "it lives after all");
+        assert!(!live.has_crashed(A) && live.crash_offsets().is_empty(), "it is alive");
         live.extend_sessions(50_000);
         live.disconnect(&gone(51_700, true));
-        assert_eq!(crashed(&live), Some((A, true)));
+        live.set_crash_offset(A, 8);
+        assert!(live.has_crashed(A));
         live.apply(SoftStateChange::SessionOver { broker: A });
-        assert_eq!(crashed(&live), None);
+        assert!(live.crash_offsets().is_empty());
     }
 
-    /// A broker that was allowed to stop may still write to its disks until it closes its connections.
+    /// A broker closes its heartbeat connection before it stops its listeners and flushes its logs.
     #[test]
-    fn a_session_ends_when_a_broker_that_may_stop_disconnects() {
+    fn a_stopping_broker_keeps_its_session_after_it_disconnects() {
         let gone = DisconnectedBroker { broker: A, epoch: 10, at: ms(1_000), refuses: false };
         let mut live = two();
         live.apply(SoftStateChange::MayStop { broker: A });
-        assert!(live.has_session(A, 10, ms(1_000), TIMEOUT_MS));
+        assert!(!live.is_ending(A));
         live.disconnect(&gone);
-        assert!(!live.has_session(A, 10, ms(1_000), TIMEOUT_MS));
-        assert_eq!(live.expired(ms(2_000), TIMEOUT_MS), None, "nothing is left to fence");
+        live.disconnect(&DisconnectedBroker { refuses: true, ..gone });
+        assert!(live.is_ending(A) && !live.has_crashed(A));
+        assert!(live.has_session(A, 10, ms(1_000), TIMEOUT_MS));
     }
 
     #[test]

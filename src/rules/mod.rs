@@ -11,6 +11,7 @@
 //! | [`broker_changes`] | changes of all partitions of a broker |
 //! | [`leader_soft_state`] [`mutation_quota`] | heartbeats, sessions and quota balances |
 //! | [`broker_crash_detection`] | whether the process of a broker has ended |
+//! | [`crashed_brokers`] | when such a broker is fenced before its session is over |
 //! | [`block_registration_on_divergence`] [`find_stray_replicas`] [`epoch_jump`] | diverged brokers, stray replicas, and epochs after a recovery |
 //! | [`periodic_tasks`] [`activation_records`] | the controller's own work, and the first records of a leader |
 //! | [`moves`] | decommissions and rebalances |
@@ -25,6 +26,7 @@ pub mod authorize;
 pub mod activation_records;
 pub mod broker_changes;
 pub mod broker_crash_detection;
+pub mod crashed_brokers;
 pub mod periodic_tasks;
 pub mod config_keys;
 pub mod configs;
@@ -57,7 +59,7 @@ use crate::records::Record;
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
 
-pub use leader_soft_state::{DisconnectedBroker, LeaderSoftState, SoftStateChange};
+pub use leader_soft_state::{BrokerFetch, DisconnectedBroker, LeaderSoftState, SoftStateChange};
 
 /// Most records that one request may write, Kafka's `MAX_RECORDS_PER_USER_OP`.
 pub const RECORDS_PER_DECISION_MAX: usize = 10_000;

@@ -1,24 +1,34 @@
 //! Watches the connections on which brokers send heartbeats, and reports brokers that have closed them.
 //!
-//! `rules/broker_crash_detection.rs` decides what a closed connection means. This file observes: it connects to the
-//! listeners of the broker while the broker is alive, and again after the broker has closed its connections. It
-//! connects only to listeners at the address that the heartbeats came from, and sends nothing.
+//! `rules/broker_crash_detection.rs` decides what a closed connection means. This file observes: it keeps an idle
+//! connection to a listener of each broker, and connects again after the broker has closed its connections. It connects
+//! only to listeners at the address that the heartbeats came from, and sends nothing. After a crash it reports the
+//! Fetches of the other brokers, for `rules/crashed_brokers.rs`.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_protocol::messages::FetchRequest;
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use crate::api::SupportedApi;
+use crate::controller::leader_router::KafkaRequest;
+use crate::feed::fetch;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::locks::lock;
 use crate::metrics::CloseReason;
 use crate::records::BrokerEndpoint;
-use crate::rules::DisconnectedBroker;
-use crate::rules::broker_crash_detection::BrokerConnections;
+use crate::rules::broker_crash_detection::{BrokerConnections, SEARCH_INTERVAL_MS};
+use crate::rules::{BrokerFetch, DisconnectedBroker};
 use crate::time_and_random::Ticks;
 
+use super::authorization;
 use super::context::WireContext;
 
 /// The pauses before the connection attempts after a broker has closed its connections. All attempts must be
@@ -31,11 +41,20 @@ const PROBE_WAIT: Duration = Duration::from_millis(500);
 const LOOKUP_WAIT: Duration = Duration::from_secs(5);
 /// A broker with more listeners is not watched.
 const LISTENERS_MAX: usize = 16;
+/// An idle connection that no newer one has replaced is closed after this time, because its broker sends no heartbeats
+/// to this controller any more.
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_millis(2 * SEARCH_INTERVAL_MS as u64);
+/// Fetches are reported for this time after a crash. By then heartbeats carry the same information.
+const FETCH_REPORT_MS: i64 = 2_000;
 
 /// Watches the heartbeat connections of all brokers.
 pub struct BrokerWatch {
     context: WireContext,
     connections: Mutex<BrokerConnections>,
+    /// The idle connection to each broker is closed when its sender is dropped.
+    idle_connections: Mutex<BTreeMap<BrokerId, oneshot::Sender<()>>>,
+    /// Fetches are reported until this time, in [`Ticks`].
+    report_fetches_until: AtomicI64,
 }
 
 /// A connection on which a broker has sent an authorized heartbeat.
@@ -44,12 +63,19 @@ pub struct HeartbeatConnection {
     broker: BrokerId,
     epoch: BrokerEpoch,
     closed_by_broker: bool,
+    /// A firewall may have sent the reset.
+    is_reset: bool,
 }
 
 impl BrokerWatch {
     /// A watch without connections.
     pub fn new(context: WireContext) -> Arc<Self> {
-        Arc::new(Self { context, connections: Mutex::default() })
+        Arc::new(Self {
+            context,
+            connections: Mutex::default(),
+            idle_connections: Mutex::default(),
+            report_fetches_until: AtomicI64::new(i64::MIN),
+        })
     }
 
     /// Notes an authorized heartbeat from this address. `connection` is the state of its connection.
@@ -67,18 +93,50 @@ impl BrokerWatch {
         if !connection.as_ref().is_some_and(is_known) {
             lock(&self.connections).open(broker, epoch);
             let watch = Arc::clone(self);
-            *connection =
-                Some(HeartbeatConnection { watch, broker, epoch, closed_by_broker: false });
+            *connection = Some(HeartbeatConnection {
+                watch,
+                broker,
+                epoch,
+                closed_by_broker: false,
+                is_reset: false,
+            });
         }
-        // A broker opens its listeners shortly before it is unfenced.
         let now = self.context.clock.ticks();
+        lock(&self.connections).note_heartbeat(broker, epoch, from, now);
+        // A broker opens its listeners shortly before it is unfenced.
         if !registration.fenced && lock(&self.connections).begin_search(broker, epoch, now) {
             let end_points = registration.end_points.clone();
-            tokio::spawn(Arc::clone(self).find_listeners(broker, epoch, from, end_points));
+            tokio::spawn(Arc::clone(self).watch_listeners(broker, epoch, from, end_points));
         }
     }
 
-    async fn find_listeners(
+    /// Reports a Fetch from this address if a broker has just crashed. `first_fetch` is the state of its connection.
+    pub(super) fn note_fetch(
+        &self,
+        first_fetch: &mut Option<Ticks>,
+        from: IpAddr,
+        row: &SupportedApi,
+        call: &KafkaRequest,
+    ) {
+        let now = self.context.clock.ticks();
+        let since = *first_fetch.get_or_insert(now);
+        if now.0 > self.report_fetches_until.load(Ordering::Relaxed)
+            || authorization::check(&self.context, row, call, |_| true).is_err()
+        {
+            return;
+        }
+        let Some(request) = call.request::<FetchRequest>() else { return };
+        let (broker, _) = fetch::replica(&request, call.version);
+        let partition = request.topics.first().and_then(|topic| topic.partitions.first());
+        let epoch = lock(&self.connections).epoch_of_fetcher(broker, from, since);
+        if let Some((epoch, partition)) = epoch.zip(partition) {
+            let offset = partition.fetch_offset;
+            self.context.leader.mailbox.report_fetch(BrokerFetch { broker, epoch, offset });
+        }
+    }
+
+    /// Checks that all listeners accept connections, and keeps one of these until the next check.
+    async fn watch_listeners(
         self: Arc<Self>,
         broker: BrokerId,
         epoch: BrokerEpoch,
@@ -86,14 +144,26 @@ impl BrokerWatch {
         end_points: Vec<BrokerEndpoint>,
     ) {
         let listeners = listeners_at(from, &end_points).await;
-        if !listeners.is_empty() && probe_all(&listeners).await == Some(ProbeResult::Accepted) {
-            return lock(&self.connections).set_listeners(broker, epoch, listeners);
+        let Some(mut stream) = connect_to_all(&listeners).await else {
+            lock(&self.connections).set_listeners(broker, epoch, Vec::new());
+            return tracing::debug!(
+                "the listeners of broker {} at {from} do not all accept connections of this controller: if its \
+                 process ends, it is fenced after broker.session.timeout.ms",
+                broker.0
+            );
+        };
+        lock(&self.connections).set_listeners(broker, epoch, listeners);
+        let (sender, replaced) = oneshot::channel();
+        lock(&self.idle_connections).insert(broker, sender);
+        let mut byte = [0];
+        tokio::select! {
+            biased;
+            read = timeout(IDLE_CONNECTION_TIMEOUT, stream.read(&mut byte)) => if let Ok(Ok(0)) = read {
+                lock(&self.connections).close_idle(broker, epoch, self.context.clock.ticks());
+            },
+            _ = replaced => return,
         }
-        tracing::debug!(
-            "the listeners of broker {} at {from} do not all accept connections of this controller: if its process \
-             ends, it is fenced after broker.session.timeout.ms",
-            broker.0
-        );
+        lock(&self.idle_connections).retain(|_, sender| !sender.is_closed());
     }
 
     /// Reports that a broker has closed its last connection at `closed`, and again if its process has ended.
@@ -120,6 +190,7 @@ impl BrokerWatch {
         }
         let now = self.context.clock.ticks();
         if lock(&self.connections).has_ended(broker, epoch, closed, now) {
+            self.report_fetches_until.fetch_max(now.plus_ms(FETCH_REPORT_MS).0, Ordering::Relaxed);
             mailbox.disconnect(DisconnectedBroker { refuses: true, ..gone });
         }
     }
@@ -130,13 +201,18 @@ impl HeartbeatConnection {
     pub fn set_close_reason(&mut self, why: CloseReason) {
         self.closed_by_broker = why == CloseReason::ByClient;
     }
+
+    /// Notes that the connection ends with a reset, and not with FIN.
+    pub(super) fn note_reset(&mut self) {
+        self.is_reset = true;
+    }
 }
 
 impl Drop for HeartbeatConnection {
     fn drop(&mut self) {
-        let Self { watch, broker, epoch, closed_by_broker } = self;
+        let Self { watch, broker, epoch, closed_by_broker, is_reset } = self;
         let now = watch.context.clock.ticks();
-        if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker, now) {
+        if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker && !*is_reset, now) {
             tokio::spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));
         }
     }
@@ -165,6 +241,15 @@ async fn listeners_at(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<Soc
         }
     }
     listeners
+}
+
+/// A connection to the last listener, if all of them accept one.
+async fn connect_to_all(listeners: &[SocketAddr]) -> Option<TcpStream> {
+    let (last, others) = listeners.split_last()?;
+    if !others.is_empty() && probe_all(others).await != Some(ProbeResult::Accepted) {
+        return None;
+    }
+    timeout(PROBE_WAIT, TcpStream::connect(last)).await.ok()?.ok()
 }
 
 /// The result that all attempts have in common. `None` if they differ, or without listeners.

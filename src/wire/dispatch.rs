@@ -143,7 +143,15 @@ impl Dispatcher {
                 RequestStage::Read(request.map_err(|_| CloseReason::Malformed)?, call)
             }
             ApiHandler::Write(write) => self.write(row, write, call, may_forward, session)?,
-            ApiHandler::Feed => RequestStage::Serve(Arc::clone(&self.context.feed), call),
+            ApiHandler::Feed => {
+                if let Some(watch) = &self.broker_watch
+                    && may_forward
+                    && call.api == ApiKey::Fetch
+                {
+                    watch.note_fetch(&mut session.first_fetch, session.address, row, &call);
+                }
+                RequestStage::Serve(Arc::clone(&self.context.feed), call)
+            }
             ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
                 let answer = self.context.leader.ask_leader(call).map(RequestOutcome::from);
                 RequestStage::Slow(Box::pin(answer), ShutdownPolicy::WaitFor)

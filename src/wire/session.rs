@@ -7,6 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::rules::Caller;
 use crate::sasl::{AuthenticatedPrincipal, LoginRole};
+use crate::time_and_random::Ticks;
 
 use super::broker_watch::HeartbeatConnection;
 use super::connection_limits::ConnectionPermit;
@@ -21,6 +22,8 @@ pub struct ClientSession {
     pub memory: MemoryReservation,
     /// Set once a broker has sent a heartbeat on it.
     pub(super) heartbeats: Option<HeartbeatConnection>,
+    /// When the first Fetch arrived on it.
+    pub(super) first_fetch: Option<Ticks>,
     /// The address of the other side.
     pub(super) address: IpAddr,
     caller: Arc<Caller>,
@@ -54,6 +57,7 @@ impl ClientSession {
             permit,
             memory,
             heartbeats: None,
+            first_fetch: None,
             address,
             caller,
             role: None,

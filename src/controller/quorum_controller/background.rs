@@ -1,12 +1,14 @@
 //! The controller's own work: slices of multi-batch operations, and periodic tasks.
 
 use super::requests::unless_it_panics;
-use super::{QuorumController, StepEffects, StepTime};
+use super::{LeaderState, QuorumController, StepEffects, StepTime};
 use crate::api::internal_topics;
 use crate::controller::task_schedule::DueTask;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::refusal;
-use crate::rules::{Decision, SoftStateChange, periodic_tasks};
+use crate::rules::{
+    Decision, DisconnectedBroker, SoftStateChange, crashed_brokers, periodic_tasks,
+};
 
 /// Pause of all background tasks after one failed.
 const FAILURE_BACKOFF_MS: i64 = 1_000;
@@ -22,6 +24,25 @@ impl QuorumController {
         self.write_voters(now, effects);
         self.run_plans(now, effects);
         self.run_background_tasks(now, effects);
+    }
+
+    /// After a crash, writes the record that the other brokers must receive (`rules/crashed_brokers.rs`).
+    pub(super) fn on_disconnected(
+        &mut self,
+        gone: &DisconnectedBroker,
+        now: StepTime,
+        effects: &mut StepEffects,
+    ) {
+        let Some(lead) = &mut self.lead else { return };
+        let was_known = lead.live.has_crashed(gone.broker);
+        lead.live.disconnect(gone);
+        if was_known || !lead.live.has_crashed(gone.broker) {
+            return;
+        }
+        lead.live.set_crash_offset(gone.broker, lead.ahead.end_offset());
+        if lead.pending_resync.is_none() {
+            self.run_periodic_task(DueTask::Idle, now, effects);
+        }
     }
 
     /// Decides the next slice of the oldest multi-batch operation.
@@ -103,7 +124,9 @@ impl QuorumController {
 
     fn run_periodic_task(&mut self, due: DueTask, now: StepTime, effects: &mut StepEffects) {
         let task = match due {
-            DueTask::Expiry if self.is_next_fence_of_crashed_broker(now) => {
+            DueTask::Expiry
+                if self.lead.as_ref().is_some_and(LeaderState::can_fence_crashed_broker) =>
+            {
                 BackgroundTask::CrashedBroker
             }
             _ => due.background_task(),
@@ -129,14 +152,6 @@ impl QuorumController {
         }
     }
 
-    fn is_next_fence_of_crashed_broker(&self, now: StepTime) -> bool {
-        let timeout_ms = self.node.settings.broker_session_timeout_ms;
-        self.lead.as_ref().is_some_and(|lead| {
-            let expired = lead.live.expired(now.ticks, timeout_ms);
-            expired.is_some_and(|(broker, _)| lead.live.has_crashed(broker))
-        })
-    }
-
     pub(super) fn decide_background_task(
         &mut self,
         due: DueTask,
@@ -145,7 +160,9 @@ impl QuorumController {
         let lead = self.lead.as_mut()?;
         let ctx = self.node.ctx(lead, &self.tasks, 0, now);
         Some(match due {
-            DueTask::Expiry => periodic_tasks::fence_silent(&ctx)?,
+            DueTask::Expiry => {
+                crashed_brokers::fence(&ctx).or_else(|| periodic_tasks::fence_silent(&ctx))?
+            }
             DueTask::Leaderless(from) => {
                 let decision = periodic_tasks::elect_leaderless(&ctx, from);
                 lead.schedule.elected_leaderless(decision.response, now.ticks);

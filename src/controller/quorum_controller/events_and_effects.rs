@@ -11,7 +11,7 @@ use crate::records::Record;
 use crate::refusal::Refusal;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::mutation_quota::{QuotaBucket, QuotaOwner};
-use crate::rules::{Caller, DisconnectedBroker};
+use crate::rules::{BrokerFetch, Caller, DisconnectedBroker};
 use crate::time_and_random::Ticks;
 
 /// The inputs of a step.
@@ -23,6 +23,8 @@ pub enum ControllerEvent {
     Heartbeats(Vec<SeenHeartbeat>),
     /// A broker has closed its connections.
     Disconnected(DisconnectedBroker),
+    /// Fetches of the metadata log that arrived shortly after a broker has crashed.
+    Fetches(Vec<BrokerFetch>),
     /// The log positions of brokers, while some are diverged, or were until now.
     BrokerLogs(BrokerLogPositions),
     /// An event from the quorum.

@@ -51,6 +51,7 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
                 if change.in_controlled_shutdown == 1 { " in-controlled-shutdown" } else { "" };
             write!(out, " {}{fenced}{stopping}", change.broker_id.0)
         }
+        Record::NoOp(_) => Ok(()),
         Record::Topic(topic) => write!(out, " {}", topic.name),
         Record::RemoveTopic(topic) => write!(out, " {}", name(topic.topic_id)),
         Record::Partition(partition) => write!(

@@ -25,7 +25,7 @@ use yakt::controller::quorum_controller::{
 use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
 use yakt::ids::{BrokerId, Endpoint, Uuid, Voter};
 use yakt::image::Image;
-use yakt::rules::{Caller, DisconnectedBroker};
+use yakt::rules::{BrokerFetch, Caller, DisconnectedBroker};
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
@@ -174,12 +174,17 @@ impl Stage {
         self.ask(erase(request), 1)
     }
 
-    /// A broker closes its connections. `refuses`: its process has ended.
+    /// A broker closes its connections. `refuses`: its process has ended. Running brokers then fetch the log.
     fn disconnect(&mut self, id: i32, refuses: bool) -> Vec<String> {
         self.alive.remove(&id);
         let (broker, epoch, at) = (BrokerId(id), self.epoch(id), self.now.ticks);
         let gone = DisconnectedBroker { broker, epoch, at, refuses };
         let mut lines = self.event(ControllerEvent::Disconnected(gone));
+        let offset = self.committed.end_offset();
+        let fetch =
+            |id: &i32| BrokerFetch { broker: BrokerId(*id), epoch: self.epoch(*id), offset };
+        let fetches = self.alive.iter().map(fetch).collect();
+        lines.extend(self.event(ControllerEvent::Fetches(fetches)));
         lines.extend(self.event(ControllerEvent::Tick));
         lines
     }

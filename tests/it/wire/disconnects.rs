@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kafka_protocol::messages::BrokerHeartbeatRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{BrokerHeartbeatRequest, FetchRequest};
 use kafka_protocol::protocol::Encodable;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use yakt::feed::PublishedState;
 use yakt::ids::{ApiKey, BrokerId, Stamp};
 use yakt::records::{BrokerEndpoint, RegisterBrokerRecord};
+use yakt::rules::BrokerFetch;
 use yakt::settings::Settings;
 
 use super::server::{Client, PATIENCE, Server, leader};
@@ -23,18 +25,25 @@ struct Broker {
     id: i32,
     host: &'static str,
     listener: TcpListener,
+    /// The idle connection of the controller.
+    idle: Option<TcpStream>,
 }
 
 impl Broker {
     async fn listening(id: i32) -> Self {
-        Self { id, host: "127.0.0.1", listener: TcpListener::bind("127.0.0.1:0").await.unwrap() }
+        Self {
+            id,
+            host: "127.0.0.1",
+            listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
+            idle: None,
+        }
     }
 
     /// Sends a heartbeat, and returns when the controller has connected to the listener.
-    async fn connect(&self, server: &Server) -> Client {
+    async fn connect(&mut self, server: &Server) -> Client {
         let client = heartbeat(server, self.id, EPOCH).await;
         let probed = tokio::time::timeout(PATIENCE, self.listener.accept()).await;
-        probed.expect("the controller connects in time").unwrap();
+        self.idle = Some(probed.expect("the controller connects in time").unwrap().0);
         tokio::time::sleep(SETTLED).await;
         client
     }
@@ -73,14 +82,18 @@ async fn controller(settings: Settings, brokers: &[&Broker]) -> Server {
     Server::with(settings, published).await
 }
 
-/// Waits for at least `count` reports to the controller: the broker, and whether its listener refused connections.
-async fn told(server: &Server, count: usize) -> Vec<(i32, bool)> {
+async fn await_reports(server: &Server, count: usize) {
     let all_there = async {
         while server.fakes.disconnected.lock().unwrap().len() < count {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(PATIENCE, all_there).await.expect("the controller is told in time");
+}
+
+/// Waits for at least `count` reports to the controller: the broker, and whether its listener refused connections.
+async fn told(server: &Server, count: usize) -> Vec<(i32, bool)> {
+    await_reports(server, count).await;
     tokio::time::sleep(SETTLED).await;
     let disconnected = server.fakes.disconnected.lock().unwrap();
     disconnected.iter().map(|gone| (gone.broker.0, gone.refuses)).collect()
@@ -88,7 +101,7 @@ async fn told(server: &Server, count: usize) -> Vec<(i32, bool)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_ends_is_reported() {
-    let broker = Broker::listening(1).await;
+    let mut broker = Broker::listening(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker));
@@ -97,17 +110,71 @@ async fn a_process_that_ends_is_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_living_broker_is_not_reported_as_ended() {
-    let (reset, moved) = (Broker::listening(1).await, Broker::listening(2).await);
+    let (mut reset, mut moved) = (Broker::listening(1).await, Broker::listening(2).await);
     let server = controller(Settings::default(), &[&reset, &moved]).await;
     let client = reset.connect(&server).await;
     drop(client);
     assert_eq!(told(&server, 1).await, [(1, false)], "its listener accepts connections");
     let first = moved.connect(&server).await;
     let second = heartbeat(&server, 2, EPOCH).await;
-    drop((first, moved));
+    drop(first);
     assert_eq!(told(&server, 1).await.len(), 1, "it has another connection");
-    drop(second);
+    drop((second, moved));
     assert_eq!(told(&server, 3).await[1..], [(2, false), (2, true)]);
+}
+
+/// A firewall that rejects resets established connections and refuses new ones.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_is_not_taken_for_the_end_of_a_process() {
+    for resets_heartbeats in [true, false] {
+        let mut broker = Broker::listening(1).await;
+        let server = controller(Settings::default(), &[&broker]).await;
+        let client = broker.connect(&server).await;
+        let reset = if resets_heartbeats { &client.stream } else { broker.idle.as_ref().unwrap() };
+        reset.set_zero_linger().unwrap();
+        drop((client, broker));
+        let expected: &[_] = if resets_heartbeats { &[] } else { &[(1, false)] };
+        assert_eq!(told(&server, expected.len()).await, expected);
+    }
+}
+
+/// A rule that is added later refuses new connections, and leaves the idle one open.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_does_not_count_while_the_idle_connection_is_open() {
+    let mut broker = Broker::listening(1).await;
+    let server = controller(Settings::default(), &[&broker]).await;
+    let client = broker.connect(&server).await;
+    drop((client, broker.listener));
+    assert_eq!(told(&server, 1).await, [(1, false)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fetches_of_registered_processes_are_reported_after_a_crash() {
+    let mut crashing = Broker::listening(1).await;
+    let mut living = Broker::listening(2).await;
+    let server = controller(Settings::default(), &[&crashing, &living]).await;
+    server.fakes.news.send_replace(true);
+    let mut fetcher = server.connect().await;
+    fetch(&mut fetcher, 2, 10).await;
+    let _heartbeats = living.connect(&server).await;
+    let client = crashing.connect(&server).await;
+    fetch(&mut fetcher, 2, 11).await;
+    let mut new_process = server.connect().await;
+    drop((client, crashing));
+    await_reports(&server, 2).await;
+    fetch(&mut fetcher, 2, 12).await;
+    fetch(&mut new_process, 2, 13).await;
+    let expected = BrokerFetch { broker: BrokerId(2), epoch: EPOCH, offset: 12 };
+    assert_eq!(*server.fakes.fetches.lock().unwrap(), [expected]);
+}
+
+async fn fetch(client: &mut Client, id: i32, offset: i64) {
+    let topic = FetchTopic::default()
+        .with_partitions(vec![FetchPartition::default().with_fetch_offset(offset)]);
+    let request = FetchRequest::default().with_replica_id(BrokerId(id)).with_topics(vec![topic]);
+    let mut body = BytesMut::new();
+    request.encode(&mut body, 13).unwrap();
+    assert!(client.ask(ApiKey::Fetch, 13, &body).await.is_some());
 }
 
 /// A proxy between broker and controller may end, too, and refuse connections to a port that it passes on.
@@ -133,7 +200,7 @@ async fn only_the_registered_process_counts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_that_the_controller_closes_or_need_not_watch_are_not_reported() {
-    let broker = Broker::listening(1).await;
+    let mut broker = Broker::listening(1).await;
     let settings = Settings { connections_max_idle_ms: 10, ..Settings::default() };
     let server = controller(settings, &[&broker]).await;
     let mut client = broker.connect(&server).await;

@@ -27,7 +27,9 @@ use yakt::ids::{ApiKey, BrokerId, Endpoint, Stamp, Uuid, Voter};
 use yakt::metrics::{CloseReason, Metrics};
 use yakt::records::{FeatureLevelRecord, PartitionRecord, Record, TopicRecord};
 use yakt::refusal::{self, Refusal};
-use yakt::rules::{Caller, DecisionContext, DisconnectedBroker, LeaderSoftState, ReadContext};
+use yakt::rules::{
+    BrokerFetch, Caller, DecisionContext, DisconnectedBroker, LeaderSoftState, ReadContext,
+};
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, RandomSource, SystemClock, Ticks};
@@ -102,6 +104,7 @@ impl Server {
             forward_refusal: Mutex::default(),
             peer_calls: Mutex::default(),
             disconnected: Mutex::default(),
+            fetches: Mutex::default(),
         });
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let feed = FetchServer::new(published.clone(), Arc::clone(&clock), "", 2_000);
@@ -226,6 +229,8 @@ pub(super) struct Fakes {
     pub(super) peer_calls: Mutex<Vec<Bytes>>,
     /// Brokers that have closed their connections.
     pub(super) disconnected: Mutex<Vec<DisconnectedBroker>>,
+    /// Fetches that were reported after a crash.
+    pub(super) fetches: Mutex<Vec<BrokerFetch>>,
 }
 
 impl Fakes {
@@ -296,6 +301,10 @@ impl Mailbox for Fakes {
 
     fn disconnect(&self, gone: DisconnectedBroker) {
         self.disconnected.lock().unwrap().push(gone);
+    }
+
+    fn report_fetch(&self, fetch: BrokerFetch) {
+        self.fetches.lock().unwrap().push(fetch);
     }
 }
 
