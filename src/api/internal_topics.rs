@@ -3,7 +3,8 @@
 //! A broker creates such a topic when a client first looks for a coordinator, with a replication factor from
 //! its own configuration (`DefaultAutoTopicCreationManager.creatableTopic`, 4.3.1). YAKt does so for clients
 //! that send the request here ([`creatable`]), but has that configuration only if it is set on the
-//! controllers. Otherwise the topic gets three replicas, or as many as there are unfenced brokers. A topic
+//! controllers. Otherwise the topic gets three replicas if three brokers are registered, so that
+//! `min.insync.replicas` protects it while some are down, or else as many as there are unfenced brokers. A topic
 //! with fewer replicas than intended is marked, and gets the others when more brokers register
 //! ([`complete`]). So a single-broker cluster works at once, and the first client of a starting cluster does
 //! not fix the replication factor.
@@ -111,7 +112,10 @@ impl InternalTopicSettings {
 pub(super) fn creatable(topic: InternalTopic, view: &ReadContext<'_>) -> CreatableTopic {
     let wanted = InternalTopicSettings::of(topic, view.settings);
     let living = new_partitions::unfenced_racks(view.image).unfenced();
-    let at_hand = living.min(REPLICATION_FACTOR as usize) as i16;
+    let has_all =
+        new_partitions::count_usable_with_session(view.image) >= REPLICATION_FACTOR as usize;
+    let at_hand =
+        if has_all { REPLICATION_FACTOR } else { living.min(REPLICATION_FACTOR as usize) as i16 };
     let replication_factor = wanted.replication_factor.unwrap_or(at_hand);
     let mut configs = configs(topic, &wanted, replication_factor);
     if wanted.replication_factor.is_none() && at_hand < REPLICATION_FACTOR {
@@ -330,6 +334,17 @@ mod tests {
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 4, Some("2".to_owned())));
         assert_eq!(topic_layout(&fixture, name, MARK).2, None);
         assert_eq!(topics_to_create(&mut fixture), [""; 0]);
+    }
+
+    /// With one replica, a single broker would acknowledge transactions that Kafka rejects.
+    #[test]
+    fn brokers_that_are_down_do_not_lower_the_replication_factor_or_min_isr() {
+        let name = "__transaction_state";
+        let mut fixture = TestCluster::new().brokers(3).fenced(&[2, 3]).begin();
+        let request = FindCoordinatorRequest::default().with_key_type(1);
+        ask_scene(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
+        assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 1, Some("2".to_owned())));
+        assert_eq!(topic_layout(&fixture, name, MARK).2, None);
     }
 
     #[test]

@@ -47,6 +47,11 @@ pub fn unfenced_racks(image: &Image) -> Racks {
     racks_of(image, |broker| !broker.fenced)
 }
 
+/// The number of brokers with a session that can get new replicas, including fenced ones.
+pub(crate) fn count_usable_with_session(image: &Image) -> usize {
+    racks_of(image, |broker| !image.is_sessionless(broker.id)).brokers()
+}
+
 fn racks_of(image: &Image, is_wanted: impl Fn(&BrokerRegistration) -> bool) -> Racks {
     let intent = MoveIntent::of(image);
     let brokers =

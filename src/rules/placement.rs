@@ -84,6 +84,11 @@ impl Racks {
         Self { racks, brokers, unfenced }
     }
 
+    /// The number of brokers, including fenced ones.
+    pub(super) fn brokers(&self) -> usize {
+        self.brokers
+    }
+
     /// The number of brokers that can lead.
     pub fn unfenced(&self) -> usize {
         self.unfenced
