@@ -6,6 +6,10 @@
 //! slice, with other requests in between, and writes the record that completes the change (fenced, unfenced,
 //! unregistered, …) last. If the leader fails in between, the broker's registration is unchanged, and the
 //! next leader begins again (`ReplicationControlManager.handleBrokerFenced` and similar methods, 4.3.1).
+//!
+//! The order in which brokers leave an ISR decides whose log survives: the last one stays eligible, and is the
+//! last known leader. So plans that remove brokers run one after the other, with the same result as Kafka's
+//! single events.
 
 use kafka_protocol::error::ResponseError;
 
@@ -45,12 +49,16 @@ pub struct PlanSlice {
 }
 
 /// Adds this plan to the decision: completely if it fits into one slice, otherwise with its first slice.
+/// If it has to wait for an earlier plan, the decision gets no slice.
 pub fn add_plan<R>(
     mut decision: Decision<R>,
     ctx: &DecisionContext<'_>,
     mut plan: BrokerChangePlan,
 ) -> Decision<R> {
-    let slice = slice(ctx, &plan, plan.from, RECORDS_PER_SLICE_MAX);
+    let slice = match plan.waits_for_earlier_plan(ctx) {
+        true => PlanSlice { records: Vec::new(), live: Vec::new(), next: Some(plan.from) },
+        false => slice(ctx, &plan, plan.from, RECORDS_PER_SLICE_MAX),
+    };
     decision.records.extend(slice.records);
     match slice.next {
         None => decision.soft_state_changes.extend(slice.live),
@@ -173,10 +181,19 @@ impl BrokerChangePlan {
         Some(plan)
     }
 
+    /// Whether this plan and an unfinished one both remove brokers from ISRs.
+    fn waits_for_earlier_plan(&self, ctx: &DecisionContext<'_>) -> bool {
+        let live = ctx.soft_state;
+        let mut brokers = ctx.image.brokers().map(|it| it.id).chain(live.leaving_brokers());
+        self.kind != PlanKind::Unfence
+            && ctx.image.replica_count(self.broker) > 0
+            && brokers.any(|it| live.is_busy(it) && !live.is_unfencing(it))
+    }
+
     fn eligibility<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
         match self.kind {
             PlanKind::Unfence => LeaderEligibility::of(ctx).with(self.broker),
-            _ => LeaderEligibility::of(ctx).without(self.broker),
+            _ => LeaderEligibility::of(ctx).without(self.broker).before_other_plans(),
         }
     }
 
@@ -373,12 +390,20 @@ mod tests {
         assert!(!fixture.live.is_busy(BrokerId(1)));
     }
 
+    /// The leader of `a-0` after a decision that is no plan has removed broker 1 from its ISR.
+    fn next_leader(fixture: &TestCluster) -> i32 {
+        let (ctx, topic) = (fixture.ctx(0), fixture.image.topic_by_name("a").unwrap());
+        let partition = topic.partition(0).unwrap().to_owned();
+        let record =
+            LeaderEligibility::of(&ctx).change(topic, &partition, |it| it.leave_isr(BrokerId(1)));
+        record.unwrap().leader
+    }
+
     #[test]
     fn leadership_does_not_move_to_a_broker_that_is_being_fenced() {
         let mut fixture = three().begin();
         fixture.live.apply(begun(2, PlanKind::Fence, &[]));
-        let written = carried_out(&mut fixture, BrokerChangePlan::fence);
-        assert_eq!(written[0], "a-0 isr=[2, 3] leader=3");
+        assert_eq!(next_leader(&fixture), 3);
     }
 
     /// The slices that are already written may have skipped the partition.
@@ -395,8 +420,7 @@ mod tests {
         let mut fixture = three().partition("a", 0, &[1, 2, 3], 1, &[]).begin();
         let directory = crate::rules::test_cluster::directory_id(2);
         fixture.live.apply(begun(2, PlanKind::DirectoriesOffline, &[directory]));
-        let written = carried_out(&mut fixture, BrokerChangePlan::fence);
-        assert_eq!(written[0], "a-0 isr=[2, 3] leader=3");
+        assert_eq!(next_leader(&fixture), 3);
     }
 
     #[test]

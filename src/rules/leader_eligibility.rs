@@ -20,6 +20,8 @@ pub struct LeaderEligibility<'a> {
     leaving: Option<BrokerId>,
     unfencing: Option<BrokerId>,
     /// The configuration layers below the topics, read when a first partition needs them.
+    /// Whether brokers and directories that wait for their removal from ISRs can still lead.
+    ignores_plans: bool,
     layers: OnceCell<ConfigLayers<'a>>,
     /// The last topic, because consecutive partitions often belong to the same one.
     last_topic: Cell<Option<(TopicId, TopicElectionConfig)>>,
@@ -44,6 +46,7 @@ impl<'a> LeaderEligibility<'a> {
             elr: features.elr_enabled(),
             leaving: None,
             unfencing: None,
+            ignores_plans: false,
             layers: OnceCell::new(),
             last_topic: Cell::new(None),
         }
@@ -52,6 +55,13 @@ impl<'a> LeaderEligibility<'a> {
     /// Excludes this broker, although it is not fenced yet.
     pub fn without(mut self, broker: BrokerId) -> Self {
         self.leaving = Some(broker);
+        self
+    }
+
+    /// Includes brokers and directories that unfinished plans remove, for a plan that runs before all of those. They
+    /// then lose their leaderships in their own turn, so the last one to fail is the last known leader.
+    pub(super) fn before_other_plans(mut self) -> Self {
+        self.ignores_plans = true;
         self
     }
 
@@ -121,10 +131,14 @@ impl<'a> LeaderEligibility<'a> {
             return false;
         };
         let live = self.ctx.soft_state;
-        let is_online = |id| is_online(registration, id) && !live.is_failing(broker, id);
+        let is_failing = |id| !self.ignores_plans && live.is_failing(broker, id);
+        let is_online = |id| is_online(registration, id) && !is_failing(id);
+        let is_active = match self.ignores_plans {
+            true => registration.is_active(),
+            false => is_active_as(self.ctx, registration),
+        };
         let is_being_unfenced = self.unfencing == Some(broker) || live.is_unfencing(broker);
-        partition.directory(broker).is_none_or(is_online)
-            && (is_being_unfenced || is_active_as(self.ctx, registration))
+        partition.directory(broker).is_none_or(is_online) && (is_being_unfenced || is_active)
     }
 }
 

@@ -212,9 +212,9 @@ impl<R> Decision<R> {
 /// The last slice writes `last` (the fence, the unregistration, …). If the leader fails before that, the
 /// broker is still unfenced and silent, so the next leader fences it.
 ///
-/// [`broker_changes::add_plan`] creates it: the `records` of the decision contain the first slice. The
-/// controller continues with [`broker_changes::slice`] from `from`, decides nothing else before the first
-/// slice is proposed, and responds when the last one is committed.
+/// [`broker_changes::add_plan`] creates it: the `records` of the decision contain the first slice, unless
+/// the plan waits for an earlier one. The controller continues with [`broker_changes::slice`] from `from`, and
+/// responds when the last slice is committed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerChangePlan {
     /// The broker.

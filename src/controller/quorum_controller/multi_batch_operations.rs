@@ -4,7 +4,7 @@
 //! decided on the current `ahead`. The last slice writes the record that completes the operation, here the
 //! fence. Until then the broker is *leaving*: it is not chosen as a leader or for new replicas, and its
 //! heartbeats and registrations are held back here. [`slice()`] decides the contents of a slice; this file
-//! decides when.
+//! decides when. The operations run in the order in which they began, each to its end.
 
 use std::collections::VecDeque;
 
@@ -34,9 +34,20 @@ pub(super) struct MultiBatchOperation {
     pub(super) answer: Option<(WaitingRequest, Decided)>,
     /// Requests of the broker that arrived meanwhile.
     pub(super) held: Vec<QueuedRequest>,
+    /// Whether it has been the oldest operation.
+    is_running: bool,
 }
 
 impl MultiBatchOperation {
+    /// The rest of a plan whose decision was proposed.
+    pub(super) fn new(
+        plan: BrokerChangePlan,
+        origin: RecordOrigin,
+        answer: Option<(WaitingRequest, Decided)>,
+    ) -> Self {
+        Self { plan, origin, answer, held: Vec::new(), is_running: false }
+    }
+
     /// Decides the next slice.
     pub(super) fn slice(&self, ctx: &DecisionContext<'_>) -> PlanSlice {
         slice(ctx, &self.plan, self.plan.from, RECORDS_PER_SLICE_MAX)
@@ -44,9 +55,9 @@ impl MultiBatchOperation {
 }
 
 impl MultiBatchOperations {
-    /// Puts an unfinished operation at the end of the queue.
+    /// Puts a new operation at the end of the queue, and one that was taken back at its front.
     pub(super) fn push(&mut self, plan: MultiBatchOperation) {
-        self.0.push_back(plan);
+        if plan.is_running { self.0.push_front(plan) } else { self.0.push_back(plan) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -55,7 +66,7 @@ impl MultiBatchOperations {
 
     /// Removes the oldest operation, to decide its next slice.
     pub(super) fn take(&mut self) -> Option<MultiBatchOperation> {
-        self.0.pop_front()
+        self.0.pop_front().map(|it| MultiBatchOperation { is_running: true, ..it })
     }
 
     /// Holds back a request of a leaving broker until the operation ends. Returns it if too many are held.

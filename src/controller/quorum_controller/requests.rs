@@ -131,9 +131,8 @@ impl QuorumController {
             lead.live.apply(change);
         }
         if let Some(plan) = plan {
-            // This decision contains the first slice. The response is sent with the last one.
-            let (answer, held) = (answer.take(), Vec::new());
-            lead.plans.push(MultiBatchOperation { plan, origin, answer, held });
+            // The response is sent with the last slice.
+            lead.plans.push(MultiBatchOperation::new(plan, origin, answer.take()));
         }
         if !successors.is_empty()
             && let Err(refusal) = self.transfer_quorum_to(successors, now, effects)

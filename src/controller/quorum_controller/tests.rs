@@ -544,6 +544,34 @@ fn a_room_that_falls_silent_is_fenced_a_few_brokers_at_a_time() {
     }
 }
 
+/// Broker 1 falls silent, then broker 2, which has so few partitions that its plan could overtake that of broker 1.
+/// As in Kafka, broker 2 must be the replica whose log counts, also if it restarts uncleanly and broker 1 loses its disk.
+#[test]
+fn brokers_leave_an_isr_in_the_order_of_their_failures_although_that_takes_several_batches() {
+    for elr in [0, 1] {
+        for own_partitions in [0, 2 * RECORDS_PER_SLICE_MAX] {
+            let mut replicas: Vec<&[i32]> = vec![&[2]; own_partitions];
+            replicas.extend(vec![&[1][..]; 5 * RECORDS_PER_SLICE_MAX]);
+            replicas.extend([&[1, 2][..], &[2, 1]]);
+            let fixture = TestCluster::new().feature(crate::features::ELR_VERSION, elr);
+            let fixture = fixture.brokers(2).topic("a", &replicas);
+            let mut leader = Leader::elected(fixture.image.clone(), voters());
+            leader.apply();
+            let image = after_silence(&mut leader, fixture.image);
+            assert!(image.brokers().all(|it| it.fenced));
+            for partition in image.partitions().filter(|it| it.replica_count() == 2) {
+                let it = partition.to_owned();
+                let last = vec![BrokerId(2)];
+                let expected = match elr {
+                    0 => (last, Vec::new(), Vec::new()),
+                    _ => (Vec::new(), last.clone(), last),
+                };
+                assert_eq!((it.isr, it.elr, it.last_known_elr), expected);
+            }
+        }
+    }
+}
+
 /// The state after two session timeouts without heartbeats.
 fn after_silence(leader: &mut Leader, image: Image) -> Image {
     silence(leader, image, 2 * Settings::default().broker_session_timeout_ms)
