@@ -34,6 +34,8 @@ mod notes;
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]
+mod limit_tests;
+#[cfg(test)]
 mod planner_tests;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! Sizes of replicas and free space, from the DescribeLogDirs responses of the brokers. Soft state of the leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kafka_protocol::messages::DescribeLogDirsResponse;
 
@@ -31,8 +31,9 @@ pub struct ReplicaSizes {
 struct BrokerDisks {
     /// The sum of its replicas.
     bytes: u64,
-    /// Total and usable bytes of the volumes that take new replicas. Directories on one volume report the same pair.
-    volumes: BTreeSet<(u64, u64)>,
+    /// Total and usable bytes of the volumes that take new replicas, one for each directory. A response does not say which
+    /// directories share a volume, and the new disks of a broker report equal figures.
+    volumes: Vec<(u64, u64)>,
 }
 
 /// The bytes that may still be copied to a broker.
@@ -41,7 +42,8 @@ pub struct FreeSpace {
     /// At one time: the space of its fullest volume. The broker chooses the directory of a new replica by the number of
     /// logs and ignores the directory id in the record, so every copy may go there.
     pub at_once: u64,
-    /// In all, assuming that the copies are spread evenly over its volumes.
+    /// In all, assuming that the copies are spread evenly over its volumes. It is too high if directories share a
+    /// volume; the check of each copy against `at_once` then protects the disk.
     pub in_all: u64,
 }
 
