@@ -11,7 +11,7 @@
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
 //! | [`planner`] [`planned_move`] `model` `balance` | which replica moves where |
 //! | `rack_spread` | which moves make the failure of a rack worse |
-//! | [`scheduler`] `wait_reasons` | which moves start next, and why others wait |
+//! | [`scheduler`] `wait_reasons` `stalled_copies` | which moves start next, and why others wait |
 //! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
@@ -25,6 +25,7 @@ mod balance;
 mod rack_spread;
 pub mod scheduler;
 mod wait_reasons;
+mod stalled_copies;
 pub mod round;
 pub mod throttles;
 pub mod other_tools;

@@ -6,6 +6,7 @@ use super::notes::notes;
 use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
+use super::stalled_copies::{STALLED_MS, StalledCopies};
 use super::wait_reasons::MoveDelay;
 use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
 use crate::ids::{BrokerId, Millis};
@@ -18,13 +19,12 @@ const LISTED_MAX: usize = 1_000;
 const REASONS_MAX: usize = 10;
 /// The rate is measured over this time.
 const RATE_WINDOW_MS: Millis = 60_000;
-/// Copies to a broker that have not come closer to their leaders for this long are blocked.
-pub(super) const STALLED_MS: Millis = 120_000;
 
 /// What the scheduler knows in a round.
 pub(super) struct RoundState<'a> {
     pub(super) plan: &'a MovePlan,
     pub(super) running: &'a BTreeMap<PartitionKey, Vec<BrokerId>>,
+    pub(super) stalled: &'a StalledCopies,
     /// By position in the plan.
     pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
     /// The broker that the rebalance waits for.
@@ -38,20 +38,9 @@ pub(super) struct MoveProgress {
     bytes_ended: u64,
     /// Times of measurements, each with all bytes copied until then.
     samples: VecDeque<(Millis, u64)>,
-    /// By destination.
-    backlogs: BTreeMap<BrokerId, CopyBacklog>,
     blocked_since: Option<Millis>,
     /// Whether the last report had a planned move that only the limits held back.
     has_ready_moves: bool,
-}
-
-/// The fewest bytes that the running copies to a broker have lacked.
-#[derive(Clone)]
-struct CopyBacklog {
-    partitions: Vec<PartitionKey>,
-    throttle: u64,
-    bytes: u64,
-    since: Millis,
 }
 
 /// A report while it is written.
@@ -71,6 +60,7 @@ struct ReportDraft<'a> {
 enum ReasonKind {
     Obstacle(usize),
     Stalled(BrokerId),
+    NotBegun(BrokerId),
     Delay(MoveDelay),
     OtherTool,
 }
@@ -96,12 +86,11 @@ impl MoveProgress {
         }
         let mut draft = ReportDraft::new(ctx, throttle);
         let find = |key: &PartitionKey| image.partition(key.0, key.1);
-        self.update_backlogs(ctx, state.running.keys().filter_map(find), throttle);
         for (key, to) in state.running {
             let Some(partition) = find(key) else { continue };
             let from = without(&partition.replicas(), partition.adding()).into();
             let running = PlannedMove { partition: *key, from, to: to.as_slice().into() };
-            draft.add(partition, &running, self.running_reason(ctx, partition));
+            draft.add(partition, &running, running_reason(ctx, state.stalled, partition));
         }
         for (position, planned) in state.plan.moves.iter().enumerate() {
             let Some(partition) = find(&planned.partition) else { continue };
@@ -120,53 +109,6 @@ impl MoveProgress {
         let blocked_ms = self.blocked_since.map_or(0, |since| ctx.now - since);
         report.seconds_blocked = u64::try_from(blocked_ms / 1000).unwrap_or(0);
         report
-    }
-
-    fn update_backlogs<'a>(
-        &mut self,
-        ctx: &MoveContext<'_>,
-        running: impl Iterator<Item = PartitionView<'a>>,
-        throttle: u64,
-    ) {
-        let mut backlogs = BTreeMap::new();
-        for partition in running.filter(|it| it.leader().is_some()) {
-            for broker in
-                partition.adding().iter().filter(|it| ctx.sizes.broker_bytes(**it).is_some())
-            {
-                let empty =
-                    || CopyBacklog { partitions: Vec::new(), throttle, bytes: 0, since: ctx.now };
-                let backlog = backlogs.entry(*broker).or_insert_with(empty);
-                backlog.partitions.push(key_of(partition));
-                backlog.bytes += ctx.sizes.bytes_to_copy(key_of(partition), *broker);
-            }
-        }
-        for (broker, new) in &mut backlogs {
-            let is_same =
-                |old: &CopyBacklog| old.partitions == new.partitions && old.throttle == throttle;
-            if let Some(old) =
-                self.backlogs.remove(broker).filter(|it| is_same(it) && it.bytes <= new.bytes)
-            {
-                *new = old;
-            }
-        }
-        self.backlogs = backlogs;
-    }
-
-    fn running_reason(
-        &self,
-        ctx: &MoveContext<'_>,
-        partition: PartitionView<'_>,
-    ) -> Option<ReasonKind> {
-        if partition.leader().is_none() {
-            return Some(ReasonKind::Delay(MoveDelay::NoLeader));
-        }
-        partition.adding().iter().filter(|it| !partition.is_in_sync(**it)).find_map(|broker| {
-            if !ctx.view.image.broker(*broker).is_some_and(|it| it.is_active()) {
-                return Some(ReasonKind::Delay(MoveDelay::DestinationUnavailable(*broker)));
-            }
-            let is_stalled = ctx.sizes.measured_at - self.backlogs.get(broker)?.since >= STALLED_MS;
-            is_stalled.then_some(ReasonKind::Stalled(*broker))
-        })
     }
 
     fn add_rate(&mut self, draft: &mut ReportDraft<'_>) {
@@ -195,6 +137,25 @@ impl MoveProgress {
         report.seconds_left = Some(measured.unwrap_or(0).max(at_throttle));
         (report.bytes_done, report.bytes_left) = (Some(done), Some(draft.bytes_left));
     }
+}
+
+fn running_reason(
+    ctx: &MoveContext<'_>,
+    stalled: &StalledCopies,
+    partition: PartitionView<'_>,
+) -> Option<ReasonKind> {
+    if partition.leader().is_none() {
+        return Some(ReasonKind::Delay(MoveDelay::NoLeader));
+    }
+    partition.adding().iter().filter(|it| !partition.is_in_sync(**it)).find_map(|broker| {
+        if !ctx.view.image.broker(*broker).is_some_and(|it| it.is_active()) {
+            return Some(ReasonKind::Delay(MoveDelay::DestinationUnavailable(*broker)));
+        }
+        let key = key_of(partition);
+        let has_data = ctx.sizes.bytes_to_copy(key, *broker) < ctx.sizes.bytes(key);
+        let kind = if has_data { ReasonKind::Stalled } else { ReasonKind::NotBegun };
+        stalled.contains(key, *broker).then(|| kind(*broker))
+    })
 }
 
 impl<'a> ReportDraft<'a> {
@@ -308,6 +269,12 @@ impl<'a> ReportDraft<'a> {
                 broker.0,
                 STALLED_MS / 60_000,
                 size_text(self.report.throttle)
+            ),
+            ReasonKind::NotBegun(broker) => format!(
+                "{} has no data on broker {} after {} minutes. The log of that broker may say why it cannot fetch",
+                name_of(partition),
+                broker.0,
+                STALLED_MS / 60_000
             ),
             ReasonKind::Obstacle(_) | ReasonKind::OtherTool => {
                 format!(

@@ -5,13 +5,13 @@
 //! what no longer applies is skipped.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::intent::{MoveIntent, is_gone};
 use super::planned_move::PlannedMove;
 use super::rack_spread::ReplicaLocation;
 use super::throttles::{self, ThrottleLists};
-use super::{PartitionKey, wait_reasons};
+use super::{PartitionKey, key_of, wait_reasons};
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
@@ -31,6 +31,8 @@ pub struct MoveRound {
     pub start: Vec<PlannedMove>,
     /// The controller's running moves.
     pub running: Vec<RunningTarget>,
+    /// Running moves that make no progress, and take no slot.
+    pub stalled: BTreeSet<PartitionKey>,
     /// Partitions whose move has ended.
     pub ended: Vec<PartitionKey>,
     /// Whether no further move is expected soon, so that the rates can be removed.
@@ -53,7 +55,7 @@ pub struct RunningTarget {
 }
 
 /// The number of running copies, against `yakt.moves.max` and `yakt.moves.max.per.broker`. Moves of other tools do not
-/// count, nor do moves without a leader, so that one that is stuck does not stop a decommission.
+/// count, nor do moves without a leader or without progress, so that one that is stuck does not stop a decommission.
 #[derive(Default)]
 pub(super) struct MoveSlots {
     total: usize,
@@ -115,7 +117,7 @@ impl MoveRound {
                 changes.extend(abandon(image, &eligibility, partition, &running.abandoned));
             }
         }
-        let mut slots = running_slots(ctx, &mut lists);
+        let mut slots = running_slots(ctx, &self.stalled, &mut lists);
         if is_current && intent.paused.is_none() {
             let layers = ConfigLayers::of(ctx);
             for planned in &self.start {
@@ -159,11 +161,16 @@ impl MoveRound {
     }
 }
 
-fn running_slots<'a>(ctx: &DecisionContext<'a>, lists: &mut ThrottleLists<'a>) -> MoveSlots {
+fn running_slots<'a>(
+    ctx: &DecisionContext<'a>,
+    stalled: &BTreeSet<PartitionKey>,
+    lists: &mut ThrottleLists<'a>,
+) -> MoveSlots {
     let mut slots = MoveSlots::default();
     // Without the rates no move of the controller runs, however many of other tools do.
     if throttles::has_rates(ctx.image) {
-        for it in ctx.view.image.reassigning().filter(|it| lists.has_mark(*it) == Some(true)) {
+        let moving = ctx.view.image.reassigning().filter(|it| !stalled.contains(&key_of(*it)));
+        for it in moving.filter(|it| lists.has_mark(*it) == Some(true)) {
             slots.take(it.leader(), it.adding().iter().copied());
         }
     }

@@ -13,6 +13,7 @@ use super::progress::{MoveProgress, RoundState};
 use super::rack_spread::{self, RackLoss};
 use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
+use super::stalled_copies::StalledCopies;
 use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, key_of, throttles};
 use crate::ids::{BrokerId, Millis};
@@ -46,6 +47,7 @@ pub struct MoveScheduler {
     only_leaders: bool,
     /// The targets of the controller's running moves.
     running: BTreeMap<PartitionKey, Vec<BrokerId>>,
+    stalled: StalledCopies,
     /// Copies of any tool that the newest sizes may not include yet, and when they were seen last.
     copies: BTreeMap<(PartitionKey, BrokerId), Millis>,
     /// Partitions that other tools have moved during the operation.
@@ -100,11 +102,21 @@ impl MoveScheduler {
         let ended = self.follow_running(ctx);
         let running: Vec<_> = self.running_views(image).map(|it| running_target(ctx, it)).collect();
         self.is_outdated |= running.iter().any(|it| !it.abandoned.is_empty());
+        let views =
+            self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
+        self.stalled.update(ctx, views);
+        let stalled = self.stalled.without_slot(ctx);
         let down = awaited_broker(ctx);
         let ends_rebalance = down.is_none() && self.update_plan(ctx);
         let may_start = down.is_none() && intent.paused.is_none();
-        let (start, delays) = self.choose(ctx, may_start);
-        let state = RoundState { plan: &self.plan, running: &self.running, delays: &delays, down };
+        let (start, delays) = self.choose(ctx, may_start, &stalled);
+        let state = RoundState {
+            plan: &self.plan,
+            running: &self.running,
+            stalled: &self.stalled,
+            delays: &delays,
+            down,
+        };
         let report = self.progress.report(ctx, &state);
         let is_quiet = self.plan.moves.iter().enumerate().all(|(position, it)| {
             !it.copies() || delays.get(&position).is_some_and(|delay| delay.blocks())
@@ -117,8 +129,16 @@ impl MoveScheduler {
             self.is_clean = false;
         }
         let intent = intent.clone();
-        let round =
-            MoveRound { intent, start, running, ended, is_quiet, ends_rebalance, frees_broker_ids };
+        let round = MoveRound {
+            intent,
+            start,
+            running,
+            stalled,
+            ended,
+            is_quiet,
+            ends_rebalance,
+            frees_broker_ids,
+        };
         (round, report)
     }
 
@@ -228,10 +248,12 @@ impl MoveScheduler {
         &self,
         ctx: &MoveContext<'_>,
         may_start: bool,
+        stalled: &BTreeSet<PartitionKey>,
     ) -> (Vec<PlannedMove>, BTreeMap<usize, MoveDelay>) {
         let (image, settings) = (ctx.view.image, ctx.view.settings);
         let mut slots = MoveSlots::default();
         self.running_views(image)
+            .filter(|it| !stalled.contains(&key_of(*it)))
             .for_each(|it| slots.take(it.leader(), it.adding().iter().copied()));
         let mut reserved = BTreeMap::<BrokerId, u64>::new();
         for (key, broker) in self.copies.keys() {
@@ -239,7 +261,11 @@ impl MoveScheduler {
         }
         let (mut start, mut delays, mut elections) = (Vec::new(), BTreeMap::new(), 0);
         let layers = ConfigLayers::of(&ctx.view);
-        for (position, planned) in self.plan.moves.iter().enumerate() {
+        let (last_topics, moves) = (self.stalled.topics(), self.plan.moves.iter().enumerate());
+        let is_last = |(_, it): &(usize, &PlannedMove)| last_topics.contains(&it.partition.0);
+        for (position, planned) in
+            moves.clone().filter(|it| !is_last(it)).chain(moves.filter(is_last))
+        {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
             };

@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
 };
 
 use super::intent::MoveIntent;
-use super::progress::STALLED_MS;
 use super::report::{MoveState, MovesReport};
 use super::round::MoveRound;
 use super::scheduler::MoveScheduler;
 use super::sizes::ReplicaSizes;
+use super::stalled_copies::STALLED_MS;
 use super::{ConfigsWithoutMoves, MoveContext, removal_records, throttles};
 use crate::api::WriteRequest;
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
@@ -514,7 +514,7 @@ fn a_copy_that_does_not_catch_up_is_blocked_until_the_throttle_changes() {
     it.cluster.advance_ms(STALLED_MS);
     let report = it.round();
     assert_eq!(report.state, MoveState::Blocked);
-    assert!(report.reasons[0].contains("the throttle of 50.0 MB/s is below what producers write"));
+    assert!(report.reasons[0].contains("a-0 has no data on broker 4 after 2 minutes"));
     it.ask(MovesAction::Show, Some(80 * MB));
     assert_eq!(it.round().state, MoveState::Moving);
 }

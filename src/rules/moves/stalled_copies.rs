@@ -1,0 +1,89 @@
+//! Finds the copies that make no progress, so that they are reported and give up their slots.
+//!
+//! The copies to one broker are judged together, because a throttled broker may serve one of them after the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{MoveContext, PartitionKey, key_of, throttles};
+use crate::ids::{BrokerId, Millis, TopicId};
+use crate::image::PartitionView;
+
+/// Copies to a broker that have not come closer to their leaders for this long are stalled.
+pub(super) const STALLED_MS: Millis = 120_000;
+
+/// What this leader has seen of the progress of the running copies.
+#[derive(Clone, Default)]
+pub(super) struct StalledCopies {
+    /// The throttle under which they ran.
+    throttle: u64,
+    /// The copies that are not stalled, by destination.
+    backlogs: BTreeMap<BrokerId, CopyBacklog>,
+    /// The stalled copies, each with the bytes that it lacked then.
+    stalled: BTreeMap<(PartitionKey, BrokerId), u64>,
+}
+
+/// The fewest bytes that the running copies to a broker have lacked.
+#[derive(Clone)]
+struct CopyBacklog {
+    partitions: Vec<PartitionKey>,
+    bytes: u64,
+    since: Millis,
+}
+
+impl StalledCopies {
+    /// Compares the running moves with the newest sizes. Another throttle gives every copy a new chance.
+    pub(super) fn update<'a>(
+        &mut self,
+        ctx: &MoveContext<'_>,
+        running: impl Iterator<Item = PartitionView<'a>>,
+    ) {
+        let throttle = throttles::rate(ctx.view.image, ctx.intent);
+        let before = std::mem::replace(self, Self { throttle, ..Self::default() });
+        let before = if before.throttle == throttle { before } else { Self::default() };
+        let is_measured = |it: &&BrokerId| ctx.sizes.broker_bytes(**it).is_some();
+        for partition in running.filter(|it| it.leader().is_some()) {
+            let key = key_of(partition);
+            for broker in partition.adding().iter().filter(is_measured) {
+                let bytes = ctx.sizes.bytes_to_copy(key, *broker);
+                if let Some(lacked) = before.stalled.get(&(key, *broker)).filter(|it| **it <= bytes)
+                {
+                    self.stalled.insert((key, *broker), *lacked);
+                    continue;
+                }
+                let empty = || CopyBacklog { partitions: Vec::new(), bytes: 0, since: ctx.now };
+                let backlog = self.backlogs.entry(*broker).or_insert_with(empty);
+                backlog.partitions.push(key);
+                backlog.bytes += bytes;
+            }
+        }
+        for (broker, new) in &mut self.backlogs {
+            let is_no_better =
+                |old: &&CopyBacklog| old.partitions == new.partitions && old.bytes <= new.bytes;
+            if let Some(old) = before.backlogs.get(broker).filter(is_no_better) {
+                (new.bytes, new.since) = (old.bytes, old.since);
+            }
+            if ctx.sizes.measured_at - new.since >= STALLED_MS {
+                let lacking =
+                    |key: &PartitionKey| ((*key, *broker), ctx.sizes.bytes_to_copy(*key, *broker));
+                self.stalled.extend(new.partitions.iter().map(lacking));
+            }
+        }
+    }
+
+    /// Whether the copy of this partition to this broker is stalled.
+    pub(super) fn contains(&self, partition: PartitionKey, broker: BrokerId) -> bool {
+        self.stalled.contains_key(&(partition, broker))
+    }
+
+    /// The moves that take no slot. Each still reserves space on its destination, and may use its network, so there are at
+    /// most `yakt.moves.max`.
+    pub(super) fn without_slot(&self, ctx: &MoveContext<'_>) -> BTreeSet<PartitionKey> {
+        let partitions: BTreeSet<_> = self.stalled.keys().map(|(key, _)| *key).collect();
+        partitions.into_iter().take(ctx.view.settings.yakt_moves_max).collect()
+    }
+
+    /// The topics with a stalled copy. Their other partitions probably stall too.
+    pub(super) fn topics(&self) -> BTreeSet<TopicId> {
+        self.stalled.keys().map(|((topic, _), _)| *topic).collect()
+    }
+}
