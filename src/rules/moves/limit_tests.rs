@@ -10,8 +10,11 @@ use super::intent::MoveIntent;
 use super::report::MoveState;
 use super::stalled_copies::STALLED_MS;
 use super::tests::{MB, Operation, measure};
+use crate::api::yakt_only::MovesAction;
 use crate::ids::BrokerId;
-use crate::rules::test_cluster::TestCluster;
+use crate::records::BrokerRegistrationChangeRecord;
+use crate::rules::broker_changes::change_of;
+use crate::rules::test_cluster::{TestCluster, directory_id};
 
 #[test]
 fn equal_empty_disks_count_separately() {
@@ -75,4 +78,35 @@ fn a_copy_with_some_data_is_stalled_by_the_throttle_until_it_comes_closer() {
         reasons_with(MB)[0].contains("the throttle of 50.0 MB/s is below what producers write")
     );
     assert!(reasons_with(2 * MB).is_empty());
+}
+
+#[test]
+fn a_plan_names_a_cordoned_broker() {
+    let mut it = Operation::of(TestCluster::new().brokers(2).topic("a", &[&[1][..]; 4]));
+    let change = change_of(it.cluster.image.broker(BrokerId(2)).unwrap());
+    let cordoned_log_dirs = Some(vec![directory_id(2)]);
+    it.cluster.write([BrokerRegistrationChangeRecord { cordoned_log_dirs, ..change }]);
+    it.ask(MovesAction::Rebalance(Vec::new()), None);
+    let report = it.round();
+    assert_eq!(report.partitions_left, 0);
+    assert!(
+        report.notes.iter().any(|it| it.contains("all cordoned get no replicas: 2.")),
+        "{report:?}"
+    );
+}
+
+#[test]
+fn a_rebalance_that_waits_for_a_broker_shows_the_plan_without_it() {
+    let cluster = TestCluster::new().brokers(3).topic("a", &[&[1][..]; 8]).topic("b", &[&[2]]);
+    let mut it = Operation::of(cluster);
+    it.stop(2);
+    it.ask(MovesAction::Rebalance(Vec::new()), None);
+    let report = it.finish();
+    assert_eq!((report.state, report.partitions_left, it.moving()), (MoveState::Waiting, 4, 0));
+    let note =
+        "Broker 2 is down, so the rebalance gives it nothing and leaves its 1 partition unchanged";
+    assert!(report.notes.iter().any(|it| it.starts_with(note)), "{report:?}");
+    it.cluster.add_broker(2, None);
+    assert_eq!(it.finish().state, MoveState::Idle);
+    assert_eq!([1, 2, 3].map(|id| it.cluster.image.replica_count(BrokerId(id))), [3; 3]);
 }

@@ -1,8 +1,11 @@
 //! The notes of a report: what the operator should know, although it stops no move.
 
-use super::report::MoveState;
+use std::collections::BTreeSet;
+
+use super::report::{MoveState, count_text};
 use super::{MoveContext, throttles};
 use crate::ids::{BrokerId, ConfigResource, listed};
+use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Most brokers in a note.
 const NAMED_MAX: usize = 10;
@@ -55,9 +58,45 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
             name_brokers(without_rack)
         ));
     }
+    notes.extend(unusable_brokers(ctx));
     if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
         notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
     }
+    notes
+}
+
+/// The brokers that a plan leaves out, although they are not decommissioned.
+fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
+    let (image, mut notes) = (ctx.view.image, Vec::new());
+    let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);
+    let cordoned = image.brokers().filter(|it| !has_uncordoned_dirs(it)).map(|it| it.id);
+    let cordoned: Vec<_> = cordoned.filter(stays).collect();
+    if !cordoned.is_empty() {
+        notes.push(format!(
+            "Brokers whose log directories are all cordoned get no replicas: {}. Change their cordoned.log.dirs with \
+             kafka-configs; it outlasts a registration",
+            name_brokers(cordoned)
+        ));
+    }
+    if ctx.intent.rebalance.is_none() {
+        return notes;
+    }
+    let known = image.brokers().map(|it| it.id).chain(image.closed_brokers().map(|(_, it)| it.id));
+    let is_down = |id: &BrokerId| match image.broker(*id) {
+        Some(it) => !it.is_active(),
+        None => image.replica_count(*id) > 0,
+    };
+    let down: BTreeSet<_> = known.filter(stays).filter(is_down).collect();
+    notes.extend(down.iter().take(NAMED_MAX).map(|id| {
+        format!(
+            "Broker {0} is down, so the rebalance gives it nothing and leaves its {1} unchanged. Start it, or use \
+             `yakt decommission {0}`",
+            id.0,
+            count_text(image.replica_count(*id), "partition")
+        )
+    }));
+    let more = down.len().saturating_sub(NAMED_MAX);
+    notes.extend((more > 0).then(|| format!("The same holds for {more} more")));
     notes
 }
 

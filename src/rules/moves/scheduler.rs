@@ -43,6 +43,8 @@ pub struct MoveScheduler {
     basis: Option<(PlanBasis, Millis)>,
     /// Whether a move of the plan has become impossible.
     is_outdated: bool,
+    /// Whether the plan was made while a rebalance waited for a broker. It shows what happens without that broker.
+    is_provisional: bool,
     /// Whether the copies of the rebalance are done.
     only_leaders: bool,
     /// The targets of the controller's running moves.
@@ -107,7 +109,12 @@ impl MoveScheduler {
         self.stalled.update(ctx, views);
         let stalled = self.stalled.without_slot(ctx);
         let down = awaited_broker(ctx);
-        let ends_rebalance = down.is_none() && self.update_plan(ctx);
+        if down.is_none() && std::mem::take(&mut self.is_provisional) {
+            self.discard_plan();
+        }
+        let may_plan = down.is_none() || self.basis.is_none();
+        self.is_provisional |= down.is_some() && may_plan;
+        let ends_rebalance = may_plan && self.update_plan(ctx);
         let may_start = down.is_none() && intent.paused.is_none();
         let (start, delays) = self.choose(ctx, may_start, &stalled);
         let state = RoundState {
