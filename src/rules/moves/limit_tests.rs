@@ -8,10 +8,11 @@ use kafka_protocol::messages::{DescribeLogDirsResponse, TopicName};
 use super::MoveContext;
 use super::intent::MoveIntent;
 use super::report::MoveState;
+use super::scheduler::MoveScheduler;
 use super::stalled_copies::STALLED_MS;
-use super::tests::{MB, Operation, measure};
+use super::tests::{FOLLOWERS, LEADERS, MB, Operation, measure};
 use crate::api::yakt_only::MovesAction;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, ConfigResource};
 use crate::records::BrokerRegistrationChangeRecord;
 use crate::rules::broker_changes::change_of;
 use crate::rules::test_cluster::{TestCluster, directory_id};
@@ -109,4 +110,27 @@ fn a_rebalance_that_waits_for_a_broker_shows_the_plan_without_it() {
     it.cluster.add_broker(2, None);
     assert_eq!(it.finish().state, MoveState::Idle);
     assert_eq!([1, 2, 3].map(|id| it.cluster.image.replica_count(BrokerId(id))), [3; 3]);
+}
+
+#[test]
+fn throttle_entries_of_replicas_that_stay_outlast_a_move_and_a_change_of_leader() {
+    let topic = || ConfigResource::topic("a");
+    let mut it = Operation::emptying(1)
+        .with(|it| it.config(topic(), LEADERS, "0:1,0:2,7:3").config(topic(), FOLLOWERS, "0:3"));
+    it.round();
+    assert_eq!(it.list(FOLLOWERS), Some("0:3,0:4,0:2147483647,2147483647:3"));
+    it.scheduler = MoveScheduler::default();
+    assert_eq!(it.finish().state, MoveState::Empty);
+    assert_eq!((it.list(LEADERS), it.list(FOLLOWERS)), (Some("0:2,7:3"), Some("0:3")));
+}
+
+#[test]
+fn the_estimate_uses_the_rate_of_a_single_broker() {
+    let (broker, key) =
+        (ConfigResource::broker(BrokerId(4)), "follower.replication.throttled.rate");
+    let mut it = Operation::emptying(1).with(|it| it.config(broker, key, "100000"));
+    it.volumes = Some(|_| vec![10_000 * MB]);
+    let report = it.round();
+    assert_eq!(report.seconds_left, Some(1_000));
+    assert!(report.notes[0].ends_with("the lowest being 100.0 kB/s: 4"), "{report:?}");
 }

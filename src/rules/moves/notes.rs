@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::report::{MoveState, count_text};
+use super::report::{MoveState, count_text, size_text};
 use super::{MoveContext, throttles};
-use crate::ids::{BrokerId, ConfigResource, listed};
+use crate::ids::{BrokerId, listed};
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Most brokers in a note.
@@ -38,16 +38,14 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
             "Brokers without sizes get no replicas until they report: {brokers} ({failure})"
         ));
     }
-    let has_rate = |id: &BrokerId| {
-        throttles::RATES
-            .iter()
-            .any(|key| image.config_value(&ConfigResource::broker(*id), key).is_some())
-    };
-    let own: Vec<_> = image.brokers().map(|it| it.id).filter(has_rate).collect();
-    if !own.is_empty() {
+    let own_rate =
+        |id| [true, false].into_iter().filter_map(|it| throttles::own_rate(image, id, it)).min();
+    let own: Vec<_> = image.brokers().filter_map(|it| Some((it.id, own_rate(it.id)?))).collect();
+    if let Some(lowest) = own.iter().map(|(_, rate)| *rate).min() {
         notes.push(format!(
-            "Brokers with a throttled rate of their own use that one: {}",
-            name_brokers(own)
+            "Brokers with a throttled rate of their own use that one, the lowest being {}/s: {}",
+            size_text(lowest),
+            name_brokers(own.iter().map(|(id, _)| *id))
         ));
     }
     let staying = || image.brokers().filter(|it| !ctx.intent.is_leaving(it.id));

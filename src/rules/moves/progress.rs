@@ -130,8 +130,11 @@ impl MoveProgress {
         let rate = window.map(|(first, last)| {
             last.1.saturating_sub(first.1).saturating_mul(1000) / (last.0 - first.0).unsigned_abs()
         });
-        let busiest = draft.traffic.values().copied().max().unwrap_or(0);
-        let at_throttle = busiest.div_ceil(report.throttle.max(1));
+        let seconds = |((broker, receives), bytes): (&(BrokerId, bool), &u64)| {
+            let own = throttles::own_rate(draft.ctx.view.image, *broker, *receives);
+            bytes.div_ceil(own.unwrap_or(report.throttle).max(1))
+        };
+        let at_throttle = draft.traffic.iter().map(seconds).max().unwrap_or(0);
         let measured = rate.filter(|rate| *rate > 0).map(|rate| draft.bytes_left.div_ceil(rate));
         report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
         report.seconds_left = Some(measured.unwrap_or(0).max(at_throttle));

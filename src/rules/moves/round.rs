@@ -204,7 +204,9 @@ fn start<'a>(
         return None;
     }
     let record = eligibility.reassign(view.topic(), &partition, &planned.to)?;
-    lists.throttle(view.topic_name(), &partition.merge(&record).ok()?);
+    let moving = partition.merge(&record).ok()?;
+    lists.save(view.topic_name(), view.index());
+    lists.throttle(view.topic_name(), &moving);
     slots.take(view.leader(), planned.adding());
     Some(record)
 }

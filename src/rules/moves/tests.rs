@@ -28,8 +28,8 @@ use crate::rules::test_cluster::{TestCluster, ids, numbers, topic_id};
 use crate::rules::{BrokerChangePlan, Decision, SoftStateChange, broker_changes, new_partitions};
 
 pub(super) const MB: u64 = 1_000_000;
-const LEADERS: &str = "leader.replication.throttled.replicas";
-const FOLLOWERS: &str = "follower.replication.throttled.replicas";
+pub(super) const LEADERS: &str = "leader.replication.throttled.replicas";
+pub(super) const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 
 /// What the active brokers would report. Replicas that are being added are empty, and all are on the first volume.
 pub(super) fn measure(

@@ -7,6 +7,9 @@
 //! The entries of a partition come with one for broker 2147483647. It has no effect on brokers, and tells any later
 //! leader that this move and its entries are the controller's. Entries of partitions without it belong to other tools
 //! and are never removed, as with Apache's controllers.
+//!
+//! Entries that a partition has before its move stay in effect. Each is saved as an entry for a partition that does not
+//! exist, 2147483647 minus the index, so that any leader can tell it from the controller's when the move ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +47,18 @@ impl<'a> ThrottleLists<'a> {
         Self { image, lists: BTreeMap::new() }
     }
 
+    /// Saves the entries that a partition has before its move.
+    pub(super) fn save(&mut self, topic: &'a str, index: PartitionIndex) {
+        for key in [LEADER_LIST, FOLLOWER_LIST] {
+            if let Some(entries) =
+                self.entries(topic, key).filter(|it| !it.contains(&(index, MARK)))
+            {
+                let saved: Vec<_> = brokers_of(entries, index).collect();
+                entries.extend(saved.into_iter().map(|broker| (saved_index(index), broker)));
+            }
+        }
+    }
+
     /// Marks and throttles the reassignment of a partition. A leader throttles every follower that is out of sync, so
     /// the leader's side is left out while an old replica catches up. The new replicas stay throttled.
     pub fn throttle(&mut self, topic: &'a str, partition: &Partition) {
@@ -55,10 +70,18 @@ impl<'a> ThrottleLists<'a> {
         self.replace(topic, FOLLOWER_LIST, partition.index, new.chain([MARK]));
     }
 
-    /// Removes the entries of a partition.
+    /// Removes the entries of a partition, except those that its remaining replicas had before the move.
     pub fn release(&mut self, topic: &'a str, index: PartitionIndex) {
-        self.replace(topic, LEADER_LIST, index, []);
-        self.replace(topic, FOLLOWER_LIST, index, []);
+        let partition = self.image.topic_by_name(topic).and_then(|it| it.partition(index));
+        let is_replica = |id| partition.is_some_and(|it| it.replicas().contains(&BrokerId(id)));
+        for key in [LEADER_LIST, FOLLOWER_LIST] {
+            if let Some(entries) = self.entries(topic, key) {
+                let kept: Vec<_> =
+                    brokers_of(entries, saved_index(index)).filter(|id| is_replica(*id)).collect();
+                entries.retain(|(other, _)| ![index, saved_index(index)].contains(other));
+                entries.extend(kept.into_iter().map(|broker| (index, broker)));
+            }
+        }
     }
 
     /// Whether this partition has the controller's mark. `None`: the lists of its topic cannot hold one.
@@ -91,8 +114,9 @@ impl<'a> ThrottleLists<'a> {
         brokers: impl IntoIterator<Item = i32>,
     ) {
         if let Some(entries) = self.entries(topic, key) {
+            let saved: Vec<_> = brokers_of(entries, saved_index(index)).collect();
             entries.retain(|(other, _)| *other != index);
-            entries.extend(brokers.into_iter().map(|broker| (index, broker)));
+            entries.extend(brokers.into_iter().chain(saved).map(|broker| (index, broker)));
         }
     }
 
@@ -100,6 +124,15 @@ impl<'a> ThrottleLists<'a> {
     fn entries(&mut self, topic: &'a str, key: &'static str) -> Option<&mut Entries> {
         self.lists.entry((topic, key)).or_insert_with(|| stored(self.image, topic, key)).as_mut()
     }
+}
+
+/// The index under which the earlier entries of this partition are saved.
+fn saved_index(index: PartitionIndex) -> PartitionIndex {
+    PartitionIndex::MAX.saturating_sub(index)
+}
+
+fn brokers_of(entries: &Entries, index: PartitionIndex) -> impl Iterator<Item = i32> + '_ {
+    entries.range((index, i32::MIN)..=(index, i32::MAX)).map(|(_, broker)| *broker)
 }
 
 /// The entries of a list. `None` for `*`, which throttles everything already, and for the empty value that marks an
@@ -140,6 +173,12 @@ pub fn rate(image: &Image, intent: &MoveIntent) -> u64 {
     let rate =
         if has_rates(image) { stored.or(intent.throttle) } else { intent.throttle.or(stored) };
     rate.unwrap_or(THROTTLE_DEFAULT)
+}
+
+/// The rate that is set for this broker alone, for what it receives or for what it sends. It wins over [`rate`].
+pub(super) fn own_rate(image: &Image, broker: BrokerId, receives: bool) -> Option<u64> {
+    let key = RATES[usize::from(receives)];
+    image.config_value(&ConfigResource::broker(broker), key)?.trim().parse().ok()
 }
 
 /// The records that set both rates, and save the previous ones the first time.
