@@ -200,6 +200,8 @@ class Cluster:
         self.at_controllers = ",".join(self.controller_addresses.values())
         self.at_brokers = ",".join(self.broker_addresses.values())
         self.name = name
+        # By node id: what precedes the command of a node, such as the change to its network namespace.
+        self.command_prefixes = {}
         self.java_tools = JavaTools(os.path.join(RUN, name + "-tools.log"))
         # YAKt shows clients the way; Apache's controllers leave that to the brokers.
         self.at_start = self.at_controllers if ON_YAKT else self.at_brokers
@@ -289,6 +291,7 @@ class Cluster:
                 command, up = [YAKT, "run", path], "is up"
             else:
                 command, up = [*JAVA, "-Xmx256m", "kafka.Kafka", path], r"Kafka Server started"
+            command = [*self.command_prefixes.get(id, []), *command]
             self.controllers[id] = Server(f"{self.name}-{id}", command, up, os.environ)
         for server in self.controllers.values():
             server.start(wait=False)
@@ -313,7 +316,7 @@ class Cluster:
         properties |= {key.replace("_", "."): value for key, value in more.items()}
         path = self.write(str(id), properties)
         format_it(path, self.id, of_version(version))
-        command = [*JAVA, "-Xmx320m", "kafka.Kafka", path]
+        command = [*self.command_prefixes.get(id, []), *JAVA, "-Xmx320m", "kafka.Kafka", path]
         self.brokers[id] = Server(f"{self.name}-{id}", command, r"Kafka Server started", of_version(version))
         self.brokers[id].start(wait=False)
         if wait:

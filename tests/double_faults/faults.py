@@ -1,0 +1,223 @@
+"""The steps that scenarios consist of, on a cluster of compat/stock.py."""
+
+import json
+import os
+import shutil
+import subprocess
+import time
+
+import clients
+import frames
+import hosts
+import network
+import observer
+from cluster import Net
+from stock import ON_YAKT, YAKT, Cluster, format_it, note, until
+from timeline import Event
+
+RESET = "reject with tcp reset"
+RESET_NEW = f"tcp flags & (syn | ack) == syn {RESET}"
+DUPLICATE_BROKER_REGISTRATION = 101
+# In bytes a second. With the first throttle, a decommission takes minutes.
+SLOW_THROTTLE, FAST_THROTTLE = 10_000, 50_000_000
+
+
+class Faults:
+    """Runs the steps of one scenario, and records what they do to the processes of brokers."""
+
+    def __init__(self, cluster: Cluster, net: Net, capture: hosts.HeartbeatCapture, topics: list[str]) -> None:
+        self.cluster, self.net, self.capture, self.topics = cluster, net, capture, topics
+        self.admin = clients.admin(cluster.at_brokers)
+        self.events: list[Event] = []
+        self.silent: set[int] = set()
+        # The brokers whose hosts have had a firewall.
+        self.firewalled: set[int] = set()
+        self.reassignment_file = os.path.join(cluster.folder, "reassignment.json")
+
+    def run(self, steps: str) -> None:
+        for step in steps.split(", "):
+            note(f"  {step}")
+            action, *arguments = step.split()
+            getattr(self, action)(*map(json.loads, arguments))
+
+    def record(self, kind: str, broker: int) -> None:
+        self.events.append(Event(time.time(), kind, broker))
+
+    # Waiting
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def await_heartbeat(self, broker: int) -> None:
+        """Returns shortly after the next heartbeat, when the broker has had time to read the response."""
+        heartbeats = self.capture.heartbeats[broker]
+        count = len(heartbeats)
+        until(f"broker {broker} sends a heartbeat", lambda: len(heartbeats) > count, pause=0.005)
+        time.sleep(0.05)
+
+    def await_start(self, broker: int) -> None:
+        self.cluster.brokers[broker].wait_up()
+
+    def await_fencing(self, broker: int) -> None:
+        other = next(id for id in self.cluster.running(self.cluster.brokers) if id != broker)
+        addresses = self.cluster.broker_addresses
+        until(f"broker {broker} is fenced", lambda: addresses[broker] not in observer.brokers(addresses[other]))
+
+    def await_controller(self) -> None:
+        self.cluster.standing()
+
+    # Processes, hosts and disks
+
+    def crash(self, broker: int) -> None:
+        self.record("exit", broker)
+        self.cluster.brokers[broker].kill()
+
+    def stop(self, broker: int) -> None:
+        self.record("shutdown", broker)
+        self.cluster.brokers[broker].terminate()
+
+    def pause(self, broker: int) -> None:
+        self.record("pause", broker)
+        self.cluster.brokers[broker].freeze()
+
+    def resume(self, broker: int) -> None:
+        self.record("resume", broker)
+        self.cluster.brokers[broker].thaw()
+
+    def silence(self, broker: int) -> None:
+        """The host fails: its process ends, and no packet leaves or reaches it until the broker is started."""
+        self.record("pause", broker)
+        self.silent.add(broker)
+        self.cut_off_silent_hosts()
+        self.cluster.brokers[broker].kill()
+
+    def cut_off_silent_hosts(self) -> None:
+        ends = [hosts.broker_host(broker) for broker in self.silent]
+        self.net.set([{"from": a, "to": b, "cut": True} for end in ends for a, b in [(end, None), (None, end)]])
+
+    def new_disk(self, broker: int) -> None:
+        shutil.rmtree(self.cluster.disk(broker))
+        format_it(self.cluster.brokers[broker].command[-1], self.cluster.id, os.environ)
+
+    def start(self, broker: int) -> None:
+        if broker in self.silent:
+            # A host that has restarted knows none of its connections.
+            self.destroy_connections(broker)
+            self.record("exit", broker)
+            self.silent.remove(broker)
+            self.cut_off_silent_hosts()
+        self.cluster.brokers[broker].start(wait=False)
+
+    def crash_controller(self) -> None:
+        self.cluster.controllers[self.cluster.leading()].kill()
+
+    def start_controllers(self) -> None:
+        for server in self.cluster.controllers.values():
+            if server.process is None:
+                server.start()
+
+    # Firewalls and connections
+
+    def reject_all(self, broker: int) -> None:
+        self.firewalled.add(broker)
+        hosts.set_firewall(broker, RESET)
+
+    def reject_new(self, broker: int) -> None:
+        self.firewalled.add(broker)
+        hosts.set_firewall(broker, RESET_NEW)
+
+    def open_firewalls(self) -> None:
+        for broker in self.firewalled:
+            hosts.set_firewall(broker)
+
+    def destroy_connections(self, broker: int, *condition: str) -> None:
+        command = [*hosts.command_prefix(hosts.broker_host(broker)), "ss", "--kill", "--tcp", *condition]
+        subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+
+    def reset_heartbeat_connection(self, broker: int) -> None:
+        self.await_heartbeat(broker)
+        port = self.capture.heartbeats[broker][-1].port
+        self.destroy_connections(broker, f"sport = :{port}")
+        self.await_close(broker, port, hosts.RST)
+
+    def time_out_heartbeat(self, broker: int) -> None:
+        """Adds a rule to that of `reject_new`, which drops the responses on the present heartbeat connection."""
+        self.await_heartbeat(broker)
+        port = self.capture.heartbeats[broker][-1].port
+        hosts.set_firewall(broker, RESET_NEW, f"tcp dport {port} tcp flags & psh == psh drop")
+        self.await_close(broker, port, hosts.FIN)
+
+    def await_close(self, broker: int, port: int, flag: int) -> None:
+        closed = until("the heartbeat connection is closed", lambda: self.capture.close_flags.get((broker, port)), 30)
+        assert closed == flag, f"broker {broker} closed its heartbeat connection with TCP flags {closed}, not {flag}"
+
+    def register_second_process(self, broker: int, seconds: float) -> None:
+        """Sends the registration of another process with this id for so long, or until it is admitted."""
+        address = self.cluster.controller_addresses[self.cluster.leading()]
+        second = frames.Broker(address, broker, f"{network.address(0)}:9092")
+        deadline = time.monotonic() + seconds
+        with second.connection.socket:
+            while time.monotonic() < deadline:
+                error = second.register()
+                assert error in (0, DUPLICATE_BROKER_REGISTRATION), f"the registration failed with error {error}"
+                if error == 0:
+                    # The first process has a stale epoch now, and only a restart gives it a new one.
+                    time.sleep(max(0, deadline - time.monotonic()))
+                    self.crash(broker)
+                    self.start(broker)
+                    return
+                time.sleep(0.2)
+
+    # Decommission; with Apache's controllers, the same reassignment
+
+    def decommission(self, broker: int, destination: int) -> None:
+        """Returns when replicas are being copied."""
+        if ON_YAKT:
+            self.run_yakt(f"decommission {broker}", f"--to {destination} --throttle {SLOW_THROTTLE} --yes")
+        else:
+            partitions = [
+                {"topic": topic, "partition": index, "replicas": [destination if it == broker else it for it in old]}
+                for (topic, index), old in self.replicas().items()
+            ]
+            with open(self.reassignment_file, "w") as file:
+                json.dump({"version": 1, "partitions": partitions}, file)
+            self.reassign(SLOW_THROTTLE)
+        until("a partition moves", lambda: self.has_replicas(destination))
+
+    def finish_decommission(self, broker: int) -> None:
+        """Raises the throttle, and removes the broker with its data as soon as it is reported as empty."""
+        assert self.has_replicas(broker), "the decommission was over before the fault"
+        if ON_YAKT:
+            self.run_yakt("moves", f"--throttle {FAST_THROTTLE}")
+            until("the broker is empty", lambda: f"Broker {broker} is empty" in self.run_yakt("moves"), pause=0.5)
+        else:
+            self.reassign(FAST_THROTTLE)
+            until("the broker is empty", lambda: not self.has_replicas(broker), pause=0.5)
+        self.stop(broker)
+        shutil.rmtree(self.cluster.disk(broker))
+
+    def run_yakt(self, command: str, options: str = "") -> str:
+        line = [YAKT, *command.split(), self.cluster.at_controllers, *options.split()]
+        done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == 0, f"yakt {command} failed: {done.stdout}{done.stderr}"
+        return done.stdout
+
+    def reassign(self, throttle: int) -> None:
+        output = self.cluster.tools(
+            f"kafka-reassign-partitions --bootstrap-server {self.cluster.at_brokers} --execute --additional "
+            f"--reassignment-json-file {self.reassignment_file} --throttle {throttle}"
+        )
+        assert "Successfully started" in output, output
+
+    def replicas(self) -> dict[tuple[str, int], list[int]]:
+        return {
+            (topic, index): partition.replicas
+            for topic in self.topics
+            for index, partition in until(f"{topic} is described", lambda it=topic: self.describe(it)).items()
+        }
+
+    def describe(self, topic: str) -> dict:
+        return clients.described(self.admin, topic)
+
+    def has_replicas(self, broker: int) -> bool:
+        return any(broker in it for it in self.replicas().values())

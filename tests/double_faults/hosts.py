@@ -1,0 +1,78 @@
+"""The hosts of a run, on the network of chaos/: their firewalls, and the heartbeats that reach the controllers.
+
+The clients are on host 0, which is this process. All controllers are on host 1, and each broker has its own host.
+"""
+
+import ctypes
+import socket
+import struct
+import subprocess
+import threading
+import time
+from collections import defaultdict
+from dataclasses import dataclass
+
+import frames
+import network
+from cluster import namespace
+
+CONTROLLER_HOST = 1
+CONTROLLER_ADDRESS = network.address(CONTROLLER_HOST)
+CLONE_NEWNET, ETH_P_IP = 0x4000_0000, 0x0800
+FIN, RST = 0x01, 0x04
+
+
+def broker_host(broker: int) -> int:
+    return CONTROLLER_HOST + broker
+
+
+def command_prefix(host: int) -> list[str]:
+    return ["ip", "netns", "exec", namespace(host)]
+
+
+def set_firewall(broker: int, *rules: str) -> None:
+    """Replaces the rules for TCP packets of the controllers that arrive at the host of a broker."""
+    lines = "".join(f"ip saddr {CONTROLLER_ADDRESS} meta l4proto tcp {rule}\n" for rule in rules)
+    ruleset = f"flush ruleset\ntable ip faults {{\nchain input {{\ntype filter hook input priority 0\n{lines}}}\n}}\n"
+    subprocess.run([*command_prefix(broker_host(broker)), "nft", "-f", "-"], input=ruleset, text=True, check=True)
+
+
+@dataclass
+class Heartbeat:
+    time: float
+    # The broker's port of the connection.
+    port: int
+
+
+class HeartbeatCapture(threading.Thread):
+    """Reads the packets that arrive at the controllers' host, so it works alike for both kinds of controllers."""
+
+    def __init__(self) -> None:
+        super().__init__(daemon=True)
+        self.heartbeats: dict[int, list[Heartbeat]] = defaultdict(list)
+        # FIN or RST, whichever a broker sent first, by broker and port.
+        self.close_flags: dict[tuple[int, int], int] = {}
+
+    def run(self) -> None:
+        # Only this thread enters the namespace.
+        with open(f"/run/netns/{namespace(CONTROLLER_HOST)}") as file:
+            libc = ctypes.CDLL(None, use_errno=True)
+            if libc.setns(file.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), "setns failed")
+        with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as capture:
+            capture.bind((network.device(CONTROLLER_HOST), ETH_P_IP))
+            while True:
+                self.read_packet(capture.recv(network.MTU))
+
+    def read_packet(self, packet: bytes) -> None:
+        broker = packet[15] - network.FIRST_ADDRESS - CONTROLLER_HOST
+        if packet[9] != socket.IPPROTO_TCP or broker < 1:
+            return
+        segment = packet[(packet[0] & 0x0F) * 4 :]
+        port, header_words, flags = struct.unpack_from(">H10xBB", segment)
+        payload = segment[(header_words >> 4) * 4 :]
+        if flags & (FIN | RST):
+            self.close_flags.setdefault((broker, port), flags & (FIN | RST))
+        # A heartbeat is one segment: the size of the request, then its API key.
+        if payload[:6] == struct.pack(">ih", len(payload) - 4, frames.BROKER_HEARTBEAT):
+            self.heartbeats[broker].append(Heartbeat(time.time(), port))

@@ -1,0 +1,138 @@
+"""The scenarios of scripts/double-faults. As a program, it lists them.
+
+A step is a method of `Faults` in faults.py with its arguments. All partitions have their replicas on brokers 1 and 2.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Scenario:
+    name: str
+    summary: str
+    # Separated by commas. No broker is paused or cut off after the last step.
+    steps: str
+    controllers: int = 1
+    brokers: int = 2
+    # Part of --quick.
+    quick: bool = False
+    # The last replica in sync to fail loses its disk, so Apache's controllers lose records with acks=all too.
+    loses_last_replica: bool = False
+
+
+# Sessions end in the order of the last heartbeats, which are 2 s apart. With a shorter gap between two faults, the
+# second one follows a heartbeat of its broker, so that this order is the order of the faults in every run.
+REPLACE_2 = "start 1, await_start 1, await_fencing 2, sleep 2, new_disk 2, start 2"
+
+SCENARIOS = [
+    Scenario("crash", "kill -9 of broker 1, and no other fault", "crash 1, await_fencing 1, start 1"),
+    Scenario(
+        "silent-crash-0s",
+        "the host of broker 2 fails; 0.1 s later broker 1 crashes and returns; broker 2 gets a new disk",
+        f"await_heartbeat 1, sleep 1.85, silence 2, await_heartbeat 1, crash 1, {REPLACE_2}",
+    ),
+    Scenario(
+        "silent-crash-1s",
+        "the same with 1 s between the faults",
+        f"await_heartbeat 1, sleep 1, silence 2, await_heartbeat 1, crash 1, {REPLACE_2}",
+    ),
+    Scenario(
+        "silent-crash-4s",
+        "the same with 4 s between the faults",
+        f"silence 2, sleep 4, crash 1, {REPLACE_2}",
+        quick=True,
+    ),
+    Scenario(
+        "crash-silent-1s",
+        "broker 2 crashes; 1 s later the host of broker 1 fails and returns; broker 2 gets a new disk",
+        f"await_heartbeat 1, sleep 1, crash 2, await_heartbeat 1, silence 1, {REPLACE_2}",
+    ),
+    Scenario(
+        "crash-silent-4s",
+        "broker 1 crashes; 4 s later the host of broker 2 fails; broker 1 returns; broker 2 gets a new disk",
+        f"crash 1, sleep 4, silence 2, {REPLACE_2}",
+        loses_last_replica=True,
+    ),
+    Scenario(
+        "pause-crash",
+        "broker 2 is paused; 2 s later broker 1 crashes; 2 s later broker 2 continues; broker 1 returns",
+        "pause 2, sleep 2, crash 1, sleep 2, resume 2, start 1",
+    ),
+    Scenario(
+        "crash-crash",
+        "broker 2 crashes; 1 s later broker 1 crashes and returns; broker 2 gets a new disk",
+        f"await_heartbeat 1, sleep 1, crash 2, await_heartbeat 1, crash 1, {REPLACE_2}",
+    ),
+    Scenario(
+        "firewall-one",
+        "for 5 s the host of broker 1 answers all packets of the controller with TCP resets",
+        "reject_all 1, sleep 5, open_firewalls, await_heartbeat 1",
+        quick=True,
+    ),
+    Scenario(
+        "firewall-all",
+        "the same on the hosts of both brokers",
+        "reject_all 1, reject_all 2, sleep 5, open_firewalls, await_heartbeat 1, await_heartbeat 2",
+    ),
+    Scenario(
+        "firewall-same-id",
+        "as firewall-one, while a second process registers as broker 1",
+        "reject_all 1, register_second_process 1 5, open_firewalls, await_heartbeat 1",
+    ),
+    Scenario(
+        "later-rule-reset",
+        "a new rule rejects new connections of the controller to broker 1; its heartbeat connection is reset",
+        "reject_new 1, sleep 3, reset_heartbeat_connection 1, sleep 2, open_firewalls",
+    ),
+    Scenario(
+        "later-rule-close",
+        "the same rule; a heartbeat times out, and broker 1 closes the connection",
+        "reject_new 1, sleep 3, time_out_heartbeat 1, sleep 2, open_firewalls",
+    ),
+    Scenario(
+        "crash-failover",
+        "broker 1 and the active controller crash together; broker 1 gets a new disk",
+        "crash 1, crash_controller, await_fencing 1, start_controllers, new_disk 1, start 1",
+        controllers=3,
+    ),
+    Scenario(
+        "failover-crash",
+        "the active controller crashes; broker 1 crashes when another one is elected, and gets a new disk",
+        "crash_controller, await_controller, crash 1, await_fencing 1, start_controllers, new_disk 1, start 1",
+        controllers=3,
+    ),
+    Scenario(
+        "decommission-restart",
+        "broker 1 restarts while its replicas move to broker 3; it is removed when it is empty",
+        "decommission 1 3, stop 1, start 1, await_start 1, finish_decommission 1",
+        brokers=3,
+    ),
+    Scenario(
+        "decommission-new-disk",
+        "the same, but broker 1 crashes and gets a new disk",
+        "decommission 1 3, crash 1, new_disk 1, start 1, await_start 1, finish_decommission 1",
+        brokers=3,
+    ),
+    Scenario(
+        "destination-new-disk",
+        "the same, but broker 3 crashes and gets a new disk",
+        "decommission 1 3, crash 3, new_disk 3, start 3, await_start 3, finish_decommission 1",
+        brokers=3,
+    ),
+]
+
+
+def select(names: str) -> list[Scenario]:
+    """`names` is "all", "quick", or names with commas between them."""
+    if names in ("all", "quick"):
+        return [it for it in SCENARIOS if it.quick or names == "all"]
+    by_name = {it.name: it for it in SCENARIOS}
+    for name in names.split(","):
+        if name not in by_name:
+            raise SystemExit(f"Scenario '{name}' does not exist. The scenarios are: {', '.join(by_name)}")
+    return [by_name[name] for name in names.split(",")]
+
+
+if __name__ == "__main__":
+    for scenario in SCENARIOS:
+        print(f"  {scenario.name:23}{scenario.summary}")

@@ -1,0 +1,63 @@
+"""The topics of a scenario, their producers, and the count of acknowledged records that are lost."""
+
+import itertools
+import threading
+from functools import partial
+
+import clients
+from confluent_kafka import KafkaError, Message, Producer
+from confluent_kafka.admin import NewTopic
+from stock import PATIENCE_SECONDS, until
+
+# The acks of its producer and min.insync.replicas, by the end of the name of a topic.
+TOPICS = {"all-min-1": ("all", 1), "all-min-2": ("all", 2), "one": ("1", 1)}
+# Each of the two brokers leads one partition of each topic.
+ASSIGNMENT = [[1, 2], [2, 1]]
+# For each partition, before the first fault.
+INITIAL_RECORDS = 500
+RECORD_BYTES = 1000
+PAUSE_SECONDS = 0.05
+
+
+class Writer(threading.Thread):
+    """Writes numbered records to all partitions of one topic, whatever happens to the brokers."""
+
+    def __init__(self, servers: str, topic: str, acks: str, min_insync_replicas: int) -> None:
+        super().__init__(daemon=True)
+        self.servers, self.topic, self.stopping = servers, topic, threading.Event()
+        self.acknowledged: list[set[int]] = [set() for _ in ASSIGNMENT]
+        config = {"min.insync.replicas": min_insync_replicas}
+        clients.create(
+            servers, NewTopic(topic, len(ASSIGNMENT), replica_assignment=ASSIGNMENT, config=config), len(ASSIGNMENT)
+        )
+        # Short timeouts let it leave a silent host. Small batches let a throttle take effect.
+        limits = {"socket.timeout.ms": 4000, "request.timeout.ms": 3000, "batch.size": 32_768}
+        self.producer = Producer({"bootstrap.servers": servers, "acks": acks, **limits, **clients.QUIET})
+
+    def run(self) -> None:
+        for number in itertools.count():
+            for partition in range(len(ASSIGNMENT)):
+                on_delivery = partial(self.note_delivery, partition, number)
+                value = str(number).ljust(RECORD_BYTES)
+                self.producer.produce(self.topic, value, partition=partition, on_delivery=on_delivery)
+            self.producer.poll(0)
+            if number >= INITIAL_RECORDS and self.stopping.wait(PAUSE_SECONDS):
+                return
+
+    def note_delivery(self, partition: int, number: int, error: KafkaError | None, _message: Message) -> None:
+        if error is None:
+            self.acknowledged[partition].add(number)
+
+    def await_initial_records(self) -> None:
+        until(f"{self.topic} is filled", lambda: all(len(it) >= INITIAL_RECORDS for it in self.acknowledged))
+
+    def stop(self) -> None:
+        self.stopping.set()
+        self.join()
+        assert self.producer.flush(PATIENCE_SECONDS) == 0, f"the producer of {self.topic} did not finish"
+
+    def count(self) -> tuple[int, int]:
+        """The numbers of lost and of acknowledged records."""
+        stored = clients.read_all(self.servers, self.topic, **{"fetch.wait.max.ms": 50})
+        lost = sum(len(numbers - set(map(int, stored[index]))) for index, numbers in enumerate(self.acknowledged))
+        return lost, sum(map(len, self.acknowledged))
