@@ -85,11 +85,10 @@ class Faults:
         self.cluster.brokers[broker].thaw()
 
     def silence(self, broker: int) -> None:
-        """The host fails: its process ends, and no packet leaves or reaches it until the broker is started."""
-        self.record("pause", broker)
+        """The host fails: no packet leaves or reaches it until the broker is started again."""
         self.silent.add(broker)
         self.cut_off_silent_hosts()
-        self.cluster.brokers[broker].kill()
+        self.pause(broker)
 
     def cut_off_silent_hosts(self) -> None:
         ends = [hosts.broker_host(broker) for broker in self.silent]
@@ -103,7 +102,8 @@ class Faults:
         if broker in self.silent:
             # A host that has restarted knows none of its connections.
             self.destroy_connections(broker)
-            self.record("exit", broker)
+            self.crash(broker)
+            self.cluster.brokers[broker].frozen = False
             self.silent.remove(broker)
             self.cut_off_silent_hosts()
         self.cluster.brokers[broker].start(wait=False)

@@ -28,8 +28,8 @@ SCENARIOS = [
     Scenario("crash", "kill -9 of broker 1, and no other fault", "crash 1, await_fencing 1, start 1"),
     Scenario(
         "silent-crash-0s",
-        "the host of broker 2 fails; 0.1 s later broker 1 crashes and returns; broker 2 gets a new disk",
-        f"await_heartbeat 1, sleep 1.85, silence 2, await_heartbeat 1, crash 1, {REPLACE_2}",
+        "the host of broker 2 fails; 0.2 s later broker 1 crashes and returns; broker 2 gets a new disk",
+        f"await_heartbeat 1, sleep 1.8, silence 2, await_heartbeat 1, crash 1, {REPLACE_2}",
     ),
     Scenario(
         "silent-crash-1s",
@@ -43,9 +43,14 @@ SCENARIOS = [
         quick=True,
     ),
     Scenario(
+        "crash-silent-0s",
+        "broker 2 crashes; 0.3 s later the host of broker 1 fails and returns; broker 2 gets a new disk",
+        f"await_heartbeat 1, sleep 1.7, crash 2, await_heartbeat 1, silence 1, sleep 3, {REPLACE_2}",
+    ),
+    Scenario(
         "crash-silent-1s",
-        "broker 2 crashes; 1 s later the host of broker 1 fails and returns; broker 2 gets a new disk",
-        f"await_heartbeat 1, sleep 1, crash 2, await_heartbeat 1, silence 1, {REPLACE_2}",
+        "the same with 1 s between the faults",
+        f"await_heartbeat 1, sleep 1, crash 2, await_heartbeat 1, silence 1, sleep 3, {REPLACE_2}",
     ),
     Scenario(
         "crash-silent-4s",

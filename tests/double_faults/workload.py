@@ -58,6 +58,6 @@ class Writer(threading.Thread):
 
     def count(self) -> tuple[int, int]:
         """The numbers of lost and of acknowledged records."""
-        stored = clients.read_all(self.servers, self.topic, **{"fetch.wait.max.ms": 50})
+        stored = clients.read_all(self.servers, self.topic, **{"fetch.wait.max.ms": 50, "enable.auto.commit": False})
         lost = sum(len(numbers - set(map(int, stored[index]))) for index, numbers in enumerate(self.acknowledged))
         return lost, sum(map(len, self.acknowledged))
