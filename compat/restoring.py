@@ -10,9 +10,9 @@ PARTITIONS = 4
 
 
 class Restoring(Cluster):
-    def fill(self, topic: str) -> None:
-        """Creates the topic on all brokers, with records."""
-        clients.create_topic_at(self.at_brokers, topic, [list(self.brokers)] * PARTITIONS)
+    def fill(self, topic: str, replicas: list[list[int]] | None = None) -> None:
+        """Creates the topic with records, by default on all brokers."""
+        clients.create_topic_at(self.at_brokers, topic, replicas or [list(self.brokers)] * PARTITIONS)
         assert clients.produce(self.at_brokers, topic, range(RECORDS)) == RECORDS
 
     def yakt(self, *words: str) -> str:
@@ -20,15 +20,19 @@ class Restoring(Cluster):
         note(done.stdout + done.stderr)
         return done.stdout + done.stderr
 
+    def delete(self, *topics: str) -> None:
+        running = ",".join(self.broker_addresses[id] for id in self.running(self.brokers))
+        for topic in topics:
+            clients.delete_topic(running, topic)
+
     def restore(self, *options: str) -> str:
         return self.yakt("restore", self.at_controllers, "--from", "backups", "--yes", *options)
 
     def strays(self, id: int, *options: str) -> str:
-        """Restores what it lists, and gives back the list."""
+        """Restores what it lists, and returns all that it prints."""
         command = ["strays", "-c", f"{id}.properties", *options]
         shown = self.yakt(*command)
-        self.yakt(*command, "--confirm", shown.split()[-1])
-        return shown
+        return shown + (self.yakt(*command, "--confirm", shown.split()[-1]) if "--confirm" in shown else "")
 
     def start_broker(self, id: int) -> None:
         self.brokers[id].start(wait=False)
@@ -42,3 +46,13 @@ class Restoring(Cluster):
             )
             read = clients.read_all(self.at_brokers, topic)
             say(f"  {topic} has {sum(map(len, read.values()))} records")
+
+    def tell_replicas(self, topic: str) -> None:
+        """Waits until all replicas are in sync."""
+        client = clients.admin(self.at_brokers)
+
+        def counts() -> set[int] | None:
+            partitions = clients.described(client, topic).values()
+            return {len(it.isrs) for it in partitions} if all(len(it.isrs) == len(it.replicas) for it in partitions) else None
+
+        say(f"  {topic} has {until(f'{topic} is in sync', counts)} replicas in sync")

@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::super::client::log_fetcher;
 use super::super::client::log_fetcher::{FetchedNext, LeaderConnection};
+use crate::feed::fetch::HISTORY_READER;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{Epoch, Offset};
+use crate::ids::{Epoch, NO_BROKER, Offset};
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
@@ -38,6 +39,25 @@ pub struct ClusterState {
     pub image: Image,
 }
 
+/// Where reading begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ReadFrom<'a> {
+    /// The newest snapshot.
+    Newest,
+    /// The oldest state of the history. Kafka's controllers and YAKt 0.2.0 send the newest snapshot instead.
+    Oldest,
+    /// An earlier state of the same cluster.
+    Known(&'a ClusterState),
+}
+
+/// Receives the changes that are read.
+pub(crate) trait ChangeObserver {
+    /// One batch has led from `before` to `after`.
+    fn observe(&mut self, before: &Image, after: &Image);
+    /// The next change does not follow the last one.
+    fn reset(&mut self);
+}
+
 impl ClusterState {
     /// Reads what the quorum of these controllers has committed. It continues from `known` if that is an
     /// earlier state of the same cluster.
@@ -46,13 +66,26 @@ impl ClusterState {
         servers: &[(String, u16)],
         known: Option<Self>,
     ) -> Result<Self> {
+        let from = known.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
+        Self::read_from(security, servers, from, None).await
+    }
+
+    /// The same, with an observer of the changes.
+    pub(crate) async fn read_from(
+        security: &ConnectionSecurity,
+        servers: &[(String, u16)],
+        from: ReadFrom<'_>,
+        mut observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
+    ) -> Result<Self> {
         let begun = Instant::now();
         loop {
             let failed = match LeaderConnection::find(security, servers).await {
-                Ok(Some(leader)) => match ClusterStateReader::of(leader, known.as_ref()).await {
-                    Ok(state) => return Ok(state),
-                    Err(error) => error,
-                },
+                Ok(Some(leader)) => {
+                    match ClusterStateReader::of(leader, from, observer.as_deref_mut()).await {
+                        Ok(state) => return Ok(state),
+                        Err(error) => error,
+                    }
+                }
                 Ok(None) => anyhow!("no controller leads"),
                 // No controller answers at all, so this is no election.
                 Err(error) => return Err(error),
@@ -71,7 +104,8 @@ impl ClusterState {
 struct Final(String);
 
 /// The state that was read from a leader so far.
-struct ClusterStateReader {
+struct ClusterStateReader<'a> {
+    observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
     image: Image,
     /// The first known high watermark. Reading ends there.
     until: Option<Offset>,
@@ -79,28 +113,37 @@ struct ClusterStateReader {
     silent: usize,
 }
 
-impl ClusterStateReader {
-    /// Reads what this leader has committed, from `known` on.
+impl<'a> ClusterStateReader<'a> {
+    /// Reads what this leader has committed.
     async fn of(
         mut leader: LeaderConnection,
-        known: Option<&ClusterState>,
+        from: ReadFrom<'_>,
+        observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
     ) -> Result<ClusterState> {
+        let (consumer, known) = match from {
+            ReadFrom::Newest => (NO_BROKER, None),
+            ReadFrom::Oldest => (HISTORY_READER, None),
+            ReadFrom::Known(known) => (NO_BROKER, Some(known)),
+        };
         let cluster_id = leader.cluster_id().await?;
         if let Some(other) = known.filter(|known| known.cluster_id != cluster_id) {
             return Err(
                 Final(format!("it is cluster {cluster_id}, not {}", other.cluster_id)).into()
             );
         }
-        let image = known.map(|known| known.image.clone()).unwrap_or_default();
-        let (epoch, mut reading) = (leader.epoch, Self { image, until: None, silent: 0 });
+        let mut reading = Self { observer, image: Image::default(), until: None, silent: 0 };
+        reading.continue_from(known.map(|known| known.image.clone()).unwrap_or_default());
+        let epoch = leader.epoch;
         loop {
-            let Self { image, .. } = &mut reading;
+            let Self { image, .. } = &reading;
             let end = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
-            let answer = log_fetcher::fetch(&mut leader.connection, epoch, end).await?;
+            let answer =
+                log_fetcher::fetch_as(consumer, &mut leader.connection, epoch, end).await?;
             match answer.next {
-                FetchedNext::Diverging => *image = Image::default(),
+                FetchedNext::Diverging => reading.continue_from(Image::default()),
                 FetchedNext::Snapshot(id) => {
-                    *image = load(&mut leader, id).await.context("the leader's snapshot")?;
+                    let image = load(&mut leader, id).await.context("the leader's snapshot")?;
+                    reading.continue_from(image);
                 }
                 FetchedNext::Batches(batches) => {
                     if reading.take(answer.high_watermark, &batches)? {
@@ -113,12 +156,23 @@ impl ClusterStateReader {
         }
     }
 
+    fn continue_from(&mut self, image: Image) {
+        self.image = image;
+        if let Some(observer) = &mut self.observer {
+            observer.reset();
+        }
+    }
+
     /// Applies those of these batches that are committed. Returns whether the state is complete.
     fn take(&mut self, high_watermark: Offset, batches: &[Batch]) -> Result<bool> {
         let before = self.image.end_offset();
         for batch in batches.iter().take_while(|it| it.next_offset() <= high_watermark) {
+            let observed = self.observer.as_mut().map(|it| (it, self.image.clone()));
             let applied = self.image.apply_batch(batch, &[]);
             applied.with_context(|| format!("the batch at {}", batch.base_offset()))?;
+            if let Some((observer, before)) = observed {
+                observer.observe(&before, &self.image);
+            }
         }
         let end = self.image.end_offset();
         if high_watermark >= 0 && end >= *self.until.get_or_insert(high_watermark) {
@@ -128,7 +182,8 @@ impl ClusterStateReader {
         if self.silent >= SILENT_MAX {
             // A new leader answers like this, and one whose log lacks the state that was read so far.
             ensure!(end > 0, "it returned no high watermark");
-            (self.image, self.silent) = (Image::default(), 0);
+            self.silent = 0;
+            self.continue_from(Image::default());
         }
         Ok(false)
     }
@@ -154,7 +209,12 @@ mod tests {
                 FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
             Batch::build(offset, 1, 0, 25, &[Record::from(level)]).expect("a batch")
         };
-        let begin = || ClusterStateReader { image: Image::default(), until: None, silent: 0 };
+        let begin = || ClusterStateReader {
+            observer: None,
+            image: Image::default(),
+            until: None,
+            silent: 0,
+        };
         let mut reading = begin();
         assert!(reading.take(1, &[batch(0), batch(1)]).expect("valid"));
         assert_eq!(reading.image.end_offset(), 1);

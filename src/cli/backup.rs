@@ -23,7 +23,7 @@ const NICENESS: i32 = 19;
 pub(super) struct BackupArgs {
     #[command(flatten)]
     cluster_options: ClusterArgs,
-    /// Directory for the backups, each in a subdirectory; created if missing.
+    /// Directory for the backups, each in a subdirectory; created if missing. Not a URL.
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
     /// Maximum number of backups to keep; older ones are deleted. By default, all are kept.
@@ -39,6 +39,7 @@ pub(super) struct BackupArgs {
 
 /// Takes backups, and prints a line for each.
 pub(super) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
+    check_is_local("--output", &args.output)?;
     // Threads that begin later inherit it. If it cannot be set, other processes are slower for a moment.
     setpriority_process(None, NICENESS).ok();
     let controllers = args.cluster_options.bootstrap_controllers()?;
@@ -94,6 +95,21 @@ async fn take(
         backup_dir.delete_older(count as usize, deleted_ms, now)?;
     }
     Ok(state)
+}
+
+/// Refuses a URL, which would be taken as a directory with a name like `s3:`.
+pub(super) fn check_is_local(option: &str, directory: &Path) -> anyhow::Result<()> {
+    let text = directory.to_string_lossy();
+    let is_scheme = |it: &str| {
+        it.starts_with(|first: char| first.is_ascii_alphabetic())
+            && it.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it))
+    };
+    anyhow::ensure!(
+        !text.split_once(":/").is_some_and(|(scheme, _)| is_scheme(scheme)),
+        "{option} {text}: it must be a local directory, not a URL. Copy backups to and from other places with a \
+         tool such as rsync, rclone or aws s3 sync"
+    );
+    Ok(())
 }
 
 /// `10m`: a number and a unit.

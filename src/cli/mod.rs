@@ -135,10 +135,13 @@ enum Command {
     /// Works with YAKt's and Kafka's controllers. Each backup contains a snapshot in Kafka's format, and is verified
     /// after it is written. It contains SCRAM credentials, so protect it like the controllers' disks.
     Backup(backup::BackupArgs),
-    /// Restore metadata that was deleted or changed since a backup.
+    /// Restore a deleted topic, or metadata that was deleted or changed since a backup.
     ///
-    /// Shows the differences between the backup and the current metadata, and with --yes restores the selected
-    /// objects. Objects created since the backup are kept. If all controllers are lost, create a new one from the
+    /// --topic alone needs no backup while the history has the deletion. If brokers may still have the records, the
+    /// command says how to save them, and does not restore the topic.
+    ///
+    /// With --from, it shows the differences between the backup and the current metadata, and with --yes restores the
+    /// selected objects. Objects created since the backup are kept. If all controllers are lost, create a new one from the
     /// backup with yakt recover.
     Restore(restore::RestoreArgs),
     /// Export the metadata of a stopped node in Kafka's file formats.
@@ -151,7 +154,8 @@ enum Command {
     LetGo(admit_diverged_broker::LetGoArgs),
     /// List stray replicas of a stopped broker, and restore them.
     ///
-    /// Brokers rename the directories of partitions that the metadata does not assign to them to ...-stray.
+    /// Brokers rename the directories of partitions that the metadata does not assign to them to ...-stray, and
+    /// those of deleted topics to ...-delete. A deleted topic is restored with the records in them.
     Strays(strays::StraysArgs),
     /// Start a single controller although acknowledged log entries are missing.
     ///

@@ -1,23 +1,25 @@
-//! `yakt restore`: restores what was deleted or changed since a backup, and keeps all later changes.
+//! `yakt restore`: restores a deleted topic, or what was deleted or changed since a backup, and keeps all later changes.
+
+mod plan_text;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Args;
 
+use super::backup::check_is_local;
 use super::cluster_args::ClusterArgs;
 use super::{print_line, wait_for};
 use crate::backup::backup_directory::Backup;
 use crate::backup::fetch_cluster_state::ClusterState;
 use crate::describe::{ChangeDescription, diff_states};
 use crate::format::meta_properties::date;
-use crate::ids::BrokerId;
 use crate::image::{Image, TopicView};
-use crate::node::{BootstrapControllers, RecordHolder, RestorePlan, RestoreSelection};
+use crate::node::{BootstrapControllers, DeletedTopics, RestorePlan, RestoreSelection};
+use crate::time_and_random::{Clock, SystemClock};
+use plan_text::{format_plan, listed, records_to_save};
 
-/// Maximum number of objects of one kind to list.
-const SHOWN_MAX: usize = 50;
 /// The changes that delete an object.
 const REMOVALS: [&str; 4] = ["topic.delete", "acl.remove", "quota.unset", "credential.remove"];
 
@@ -25,25 +27,27 @@ const REMOVALS: [&str; 4] = ["topic.delete", "acl.remove", "quota.unset", "crede
 pub(super) struct RestoreArgs {
     #[command(flatten)]
     cluster_options: ClusterArgs,
-    /// A backup, or a directory with several. The newest is used, and for --topic the newest that has the topic.
-    #[arg(long, value_name = "DIR")]
-    from: PathBuf,
-    /// Restore this topic with its configuration and topic id. Can be repeated.
+    /// A backup, or a directory with several. The newest is used, and for --topic the newest that has the topic. Not a
+    /// URL. By default, topics are restored from the history of the controllers.
+    #[arg(long, value_name = "DIR", required_unless_present = "topic")]
+    from: Option<PathBuf>,
+    /// Restore this topic with its configuration and topic id, and limit --acls and --configs to it. Can be repeated.
+    /// Without --from, it can be the id of a topic.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
     /// Restore all deleted topics.
     #[arg(long, conflicts_with = "topic")]
     topics: bool,
     /// Restore deleted ACLs.
-    #[arg(long)]
+    #[arg(long, requires = "from")]
     acls: bool,
     /// Restore deleted and changed configurations.
-    #[arg(long)]
+    #[arg(long, requires = "from")]
     configs: bool,
     /// Restore deleted and changed SCRAM credentials and quotas.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "topic")]
     users: bool,
-    /// Restore topics without records, even if a broker that was offline still has some.
+    /// Restore topics without records, even if brokers may still have some.
     #[arg(long)]
     empty: bool,
     /// Restore the selected objects. Without this option, they are only shown.
@@ -51,20 +55,17 @@ pub(super) struct RestoreArgs {
     yes: bool,
 }
 
-/// Shows the differences between the backups and the current state, and restores what is selected.
+/// Shows what can be restored, and restores what is selected.
 pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let is_any = !args.topic.is_empty() || args.topics || args.acls || args.configs || args.users;
     ensure!(
         is_any || !args.yes,
         "--yes requires --topic NAME, --topics, --acls, --configs or --users"
     );
-    let controllers = args.cluster_options.bootstrap_controllers()?;
-    let (backups, unusable) = Backup::find_all(&args.from)?;
-    for note in unusable {
-        print_line(&format!("Warning: {note}."))?;
+    if let Some(from) = &args.from {
+        check_is_local("--from", from)?;
     }
-    let newest = backups.first();
-    let newest = newest.with_context(|| format!("{} holds no backup", args.from.display()))?;
+    let controllers = args.cluster_options.bootstrap_controllers()?;
     let wanted = RestoreSelection {
         topics: (is_any && !args.topics).then(|| args.topic.iter().cloned().collect()),
         acls: args.acls || !is_any,
@@ -72,41 +73,83 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         users: args.users || !is_any,
         is_empty_accepted: args.empty,
     };
-    let mut comparison = Comparison::of(&controllers, newest)?;
+    let ShownPlan { plan, cluster_id, lines } = match &args.from {
+        Some(from) => plan_from_backups(&controllers, from, args, &wanted)?,
+        None => plan_from_history(&controllers, &wanted)?,
+    };
+    for line in records_to_save(&plan.to_save).iter().chain(&lines) {
+        print_line(line)?;
+    }
+    let is_partial = !plan.obstacles.is_empty() || !plan.to_save.is_empty();
+    if plan.is_empty() {
+        ensure!(plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
+        ensure!(
+            !(args.yes && is_partial),
+            "nothing was restored, because brokers may still have records: save them as shown above, or add --empty"
+        );
+        return print_line(if is_partial { "Nothing has changed." } else { "Nothing to restore." });
+    }
+    if !args.yes {
+        return print_line(match is_any {
+            true => "Nothing has changed yet. To restore, add --yes.",
+            false => "Nothing has changed yet. To restore, select objects by option and add --yes.",
+        });
+    }
+    let restored = wait_for(plan.execute(&controllers, &cluster_id))?;
+    restored.context("not everything was restored; run the command again to continue")?;
+    print_line(if is_partial {
+        "Done, except for the topics that are not restored: see above."
+    } else {
+        "Done."
+    })
+}
+
+/// A plan with its description.
+struct ShownPlan {
+    plan: RestorePlan,
+    cluster_id: String,
+    lines: Vec<String>,
+}
+
+fn plan_from_history(
+    controllers: &BootstrapControllers,
+    wanted: &RestoreSelection,
+) -> anyhow::Result<ShownPlan> {
+    let names = wanted.topics.clone().unwrap_or_default();
+    let has_all =
+        |_: &Image, found: &DeletedTopics| names.iter().all(|it| !found.find(it).is_empty());
+    let (now, history) = wait_for(DeletedTopics::read(controllers, names.clone(), has_all))??;
+    let plan = RestorePlan::from_history(&now.image, &history, wanted, SystemClock::new().now())?;
+    let lines = format_plan(None, &now.image, wanted, &plan);
+    Ok(ShownPlan { plan, cluster_id: now.cluster_id, lines })
+}
+
+fn plan_from_backups(
+    controllers: &BootstrapControllers,
+    from: &Path,
+    args: &RestoreArgs,
+    wanted: &RestoreSelection,
+) -> anyhow::Result<ShownPlan> {
+    let (backups, unusable) = Backup::find_all(from)?;
+    for note in unusable {
+        print_line(&format!("Warning: {note}."))?;
+    }
+    let newest = backups.first().with_context(|| format!("{} holds no backup", from.display()))?;
+    let mut comparison = Comparison::of(controllers, newest)?;
     let mut older = Vec::new();
     if args.topic.is_empty() {
         older = older_objects(&backups, &comparison)?;
     } else if let Some(backup) = newest_with(&args.topic, &backups, &comparison) {
-        ensure!(
-            !(args.acls || args.configs || args.users),
-            "{} was deleted before the newest backup: restore it alone, or name one backup by --from",
-            args.topic.join(", ")
-        );
-        comparison = Comparison::of(&controllers, backup)?;
+        comparison = Comparison::of(controllers, backup)?;
     }
-    let Comparison { backup, then, now } = &comparison;
-    let plan = RestorePlan::plan(&then.image, &now.image, &wanted)?;
+    let Comparison { backup, then, now, history } = comparison;
+    let time = SystemClock::new().now();
+    let plan = RestorePlan::from_backup(&then.image, &now.image, &history, wanted, time)?;
     let (directory, taken) = (backup.directory.display(), date(backup.taken));
-    print_line(&format!("Current metadata compared with {directory}, taken {taken}:"))?;
-    let shown = format_plan(&then.image, &now.image, &wanted, &plan);
-    if !shown.is_empty() {
-        print_line(&shown)?;
-    }
-    for it in &older {
-        print_line(&it.text())?;
-    }
-    if plan.is_empty() {
-        ensure!(plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
-        return print_line("Nothing to restore.");
-    }
-    if !args.yes {
-        return print_line(
-            "Nothing has changed yet. To restore, select objects by option and add --yes.",
-        );
-    }
-    let restored = wait_for(plan.execute(&controllers, &now.cluster_id))?;
-    restored.context("not everything was restored; run the command again to continue")?;
-    print_line("Done.")
+    let mut lines = vec![format!("Current metadata compared with {directory}, taken {taken}:")];
+    lines.extend(format_plan(Some(&then.image), &now.image, wanted, &plan));
+    lines.extend(older.iter().map(OlderObjects::text));
+    Ok(ShownPlan { plan, cluster_id: now.cluster_id, lines })
 }
 
 /// A backup beside the current metadata.
@@ -114,16 +157,15 @@ struct Comparison<'a> {
     backup: &'a Backup,
     then: ClusterState,
     now: ClusterState,
+    history: DeletedTopics,
 }
 
 impl<'a> Comparison<'a> {
     fn of(controllers: &BootstrapControllers, backup: &'a Backup) -> anyhow::Result<Self> {
         let then = backup.state()?;
         // Only later changes are fetched. They also tell which brokers were offline at a deletion.
-        let now =
-            ClusterState::read(&controllers.security, &controllers.servers, Some(then.clone()));
-        let now = wait_for(now)?.context("cannot read the cluster metadata")?;
-        Ok(Self { backup, then, now })
+        let (now, history) = wait_for(DeletedTopics::read_since(controllers, &then))??;
+        Ok(Self { backup, then, now, history })
     }
 }
 
@@ -209,95 +251,4 @@ fn older_objects<'a>(
         newer = then;
     }
     Ok(older)
-}
-
-/// Which brokers must start before restored topics have leaders.
-fn holders(plan: &RestorePlan) -> Vec<String> {
-    let line = |(broker, holder): (&BrokerId, &RecordHolder)| {
-        let topics: Vec<_> = holder.topics.iter().take(SHOWN_MAX).map(String::as_str).collect();
-        let before = match holder.has_strays {
-            true => " Before you start it, run `yakt strays` on its host.",
-            false => "",
-        };
-        format!(
-            "Broker {} may still have records of {}: restored partitions have no leader until it starts.{before}",
-            broker.0,
-            topics.join(", ")
-        )
-    };
-    let mut lines: Vec<_> = plan.holders.iter().map(line).collect();
-    if !lines.is_empty() {
-        lines.push(
-            "These topics get retention.ms=-1 (unlimited), so that no old records are deleted, and no tiered storage: \
-             set both later."
-                .to_owned(),
-        );
-    }
-    lines
-}
-
-fn format_plan(then: &Image, now: &Image, wanted: &RestoreSelection, plan: &RestorePlan) -> String {
-    let (mut back, mut other, mut new) = (Vec::new(), Vec::new(), Vec::new());
-    for ChangeDescription { action, key, text, .. } in diff_states(now, then) {
-        let text = text.strip_prefix("created ").unwrap_or(&text);
-        let (text, is_restored) = match action {
-            "topic.create" => (text, plan.topics.iter().any(|topic| topic.name == key)),
-            "acl.add" => (text, wanted.acls),
-            "config.set" => (text, wanted.configs),
-            "quota.set" | "credential.set" => (text, wanted.users),
-            "topic.delete" => {
-                new.push(text.strip_prefix("deleted ").unwrap_or(text).to_owned());
-                continue;
-            }
-            "acl.remove" => {
-                new.push(text.strip_prefix("deleted ACL: ").unwrap_or(text).to_owned());
-                continue;
-            }
-            _ => continue,
-        };
-        if is_restored { &mut back } else { &mut other }.push(text.to_owned());
-    }
-    for topic in plan.topics.iter().filter(|it| now.topic(it.topic_id).is_some()) {
-        let count = topic.partitions.len();
-        back.push(format!(
-            "{}: {count} partitions that an interrupted restore left out",
-            topic.name
-        ));
-    }
-    let obstacles = plan.obstacles.iter().map(|why| format!("not possible: {why}"));
-    other.extend(obstacles);
-    let mut lines = Vec::new();
-    for (title, things) in [
-        ("To be restored:", back),
-        ("Different from the backup, and not restored:", other),
-        ("Created since the backup, and kept:", new),
-    ] {
-        if !things.is_empty() {
-            lines.extend(listed(title, &things));
-        }
-    }
-    let is_held = |topic: &str| plan.holders.values().any(|it| it.topics.contains(topic));
-    if plan.topics.iter().any(|it| !is_held(&it.name)) {
-        lines.push(
-            "Restored topics are empty: brokers deleted their records with the topic.".to_owned(),
-        );
-    }
-    lines.extend(holders(plan));
-    if plan.may_delete_records() {
-        lines.push(
-            "Brokers may delete records at once because retention or cleanup.policy changes."
-                .to_owned(),
-        );
-    }
-    lines.join("\n")
-}
-
-/// A title and the first of these lines below it.
-fn listed(title: &str, things: &[String]) -> Vec<String> {
-    let mut lines = vec![title.to_owned()];
-    lines.extend(things.iter().take(SHOWN_MAX).map(|thing| format!("  {thing}")));
-    if things.len() > SHOWN_MAX {
-        lines.push(format!("  and {} more", things.len() - SHOWN_MAX));
-    }
-    lines
 }

@@ -1,13 +1,16 @@
 //! `yakt strays`: lists the stray replicas of a stopped broker, and restores them after a confirmation.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::{print_line, wait_for};
+use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
-use crate::node::{FoundStray, StrayReplicas, StrayState};
+use crate::node::{FoundStray, StrayOptions, StrayReplicas, StrayState};
+use crate::replica_dirs::replica_dir_on_disk::end_offset;
 
 #[derive(Debug, Args)]
 pub(super) struct StraysArgs {
@@ -21,12 +24,24 @@ pub(super) struct StraysArgs {
     /// NAME-stray-BROKER.
     #[arg(long)]
     separate: bool,
+    /// List and restore only the replicas of this topic. Can be repeated. Give the topic id if several deleted topics
+    /// had the name.
+    #[arg(long, value_name = "NAME|ID")]
+    topic: Vec<String>,
+    /// Restore replicas that may lack records, although other brokers may have more.
+    #[arg(long)]
+    unclean: bool,
 }
 
 /// Lists the stray replicas, and restores them if the code of exactly this list is given.
 pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
     wait_for(async {
-        let strays = StrayReplicas::find(&args.config, args.separate).await?;
+        let options = StrayOptions {
+            topics: args.topic.iter().cloned().collect(),
+            is_separate: args.separate,
+            is_unclean_accepted: args.unclean,
+        };
+        let strays = StrayReplicas::find_with(&args.config, &options).await?;
         let Some(code) = &args.confirm else {
             return print_line(&format_strays(&strays, args));
         };
@@ -40,37 +55,99 @@ pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
             "some replicas were not restored: {}. Run the command again before you start the broker",
             problems.join("; ")
         );
-        print_line(
-            "Replicas restored. Start the broker. Topics that had been deleted have no other replicas yet, and \
-             retention.ms=-1 (unlimited): set their retention.",
-        )
+        print_line(&format_result(&strays))
     })?
 }
 
 fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     let (broker, file) = (strays.owner.node_id.0, args.config.display());
     if strays.found.is_empty() {
-        return format!("Broker {broker} has no stray replicas.");
+        let of = if args.topic.is_empty() {
+            String::new()
+        } else {
+            format!(" of {}", args.topic.join(", "))
+        };
+        return format!("Broker {broker} has no stray replicas{of}.");
     }
     let mut lines = vec![format!("Stray replicas of broker {broker}:")];
     lines.extend(strays.found.iter().map(described));
-    let separate = if args.separate { " --separate" } else { "" };
-    if !args.separate && strays.found.iter().any(|it| !it.has_place()) {
+    let left_out = || strays.found.iter().filter(|it| !it.is_restored());
+    let remedies: BTreeSet<_> = left_out().filter_map(|it| remedy(&it.state)).collect();
+    lines.extend(remedies.into_iter().map(str::to_owned));
+    if left_out().next().is_some() {
         lines.push(
             "To restore the others as well, as topics of their own, add --separate.".to_owned(),
         );
     }
-    if strays.found.iter().any(|it| it.has_place() || it.new_topic.is_some()) {
-        lines.push(format!(
-            "Nothing has changed yet. Other brokers may have newer records of the same partitions: check them first. \
-             To restore the replicas where possible:\n  yakt strays -c {file}{separate} --confirm {}",
-            strays.code()
-        ));
+    let names: BTreeSet<_> = strays.found.iter().map(|it| &it.replica.name).collect();
+    if args.topic.is_empty() && names.len() > 1 {
+        lines.push("To restore only some of these topics, add --topic NAME.".to_owned());
     }
+    if strays.found.iter().any(|it| it.state == StrayState::Gone && !it.is_in_history) {
+        lines.push(
+            "Other brokers may have newer records of the same partitions: check them first."
+                .to_owned(),
+        );
+    }
+    let action = match (
+        strays.found.iter().any(FoundStray::is_restored),
+        strays.found.iter().any(FoundStray::is_kept),
+    ) {
+        (true, false) => "restore the replicas where possible",
+        (true, true) => {
+            "restore the replicas where possible, and keep the broker from deleting the others"
+        }
+        (false, true) => "keep the broker from deleting these replicas after its start",
+        (false, false) => return lines.join("\n"),
+    };
+    let mut options: String = args.topic.iter().map(|it| format!(" --topic {it}")).collect();
+    options.extend(args.separate.then_some(" --separate"));
+    options.extend(args.unclean.then_some(" --unclean"));
+    lines.push(format!(
+        "Nothing has changed yet. Do not start the broker yet. To {action}:\n  yakt strays -c {file}{options} --confirm {}",
+        strays.code()
+    ));
     lines.join("\n")
 }
 
-fn described(FoundStray { replica: stray, state, new_topic }: &FoundStray) -> String {
+/// The next step for a replica that cannot be restored yet.
+fn remedy(state: &StrayState) -> Option<&'static str> {
+    Some(match state {
+        StrayState::Incomplete { .. } => {
+            "Stop a broker that may have more records, and run this command there. If none has a higher end offset, \
+             add --unclean here."
+        }
+        StrayState::Ambiguous => "Select the topic by its id: --topic ID.",
+        StrayState::Replaced(_) => {
+            "If a client has created the topic again, stop the client, delete the new topic, and run this command again."
+        }
+        _ => return None,
+    })
+}
+
+/// What was done, and what is left to do.
+fn format_result(strays: &StrayReplicas) -> String {
+    let count = |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|it| test(it)).count();
+    let (restored, kept) = (count(FoundStray::is_restored), count(FoundStray::is_kept));
+    let mut lines = Vec::new();
+    if restored > 0 {
+        lines.push(
+            "Replicas restored. Start the broker. Topics that had been deleted have retention.ms=-1 (unlimited): set \
+             their retention."
+                .to_owned(),
+        );
+    }
+    if kept > 0 {
+        lines.push(format!(
+            "Not restored: {}. The directories end in -stray, and stay until you remove them.",
+            many(kept, "replica")
+        ));
+    }
+    lines.extend(strays.next_steps.iter().cloned());
+    if lines.is_empty() { "Nothing was restored.".to_owned() } else { lines.join("\n") }
+}
+
+fn described(FoundStray { replica: stray, state, new_topic, .. }: &FoundStray) -> String {
     let state = match state {
         StrayState::Known => "can be restored: this broker leads the partition".to_owned(),
         StrayState::Gone => "can be restored: the topic or partition was deleted".to_owned(),
@@ -82,6 +159,13 @@ fn described(FoundStray { replica: stray, state, new_topic }: &FoundStray) -> St
         }
         StrayState::Superseded => {
             format!("{} or a newer stray replica exists", stray.original_path().display())
+        }
+        StrayState::Ambiguous => "several deleted topics had this name".to_owned(),
+        StrayState::Incomplete { reason, others } => {
+            let end = end_offset(&stray.directory);
+            let end = end.map_or_else(|error| format!("unknown ({error})"), |it| it.to_string());
+            let others = listed(others.iter().copied());
+            format!("{reason}; its end offset is {end}, and broker {others} may have more records")
         }
         StrayState::Nameless => "its directory does not identify the topic".to_owned(),
     };

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 
 use super::single_controller_connection::ControllerConnection;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{BrokerId, Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, Offset};
+use crate::ids::{BrokerId, Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, NO_BROKER, Offset};
 use crate::records::batch::{Batch, CutTail};
 use crate::security::ConnectionSecurity;
 
@@ -126,7 +126,19 @@ pub(crate) async fn fetch(
     epoch: Epoch,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    let mut answer = leader.send(&request(epoch, end), 17).await?;
+    fetch_as(NO_BROKER, leader, epoch, end).await
+}
+
+/// The same under the negative replica id of a consumer.
+pub(crate) async fn fetch_as(
+    consumer: BrokerId,
+    leader: &mut ControllerConnection,
+    epoch: Epoch,
+    end: SnapshotId,
+) -> Result<FetchedLog> {
+    let mut request = request(epoch, end);
+    request.replica_state.replica_id = consumer;
+    let mut answer = leader.send(&request, 17).await?;
     check(answer.error_code).context("it refused the fetch request")?;
     let high_watermark = partition(&answer)?.high_watermark;
     let partition = &mut answer.responses[0].partitions[0];

@@ -39,6 +39,10 @@ pub const FETCH_BYTES_MAX: usize = 1024 * 1024;
 /// Longest long poll, whatever the request asks for.
 pub const WAIT_MS_MAX: i64 = 60_000;
 
+/// The replica id of a consumer that begins with the oldest state of the history, instead of the newest snapshot. It
+/// is Kafka's `DEBUGGING_CONSUMER_ID`.
+pub const HISTORY_READER: BrokerId = BrokerId(-2);
+
 /// Requests contain the replica's high watermark from this version on.
 const VERSION_WITH_HIGH_WATERMARK: i16 = 18;
 /// The default of that field, which older versions have.
@@ -182,6 +186,17 @@ pub fn decide(
         }
         Position::Snapshot(_) if asker.0 < 0 && continues_in_history(partition, published) => {
             valid(request, partition, answer, wait_ms)
+        }
+        Position::Snapshot(newest) if asker == HISTORY_READER && offset == 0 => {
+            match published.log.history() {
+                Some(history) if history.first_offset() == 0 => {
+                    valid(request, partition, answer, wait_ms)
+                }
+                history => {
+                    let oldest = history.and_then(|it| it.snapshots().first().map(|it| it.id()));
+                    FetchDecision::Answer(answer.snapshot(oldest.unwrap_or(newest)))
+                }
+            }
         }
         Position::Snapshot(id) => FetchDecision::Answer(answer.snapshot(id)),
         Position::Diverging(end) if may_truncate(partition, end, asked) => {

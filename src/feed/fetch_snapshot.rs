@@ -78,14 +78,18 @@ pub fn decide(
     }
     let id =
         SnapshotId { epoch: wanted.snapshot_id.epoch, end_offset: wanted.snapshot_id.end_offset };
-    let kept = published.snapshots.iter().find(|snapshot| snapshot.id() == id);
+    let is_wanted = |snapshot: &Arc<Snapshot>| snapshot.id() == id;
+    // Only consumers get the older snapshots of the history.
+    let history = published.log.history().filter(|_| request.replica_id.0 < 0);
+    let kept = published.snapshots.iter().find(|it| is_wanted(it)).cloned();
+    let kept = kept.or_else(|| history?.snapshots().into_iter().find(is_wanted));
     let Some(snapshot) = kept.filter(|_| id != SnapshotId::default()) else {
         return FetchSnapshotDecision::Answer(answer.error(ResponseError::SnapshotNotFound));
     };
     match u64::try_from(wanted.position) {
         Ok(position) if position < snapshot.bytes() => FetchSnapshotDecision::Piece {
-            response: answer.chunk(snapshot),
-            snapshot: Arc::clone(snapshot),
+            response: answer.chunk(&snapshot),
+            snapshot,
             position,
             bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
         },

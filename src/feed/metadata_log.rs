@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use imbl::Vector;
 
 use super::record_origin::LoggedBatch;
-use super::snapshot_file::SnapshotId;
+use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::{Epoch, Millis, Offset};
 use crate::image::Image;
 use crate::records::batch::Batch;
@@ -37,6 +37,10 @@ pub trait LogHistory: fmt::Debug + Send + Sync {
     fn state(&self, after: Offset, last: Offset) -> anyhow::Result<Option<Image>>;
     /// The end offset of the oldest state that can be rebuilt.
     fn oldest_state(&self) -> Offset;
+    /// The stored snapshots after which the log has no gap, oldest first. Does not block.
+    fn snapshots(&self) -> Vec<Arc<Snapshot>> {
+        Vec::new()
+    }
 }
 
 /// An epoch and the offset of its first record.

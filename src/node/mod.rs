@@ -56,10 +56,12 @@ pub use offline::migrate_from_kafka::{check_migration_target, migrate_from_kafka
 pub use offline::migrate_in_place::migrate_in_place;
 pub use offline::recover::{RecoveryPlan, finish_recovery};
 pub use offline::remove_controller_role::{RoleRemovalPlan, restore_controller_role};
-pub use offline::restore_strays::{FoundStray, StrayReplicas, StrayState};
+pub use offline::restore_strays::{FoundStray, StrayOptions, StrayReplicas, StrayState};
 pub use offline::stopped_node::{accept_loss, check_log_is_owned, confirm_format};
 use quorum_adapters::{PeerApi, QuorumApi};
 pub use remote::change_moves::change_moves;
+pub(crate) use remote::deleted_topics::DeletedTopics;
+pub(crate) use remote::find_deleted_topic_replicas::RecordsToSave;
 pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};
 pub use remote::restore::{RecordHolder, RestorePlan, RestoreSelection};
 pub use remote::status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};

@@ -1,18 +1,23 @@
 //! The directory of one replica on a broker's disk.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::io;
-use std::path::Path;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 use super::super::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use super::super::format::files_and_locks::write_durably;
-use crate::ids::{PartitionIndex, TopicId, Uuid, base64, parse_base64};
+use crate::ids::{Offset, PartitionIndex, TopicId, Uuid, base64, parse_base64};
 use crate::settings::parse_properties;
 
 /// The file with the id of a replica's topic.
 const PARTITION_FILE: &str = "partition.metadata";
+
+/// Bytes of a record batch up to the end of its length, and up to the end of its last offset delta.
+const LENGTH_END: usize = 12;
+const LAST_DELTA_END: usize = 27;
 
 /// Topic and partition of a replica's directory; `None` for all others, including those that end in
 /// `-delete`, `-stray` or `-future`.
@@ -54,9 +59,63 @@ pub(crate) fn size_of(directory: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
+/// The segments of a replica by their base offsets.
+pub(crate) fn segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>> {
+    let mut segments = BTreeMap::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|it| it.to_str()?.strip_suffix(".log"));
+        if let Some(base_offset) = name.and_then(|it| it.parse().ok()) {
+            segments.insert(base_offset, path);
+        }
+    }
+    Ok(segments)
+}
+
+/// The offset after the last whole batch of a replica. It reads the batch headers of the last segment.
+pub(crate) fn end_offset(directory: &Path) -> io::Result<Offset> {
+    let Some((mut end, path)) = segments(directory)?.pop_last() else { return Ok(0) };
+    let file = fs::File::open(path)?;
+    let mut left = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
+    let (mut file, mut header) = (BufReader::new(file), [0; LAST_DELTA_END]);
+    while left >= LAST_DELTA_END as i64 {
+        file.read_exact(&mut header)?;
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, it| sum << 8 | i64::from(*it));
+        let size = LENGTH_END as i64 + number(&header[8..LENGTH_END]);
+        // After a power loss, a segment can end in zeros or in a part of a batch.
+        if !(LAST_DELTA_END as i64..=left).contains(&size) {
+            break;
+        }
+        end = number(&header[..8]).saturating_add(number(&header[LAST_DELTA_END - 4..]) + 1);
+        file.seek_relative(size - LAST_DELTA_END as i64)?;
+        left -= size;
+    }
+    Ok(end)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_end_offset_follows_the_last_whole_batch() {
+        let root = tempfile::tempdir().expect("a directory");
+        let batch = |base_offset: i64, count: i32| {
+            let (length, last_delta) = (49_i32.to_be_bytes(), (count - 1).to_be_bytes());
+            [&base_offset.to_be_bytes()[..], &length, &[0; 11], &last_delta, &[0; 34]].concat()
+        };
+        fs::write(root.path().join("00000000000000000000.log"), batch(0, 10)).expect("written");
+        let whole = [batch(10, 5), batch(15, 3)].concat();
+        for (last_segment, expected) in [
+            (Vec::new(), 10),
+            (whole.clone(), 18),
+            (whole[..whole.len() - 1].to_vec(), 15),
+            ([&whole[..], &[0; 100]].concat(), 18),
+        ] {
+            fs::write(root.path().join("00000000000000000010.log"), last_segment).expect("written");
+            assert_eq!(end_offset(root.path()).expect("readable"), expected);
+        }
+    }
 
     #[test]
     fn only_replicas_count() {

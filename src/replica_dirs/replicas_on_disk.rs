@@ -19,6 +19,8 @@ use crate::rules::find_stray_replicas::ReplicasOnDisk;
 
 /// Kafka's default log directory.
 const LOG_DIRS: &str = "/tmp/kafka-logs";
+/// The file that a broker writes into each log directory when it has flushed all logs and stops.
+const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 
 /// All replicas on a broker's disks.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub struct BrokerLogDirs {
     pub topics: BTreeMap<(String, TopicId), BTreeMap<PartitionIndex, u64>>,
     /// The replicas whose directories it has renamed.
     pub strays: Vec<StrayReplica>,
+    /// Whether the broker flushed all logs before it stopped.
+    pub(crate) is_clean_shutdown: bool,
     /// The directories of all others. A broker does not start with two for one partition.
     directories: BTreeMap<(String, PartitionIndex), PathBuf>,
     /// Prevent the start of the broker.
@@ -54,6 +58,7 @@ impl BrokerLogDirs {
             metadata_dir: metadata,
             topics: BTreeMap::new(),
             strays: Vec::new(),
+            is_clean_shutdown: true,
             directories: BTreeMap::new(),
             unused: Vec::new(),
         };
@@ -70,6 +75,7 @@ impl BrokerLogDirs {
         ensure!(owner_ids(&other) == owner_ids(&self.owner), "it is another broker's: {other}");
         let unused = UnusedDirectory::check(directory)?;
         self.unused.push(unused.context("its broker is running: stop it first")?);
+        self.is_clean_shutdown &= directory.join(CLEAN_SHUTDOWN_FILE).exists();
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
             if !entry.file_type()?.is_dir() {

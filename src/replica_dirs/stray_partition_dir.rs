@@ -2,7 +2,8 @@
 //!
 //! A broker that starts renames the directories of all partitions that the metadata do not assign to it, to
 //! `<topic>-<partition>.<32 digits>-stray` (`LocalLog.logStrayDirName`, 4.3.1), and deletes nothing of them. When a topic is
-//! deleted, running brokers rename its directories to `...-delete`, and remove them a minute later.
+//! deleted, running brokers rename its directories to `...-delete`, and remove them after
+//! `log.segment.delete.delay.ms`. That time begins again when the broker starts (`LogManager.loadLog`).
 
 use std::fs;
 use std::io;
@@ -11,12 +12,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::replica_dir_on_disk::{partition_of, size_of, topic_id, write_topic_id};
-use crate::ids::{Epoch, Millis, PartitionIndex, TopicId, Uuid};
+use super::replica_dir_on_disk::{partition_of, segments, size_of, topic_id, write_topic_id};
+use crate::ids::{Epoch, Millis, Offset, PartitionIndex, TopicId, Uuid};
 
 /// The end of a stray replica's name.
 const STRAY: &str = "-stray";
-/// The end of the name of a replica that the broker removes as soon as it runs again.
+/// The end of the name of a replica that the broker removes while it runs.
 const DELETED: &str = "-delete";
 /// Number of digits behind the partition, which make the name unique.
 const DIGITS: usize = 32;
@@ -69,7 +70,7 @@ impl StrayReplica {
             name: name.to_owned(),
             topic_id: topic_id(directory)?,
             index,
-            leader_epoch: leader_epoch(directory)?,
+            leader_epoch: epochs(directory)?.last().map_or(0, |(epoch, _)| *epoch),
             bytes,
             written,
             directory: directory.to_owned(),
@@ -96,6 +97,31 @@ impl StrayReplica {
     pub fn restore_as(&self, topic: &str, topic_id: TopicId) -> Result<()> {
         write_topic_id(&self.directory, topic_id)?;
         rename(&self.directory, &self.path_as(topic))
+    }
+
+    /// Whether the broker was stopped while it removed the segments, which it does from the oldest on.
+    pub(crate) fn is_partly_deleted(&self) -> Result<bool> {
+        if self.kind == StrayKind::Unassigned {
+            return Ok(false);
+        }
+        let segments = segments(&self.directory);
+        let segments =
+            segments.with_context(|| format!("cannot read {}", self.directory.display()))?;
+        let log_start = epochs(&self.directory)?.first().map(|(_, offset)| *offset);
+        let first_segment = segments.keys().next();
+        Ok(first_segment.is_none_or(|first| log_start.is_some_and(|start| start < *first)))
+    }
+
+    /// Keeps the broker from deleting the replica: its directory then ends in `-stray`. Returns the replica there.
+    pub(crate) fn keep(&self) -> Result<Self> {
+        let name = self.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        // A shorter name would hide that the topic's name is cut.
+        let Some(unique) = name.strip_suffix(DELETED).filter(|_| !self.is_cut) else {
+            return Ok(self.clone());
+        };
+        let directory = self.directory.with_file_name(format!("{unique}{STRAY}"));
+        rename(&self.directory, &directory)?;
+        Ok(Self { directory, kind: StrayKind::Renamed, ..self.clone() })
     }
 
     /// Undoes [`Self::restore`].
@@ -149,18 +175,22 @@ fn written(directory: &Path) -> io::Result<Millis> {
     Ok(newest)
 }
 
-/// The last epoch in the file, or 0 if it has none. After its version and the number of epochs, the file has
-/// a line for each epoch, with the first offset.
-fn leader_epoch(directory: &Path) -> Result<Epoch> {
+/// The leader epochs of a replica, each with its first offset. After its version and the number of epochs, the file
+/// has a line for each.
+fn epochs(directory: &Path) -> Result<Vec<(Epoch, Offset)>> {
     let path = directory.join(EPOCHS_FILE);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
-    let Some(last) = text.lines().skip(2).last() else { return Ok(0) };
-    let epoch = last.split(' ').next().and_then(|epoch| epoch.parse().ok());
-    epoch.with_context(|| format!("{} is invalid: {last}", path.display()))
+    let parse = |line: &str| {
+        let (epoch, offset) = line.split_once(' ')?;
+        epoch.parse().ok().zip(offset.parse().ok())
+    };
+    let entry =
+        |line| parse(line).with_context(|| format!("{} is invalid: {line}", path.display()));
+    text.lines().skip(2).map(entry).collect()
 }
 
 #[cfg(test)]
@@ -182,6 +212,22 @@ mod tests {
             ("a-0".to_owned(), Some(("a", 0, StrayKind::Unassigned))),
         ] {
             assert_eq!(replica_of(&name), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_replica_without_its_first_segment_is_partly_deleted() {
+        let root = tempfile::tempdir().expect("a directory");
+        let directory = root.path().join(format!("a-0.{DIGITS}-delete"));
+        fs::create_dir(&directory).expect("made");
+        fs::write(directory.join(EPOCHS_FILE), "0\n1\n4 5\n").expect("written");
+        let segments = [0, 100].map(|offset| directory.join(format!("{offset:020}.log")));
+        segments.iter().for_each(|it| fs::write(it, "records").expect("written"));
+        let replica = StrayReplica::read(&directory).expect("readable").expect("a stray");
+        assert!(!replica.is_partly_deleted().expect("readable"));
+        for segment in segments {
+            fs::remove_file(segment).expect("removed");
+            assert!(replica.is_partly_deleted().expect("readable"));
         }
     }
 

@@ -38,17 +38,21 @@ fn set(node: &Node, retention: &str, rate: f64, password: &str, is_allowed: bool
         let acls = requests::create_acl((TOPIC, "kept"), "User:alice", READ, ALLOW);
         assert_eq!(node.ask(&acls, 3).results[0].error_code, 0);
     } else {
-        let all = DeleteAclsFilter::default()
-            .with_resource_type_filter(1)
-            .with_resource_name_filter(None)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_pattern_type_filter(1)
-            .with_operation(1)
-            .with_permission_type(1);
-        let acls = DeleteAclsRequest::default().with_filters(vec![all]);
-        assert_eq!(node.ask(&acls, 3).filter_results[0].matching_acls.len(), 1);
+        delete_acls(node, 1);
     }
+}
+
+fn delete_acls(node: &Node, count: usize) {
+    let all = DeleteAclsFilter::default()
+        .with_resource_type_filter(1)
+        .with_resource_name_filter(None)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_pattern_type_filter(1)
+        .with_operation(1)
+        .with_permission_type(1);
+    let acls = DeleteAclsRequest::default().with_filters(vec![all]);
+    assert_eq!(node.ask(&acls, 3).filter_results[0].matching_acls.len(), count);
 }
 
 fn delete_topic(node: &Node, name: &str) {
@@ -78,9 +82,7 @@ fn backups(root: &Path) -> Vec<PathBuf> {
 fn what_was_deleted_before_the_newest_backup_is_found_in_an_older_one() {
     let root = directory();
     let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
-    let node = Node::start(root.path(), "info", JUDGED);
-    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
-    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    let node = node_with_broker(root.path(), JUDGED);
     let address = node.kafka().to_owned();
     let backup = ["backup", &address, "-o", "kept", "--keep", "1"];
     create_topic(&node, "orders");
@@ -115,13 +117,129 @@ fn what_was_deleted_before_the_newest_backup_is_found_in_an_older_one() {
     node.stop();
 }
 
+/// A node with a broker that has no listener, and so no records.
+fn node_with_broker(root: &Path, more: &str) -> Node {
+    let node = Node::start(root, "info", more);
+    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
+    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    node
+}
+
+#[test]
+fn a_url_is_refused_as_the_directory_of_backups() {
+    let root = directory();
+    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let node = node_with_broker(root.path(), "");
+    for url in ["s3://bucket/kafka", "gs:/bucket", "file:///backups"] {
+        let reason = format!("{url}: it must be a local directory, not a URL");
+        fails(run(&["backup", node.kafka(), "-o", url]), &reason);
+        fails(run(&["restore", node.kafka(), "--from", url]), &reason);
+    }
+    assert!(!root.path().join("s3:").exists());
+    printed(run(&["backup", node.kafka(), "-o", "./s3:/bucket"]));
+    node.stop();
+}
+
+#[test]
+fn a_named_topic_limits_the_configurations_and_acls_that_are_restored() {
+    let root = directory();
+    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let node = node_with_broker(root.path(), JUDGED);
+    create_topic(&node, "kept");
+    create_topic(&node, "other");
+    let acl = requests::create_acl((TOPIC, "other"), "User:alice", READ, ALLOW);
+    assert_eq!(node.ask(&acl, 3).results[0].error_code, 0);
+    set(&node, "7", 1e6, "old", true);
+    printed(run(&["backup", node.kafka(), "-o", "kept"]));
+    for name in ["kept", "other"] {
+        let configs = requests::set_config(TOPIC, name, "retention.ms", "9");
+        assert_eq!(node.ask(&configs, 1).responses[0].error_code, 0);
+    }
+    delete_acls(&node, 2);
+
+    let restore = ["restore", node.kafka(), "--from", "kept", "--topic", "kept"];
+    let shown = printed(run(&restore));
+    assert!(shown.contains("  kept: retention.ms now 9, in the backup 7\n"), "{shown}");
+    let done = printed(run(&[&restore[..], &["--configs", "--acls", "--yes"]].concat()));
+    assert!(
+        done.contains("  kept: retention.ms now 9, becomes 7\n") && !done.contains("other"),
+        "{done}"
+    );
+    assert_eq!(topic(&node, "kept")["config"]["retention.ms"], "7");
+    assert_eq!(topic(&node, "other")["config"]["retention.ms"], "9");
+    let acls = node.get("/v1/acls");
+    assert!(acls.contains("\"kept\"") && !acls.contains("\"other\""), "{acls}");
+    assert!(!run(&[&restore[..], &["--users"]].concat()).status.success());
+    node.stop();
+}
+
+#[test]
+fn a_topic_is_restored_from_the_history_before_the_newest_snapshots() {
+    let root = directory();
+    let node = node_with_broker(root.path(), "");
+    create_topic(&node, "orders");
+    let id = topic(&node, "orders")["id"].clone();
+    delete_topic(&node, "orders");
+    let mut ids = Vec::new();
+    for _ in 0..4 {
+        create_topic(&node, "reused");
+        ids.push(topic(&node, "reused")["id"].as_str().unwrap().to_owned());
+        delete_topic(&node, "reused");
+        assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 20"));
+    }
+    let restore = |more: &[&str]| {
+        yakt(root.path(), &[&["restore", node.kafka(), "--topic"], more].concat()).output().unwrap()
+    };
+    let shown = printed(restore(&["orders"]));
+    assert!(
+        shown.starts_with(
+            "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n"
+        ),
+        "{shown}"
+    );
+    assert!(printed(restore(&["orders", "--yes"])).ends_with("Done.\n"));
+    assert_eq!(topic(&node, "orders")["id"], id);
+    assert_eq!(printed(restore(&["orders", "--yes"])), "Nothing to restore.\n");
+    fails(restore(&["nosuch"]), "the history has no deleted topic nosuch");
+    fails(restore(&["reused", "--yes"]), &format!("select one with --topic {} (deleted", ids[0]));
+    printed(restore(&[&ids[1], "--yes"]));
+    assert_eq!(topic(&node, "reused")["id"], ids[1]);
+    node.stop();
+}
+
+#[test]
+fn a_topic_is_not_restored_empty_while_a_broker_has_its_records() {
+    let root = directory();
+    let node = Node::start(root.path(), "info", "");
+    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord",
+        "fields":{"brokerId":1,"brokerHost":"127.0.0.1","brokerPort":9092}}"#;
+    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    let delay = requests::set_config(4, "", "log.segment.delete.delay.ms", "37800000");
+    assert_eq!(node.ask(&delay, 1).responses[0].error_code, 0);
+    create_topic(&node, "orders");
+    delete_topic(&node, "orders");
+    let restore = |more: &[&str]| {
+        let args = [&["restore", node.kafka(), "--topic", "orders"], more].concat();
+        yakt(root.path(), &args).output().unwrap()
+    };
+    assert_eq!(
+        printed(restore(&[])),
+        "Brokers still have the records of orders, and delete them in 10 hours (log.segment.delete.delay.ms). To \
+         save them:\n  Stop broker 1 now.\n  Before you start broker 1, run there: yakt strays -c \
+         server.properties --topic orders\nNothing has changed.\n"
+    );
+    fails(restore(&["--yes"]), "nothing was restored, because brokers may still have records");
+    assert!(
+        printed(restore(&["--yes", "--empty"])).ends_with("Restored topics are empty.\nDone.\n")
+    );
+    node.stop();
+}
+
 #[test]
 fn a_running_cluster_is_backed_up_and_what_was_deleted_comes_back() {
     let root = directory();
     let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
-    let node = Node::start(root.path(), "info", JUDGED);
-    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
-    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    let node = node_with_broker(root.path(), JUDGED);
     let address = node.kafka().to_owned();
     let backup =
         |more: &[&str]| printed(run(&[&["backup", &address, "-o", "kept"], more].concat()));
@@ -141,7 +259,7 @@ fn a_running_cluster_is_backed_up_and_what_was_deleted_comes_back() {
     let shown = printed(restore(&[]));
     for line in [
         "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n",
-        "  kept: retention.ms = 7 (was 8)\n",
+        "  kept: retention.ms now 8, becomes 7\n",
         "  Allow User:alice READ on topic kept\n",
         "Created since the backup, and kept:\n  new: 2 partitions",
         "Nothing has changed yet.",

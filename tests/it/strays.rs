@@ -1,7 +1,7 @@
 //! Tests `yakt strays` on the log directories of a stopped broker.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid, base64};
@@ -24,10 +24,8 @@ fn let_go(disk: &Path, partition: &str, digit: char, topic_id: u128) {
     fs::write(stray.join("00000000000000000000.log"), "0123456789").unwrap();
 }
 
-#[test]
-fn what_a_broker_let_go_comes_back_under_its_id() {
-    let root = directory();
-    let root = root.path();
+/// A controller with one registered broker, and the broker's log directory.
+fn stopped_broker(root: &Path) -> (Node, PathBuf) {
     let at = format!("127.0.0.1:{}", ports::take());
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{at}\n\
@@ -46,6 +44,14 @@ fn what_a_broker_let_go_comes_back_under_its_id() {
          controller.listener.names=CONTROLLER\nlog.dirs=disk\n"
     );
     fs::write(root.join("broker.properties"), properties).unwrap();
+    (node, disk)
+}
+
+#[test]
+fn what_a_broker_let_go_comes_back_under_its_id() {
+    let root = directory();
+    let root = root.path();
+    let (node, disk) = stopped_broker(root);
     let run = |args: &[&str]| printed(yakt(root, args).output().unwrap());
     assert_eq!(run(&STRAYS), "Broker 1 has no stray replicas.\n");
 
@@ -67,12 +73,9 @@ fn what_a_broker_let_go_comes_back_under_its_id() {
     told("orders-0", ": can be restored: the topic or partition was deleted");
     told("orders-1", ": can be restored: the topic or partition was deleted");
     told("nobody-0", ": cannot be restored: its directory does not identify the topic");
-    // The broker would rename this one when it starts.
+    // The empty directory of another deleted topic gives way to it.
     told("busy-0", ": can be restored: the topic or partition was deleted");
-    assert!(
-        shown.contains(": cannot be restored: disk/busy-0 or a newer stray replica exists"),
-        "{shown}"
-    );
+    assert_eq!(shown.matches("busy-0").count(), 1, "{shown}");
     let changed = "--confirm: the code does not match the current list; run the command without --confirm to see it";
     refused(root, &[&STRAYS[..], &["--confirm", "0"]].concat(), changed);
     let code = shown.split_whitespace().last().unwrap();
@@ -83,16 +86,15 @@ fn what_a_broker_let_go_comes_back_under_its_id() {
         .map(|it| it.unwrap().file_name().into_string().unwrap())
         .collect();
     left.sort();
-    let digits = |digit: &str| digit.repeat(32);
-    let nobody = format!("nobody-0.{}-stray", digits("c"));
-    let busy = format!("busy-0.{}-stray", digits("d"));
-    let expected = ["busy-0", &busy, "meta.properties", &nobody, "orders-0", "orders-1"];
-    assert_eq!(left, expected);
+    assert!(left.remove(1).ends_with("-stray"), "the empty directory is kept: {left:?}");
+    let nobody = format!("nobody-0.{}-stray", "c".repeat(32));
+    assert_eq!(left, ["busy-0", "meta.properties", &nobody, "orders-0", "orders-1"]);
     let topics = node.get("/v1/topics/orders");
     let id = base64(Uuid::from_u128(100)).to_string();
     assert!(topics.contains(&id), "{topics}");
 
     // What has no place becomes a topic of its own.
+    let_go(&disk, "busy-0", 'e', 300);
     let separate = [&STRAYS[..], &["--separate"]].concat();
     let shown = run(&separate);
     for name in ["busy", "nobody"] {
@@ -101,11 +103,46 @@ fn what_a_broker_let_go_comes_back_under_its_id() {
     }
     let code = shown.split_whitespace().last().unwrap();
     run(&[&separate[..], &["--confirm", code]].concat());
-    assert!(node.get("/v1/topics/busy-stray-1").contains("\"retention.ms\""));
+    // The empty replica has the lower topic id.
+    assert!(node.get("/v1/topics/busy-stray-1-2").contains("\"retention.ms\""));
     assert_eq!(
-        fs::read(disk.join("busy-stray-1-0/00000000000000000000.log")).unwrap(),
+        fs::read(disk.join("busy-stray-1-2-0/00000000000000000000.log")).unwrap(),
         b"0123456789"
     );
     assert_eq!(run(&STRAYS), "Broker 1 has no stray replicas.\n");
+    node.stop();
+}
+
+#[test]
+fn a_named_topic_is_restored_alone() {
+    let root = directory();
+    let root = root.path();
+    let (node, disk) = stopped_broker(root);
+    let run = |more: &[&str]| printed(yakt(root, &[&STRAYS[..], more].concat()).output().unwrap());
+    let confirm = |more: &[&str]| {
+        let shown = run(more);
+        assert!(
+            shown.contains(&format!("broker.properties {} --confirm ", more.join(" "))),
+            "{shown}"
+        );
+        run(&[more, &["--confirm", shown.split_whitespace().last().unwrap()]].concat())
+    };
+    let_go(&disk, "orders-0", 'a', 100);
+    let_go(&disk, "unwanted-0", 'b', 200);
+    let_go(&disk, "reused-0", 'c', 300);
+    let_go(&disk, "reused-0", 'd', 400);
+    assert_eq!(run(&["--topic", "nosuch"]), "Broker 1 has no stray replicas of nosuch.\n");
+    assert!(confirm(&["--topic", "orders"]).starts_with("Replicas restored."));
+    assert!(disk.join("orders-0").exists() && !disk.join("unwanted-0").exists());
+    assert!(!node.get("/v1/topics").contains("unwanted"));
+
+    let shown = run(&["--topic", "reused"]);
+    assert!(
+        shown.contains("Select the topic by its id") && !shown.contains("--confirm"),
+        "{shown}"
+    );
+    let id = base64(Uuid::from_u128(400)).to_string();
+    confirm(&["--topic", &id]);
+    assert_eq!(node.json("/v1/topics/reused")["id"], id);
     node.stop();
 }

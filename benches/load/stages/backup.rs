@@ -57,7 +57,7 @@ pub(super) async fn measure(site: &Site, size: &Size, sheet: &mut Sheet) -> Resu
     let job = Delete { topics: scale::BATCH.topics };
     press(&address, client.versions(), pressure, job, &Arc::default()).await?;
     let mut command = site.yakt();
-    command.args(["restore", &address, "--topics", "--yes", "--from"]).arg(&first);
+    command.args(["restore", &address, "--topics", "--empty", "--yes", "--from"]).arg(&first);
     let took = Tool::start(&mut command, &work.path().join("log"))?.until_done().await?;
     sheet.note(subject, "restore.took", took.as_secs_f64());
     Ok(())

@@ -113,6 +113,16 @@ def time_travel(look: Look) -> None:
     # A deleted topic, and the way to the moment before.
     look.go("topics/gone")
     look.sees(r"How to bring it back")
+    # The page follows the clock of the browser, without a change in the cluster.
+    deleted = look.page.evaluate("fetch('/v1/audit?action=topic.delete&topic=gone').then((it) => it.json())")
+    look.go("topics")
+    look.page.evaluate("() => { window.realNow = Date.now; }")
+    look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 20_000}; }}")
+    look.page.evaluate("() => { location.hash = '#/topics/gone'; }")
+    look.sees(r"Stop a broker now to save the records\. Brokers still have them, and delete them in 40 seconds")
+    look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 60_000}; }}")
+    look.sees(r"Running brokers deleted its records at")
+    look.page.evaluate("() => { Date.now = window.realNow; }")
     look.page.get_by_text("Create it again").click()
     look.sees(r"--create --topic gone")
     look.page.get_by_role("button", name="Show it as it was before").click()

@@ -1,5 +1,6 @@
-# Topics are deleted while one of their brokers is away; every order of yakt restore, yakt strays and its start gives the records back.
+# Other orders of yakt restore, yakt strays, stops, kills and starts than the manual's return all records, or stop with the next step.
 # subjects: mixed
 # stages: offline
-# seconds: 600
+# seconds: 1500
+# long: yes
 PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/restore-records/story.py"

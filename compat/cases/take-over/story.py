@@ -104,7 +104,7 @@ class Moving(Cluster):
         topic = f"kafka-topics --bootstrap-server {self.at_brokers} --topic deleted"
         before = self.tools(f"{topic} --describe")
         self.tools(f"{topic} --delete")
-        self.yakt("restore", "-c", path, "--from", kept, "--topic", "deleted", "--yes")
+        self.yakt("restore", "-c", path, "--from", kept, "--topic", "deleted", "--empty", "--yes")
         clients.produce(self.at_brokers, "deleted", range(100))
         topic_id = re.search(r"TopicId: (\S+)", before)[1]
         say(f"a deleted topic is back under its id: {topic_id in self.tools(f'{topic} --describe')}")

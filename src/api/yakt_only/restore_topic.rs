@@ -5,6 +5,9 @@
 //!
 //! A partition without known records comes back only if all its replicas are active. A broker that is away may still
 //! have records, and would truncate them to follow a leader that has none.
+//!
+//! A partition with records waits for a replica that has them. Its topic therefore allows no unclean elections, which
+//! would elect an empty replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +20,10 @@ use crate::ids::{
     BrokerId, ConfigResource, Epoch, METADATA_TOPIC_ID, NO_BROKER, PARTITION_INDEX_MAX,
     PartitionIndex, TopicId, base64,
 };
-use crate::records::{PartitionRecord, Record, TopicRecord};
+use crate::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::refusal::{self, Refusal};
 use crate::rules::configs::alter::{self, ConfigChanges};
-use crate::rules::configs::{ConfigLayers, Overrides};
+use crate::rules::configs::{ConfigLayers, Overrides, UNCLEAN_LEADER_ELECTION_ENABLE, overrides};
 use crate::rules::leader_eligibility::is_active;
 use crate::rules::{Decision, DecisionContext, new_partitions};
 
@@ -64,6 +67,11 @@ impl RestoreTopic {
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
         let there = ctx.image.topic(self.topic_id);
+        let is_missing = |partition: &&RestoredPartition| {
+            there.is_none_or(|topic| topic.partition(partition.index).is_none())
+        };
+        let missing: Vec<_> = self.partitions.iter().filter(is_missing).collect();
+        let has_records = missing.iter().any(|it| !it.holders.is_empty());
         let mut records = match there {
             Some(topic) if topic.name() == self.name => Vec::new(),
             Some(topic) => {
@@ -75,20 +83,36 @@ impl RestoreTopic {
             }
             None => self.topic(ctx)?,
         };
+        if has_records {
+            records.extend(self.disable_unclean_elections(ctx, there.is_some()));
+        }
         let mut made = BTreeSet::new();
-        for partition in &self.partitions {
-            let is_there = there.is_some_and(|topic| topic.partition(partition.index).is_some());
-            if !is_there {
-                if !made.insert(partition.index) {
-                    let text = format!("Partition {} is named twice.", partition.index);
-                    return Err(refusal::invalid_request(text));
-                }
-                records.push(partition.record(ctx, self.topic_id)?.into());
+        for partition in missing {
+            if !made.insert(partition.index) {
+                let text = format!("Partition {} is named twice.", partition.index);
+                return Err(refusal::invalid_request(text));
             }
+            records.push(partition.record(ctx, self.topic_id)?.into());
         }
         check_records(&records)?;
         let partitions = made.into_iter().collect();
         Ok(Decision::write(records, YaktResponse::RestoredTopic { partitions }))
+    }
+
+    /// The record that turns unclean elections off, if the topic would allow them.
+    fn disable_unclean_elections(&self, ctx: &DecisionContext<'_>, exists: bool) -> Option<Record> {
+        let resource = ConfigResource::topic(&self.name);
+        let configs = match exists {
+            true => overrides(ctx.image, &resource),
+            false => self.configs.iter().map(|(key, value)| (&**key, &**value)).collect(),
+        };
+        let record = ConfigRecord {
+            resource_type: resource.kind as i8,
+            resource_name: resource.name.clone(),
+            name: UNCLEAN_LEADER_ELECTION_ENABLE.to_owned(),
+            value: Some("false".to_owned()),
+        };
+        ConfigLayers::of(ctx).unclean_leader_election_enable(&configs).then(|| record.into())
     }
 
     /// The records for the topic itself.
@@ -152,7 +176,11 @@ impl RestoredPartition {
                 refusal::invalid_request(format!("No partition is in epoch {epoch}."))
             })
         };
+        // With ELR, a broker that was killed leaves the ISR when it registers. Only the last known leader is
+        // elected then.
+        let is_waiting = active.is_empty() && ctx.image.features().elr_enabled();
         Ok(PartitionRecord {
+            last_known_elr: isr.first().filter(|_| is_waiting).map(|holder| vec![*holder]),
             isr: if active.is_empty() { isr } else { active },
             leader,
             leader_epoch: later(self.leader_epoch)?,
@@ -254,6 +282,24 @@ mod tests {
             let refusal = request.decide(&fixture.ctx(0)).expect_err("it is refused");
             assert_eq!(refusal.code, code, "{refusal}");
         }
+    }
+
+    #[test]
+    fn a_topic_with_records_allows_no_unclean_elections() {
+        let key = UNCLEAN_LEADER_ELECTION_ENABLE;
+        let restore = |cluster: &mut TestCluster, index, holders: &[i32]| {
+            let decision =
+                back("old", vec![partition(index, &[1, 2], holders)]).decide(&cluster.ctx(0));
+            cluster.apply(decision.expect("it may"));
+            cluster.image.config_value(&ConfigResource::topic("old"), key).map(str::to_owned)
+        };
+        let unclean =
+            || TestCluster::new().brokers(2).config(ConfigResource::cluster(), key, "true");
+        assert_eq!(restore(&mut TestCluster::new().brokers(2), 0, &[1]), None);
+        assert_eq!(restore(&mut unclean(), 0, &[1]).as_deref(), Some("false"));
+        let mut cluster = unclean();
+        assert_eq!(restore(&mut cluster, 0, &[]), None);
+        assert_eq!(restore(&mut cluster, 1, &[1]).as_deref(), Some("false"));
     }
 
     #[test]

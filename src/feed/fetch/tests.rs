@@ -432,4 +432,6 @@ fn only_a_consumer_continues_in_the_history_before_the_log_start() {
     assert!(!gets_records(1, 12, 4), "a replica gets the snapshot");
     assert!(!gets_records(-1, 2, 2), "the history begins later");
     assert!(!gets_records(-1, 12, 3), "its log is another one");
+    assert!(gets_records(HISTORY_READER.0, 12, 4));
+    assert!(!gets_records(HISTORY_READER.0, 0, 0), "the history begins with a snapshot");
 }

@@ -4,11 +4,16 @@ import { AclTable } from "./access.js";
 import { go, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
 import { ConditionChips, TopicState } from "./conditions.js";
-import { exactly, number, retention, tool, when, who } from "./format.js";
+import { exactly, number, retention, roughly, tool, when, who } from "./format.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, Command, quoted } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
+import { useEffect, useState } from "./vendor/hooks.js";
+
+/** How long running brokers keep the files of a deleted topic, and Kafka's default for it. */
+const DELETE_DELAY = "log.segment.delete.delay.ms";
+const DELETE_DELAY_DEFAULT_MS = 60_000;
 
 /** @param {{ name: string }} props */
 export function Topic({ name }) {
@@ -66,14 +71,14 @@ function Gone({ name }) {
   return html`
     <p class="band" role="alert">Deleted <time title=${exactly(entry.time)}>${when(entry.time)}</time> by ${by}.${" "}
       <button type="button" onClick=${() => go({ at: entry.time - 1 })}>Show it as it was before</button></p>
-    <${BringBack} name=${name} offset=${entry.offset} />`;
+    <${BringBack} name=${name} offset=${entry.offset} time=${entry.time} />`;
 }
 
 /**
- * The commands that create the topic as it was.
- * @param {{ name: string, offset: number }} props
+ * The commands that restore the topic.
+ * @param {{ name: string, offset: number, time: number }} props
  */
-function BringBack({ name, offset }) {
+function BringBack({ name, offset, time }) {
   const before = useRead(`/v1/topics/${encodeURIComponent(name)}?at=${offset}`).data;
   const partitions = before?.partitions ?? [];
   const config = Object.entries(before?.config ?? {}).map(
@@ -83,10 +88,34 @@ function BringBack({ name, offset }) {
   --partitions ${partitions.length} --replication-factor ${partitions[0]?.replicas.length ?? 1}${config.join("")}`;
   return html`
     <h2>How to bring it back</h2>
-    <p>Brokers delete the records of a topic with it, and a backup of the controllers holds only metadata. So the topic comes back empty, unless a broker has been down since before the deletion: keep such a broker stopped.</p>
-    ${partitions.length > 0 && html`<${Command} about="Create it again with the same partitions and settings" command=${create} />`}
-    <${Command} about="Restore it from a backup, with its topic id and settings"
-      command=${`yakt restore -c controller.properties --from BACKUP --topic ${quoted(name)} --yes`} />
-    <${Command} about="Restore the records from a broker that has been down, while it is stopped"
-      command="yakt strays -c server.properties" />`;
+    <${RemainingRecords} time=${time} />
+    <${Command} about="Find the brokers that still have its records"
+      command=${`yakt restore -c controller.properties --topic ${quoted(name)}`} />
+    <${Command} about="Restore it with its records, on a stopped broker"
+      command=${`yakt strays -c server.properties --topic ${quoted(name)}`} />
+    <${Command} about="Restore it without records, with its topic id and settings"
+      command=${`yakt restore -c controller.properties --topic ${quoted(name)} --empty --yes`} />
+    ${partitions.length > 0 && html`<${Command} about="Create it again with the same partitions and settings" command=${create} />`}`;
+}
+
+/**
+ * How long running brokers keep the records of a topic that was deleted at this time.
+ * @param {{ time: number }} props
+ */
+function RemainingRecords({ time }) {
+  const { data, problem } = useRead("/v1/brokers/default/configs");
+  const delay = data?.configs.find((/** @type {any} */ it) => it.name === DELETE_DELAY)?.value;
+  const deadline = time + Number(delay ?? DELETE_DELAY_DEFAULT_MS);
+  const [now, setNow] = useState(Date.now());
+  const isOver = now >= deadline;
+  useEffect(() => {
+    const timer = isOver ? undefined : setInterval(() => setNow(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, [isOver]);
+  if (data === null && problem === null) return null;
+  return isOver
+    ? html`<p>Running brokers deleted its records at ${when(deadline)}, unless their files set a longer <code>${DELETE_DELAY}</code>.${" "}
+      A broker that was stopped before then still has them: keep it stopped.</p>`
+    : html`<p class="band"><b>Stop a broker now to save the records.</b> Brokers still have them, and delete them in${" "}
+      ${roughly(deadline - now)}, at ${when(deadline)} (<code>${DELETE_DELAY}</code>). Do not create the topic again.</p>`;
 }

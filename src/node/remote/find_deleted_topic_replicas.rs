@@ -1,185 +1,299 @@
-//! Finds the broker that still has the records of a deleted topic.
+//! Finds the brokers that may still have the records of a deleted topic, from the metadata alone.
 //!
-//! A running broker deletes its replicas with the topic. One that was offline keeps them, and renames their directories
-//! to `...-stray` when it starts. If the topic exists again by then, under its old id, the broker serves them instead.
+//! A running broker renames its replicas to `...-delete`, and removes them after `log.segment.delete.delay.ms`. That
+//! time begins again when it starts. A broker that was offline keeps its replicas, and renames them to `...-stray`
+//! when it starts. If the topic exists again by then, under its old id, the broker serves them instead.
+//!
+//! Only `yakt strays` sees the disks. So every doubt here counts as "may still have them".
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{BrokerId, Epoch, Millis, PartitionIndex, Stamp, TopicId};
-use crate::image::{
-    BrokerRegistration, ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds, Partition,
-    PartitionView,
-};
+use super::deleted_topics::{BrokerTransition, DeletedTopic, DeletedTopics};
+use crate::api::yakt_only::{RestoreTopic, RestoredPartition};
+use crate::ids::{BrokerId, ConfigResource, Millis, TopicId};
+use crate::image::{Image, Partition};
 
-/// A broker that stops so soon after the deletion may still have the records: its session may have outlived it, and
-/// running brokers delete files only after `log.segment.delete.delay.ms`, by default a minute.
-const STOPPED_AT_ONCE_MS: Millis = 90_000;
+/// How long a running broker keeps the files of a deleted topic.
+pub(crate) const DELETE_DELAY: &str = "log.segment.delete.delay.ms";
+/// Kafka's default for it.
+const DELETE_DELAY_DEFAULT_MS: Millis = 60_000;
+/// A broker may have ended this long before it is fenced, and deletes nothing for this long after its start
+/// (`log.initial.task.delay.ms`).
+const UNCERTAINTY_MS: Millis = 30_000;
+/// How the keys of tiered storage begin.
+const TIERED_STORAGE: [&str; 2] = ["remote.", "local.retention."];
 
-/// Where the records of a deleted partition are.
+/// What a broker has done with its replicas of a deleted topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RemainingRecords {
-    /// As far as the metadata tell, no broker has them.
-    Nowhere,
-    /// A running broker has them in a stray directory.
-    Running(BrokerId),
-    /// A stopped broker has them.
-    Stopped {
-        /// The broker.
-        broker: BrokerId,
-        /// Whether it may have renamed the directory already.
-        is_renamed: bool,
-    },
+pub(crate) enum ReplicaFiles {
+    /// Nothing: it has been offline since before the deletion.
+    Unchanged,
+    /// It runs, and removes them at this time.
+    RemovedAt(Millis),
+    /// It was stopped before it removed them.
+    RemovalInterrupted,
+    /// It may have renamed them to `...-stray`.
+    Stray,
+    /// It has removed them.
+    Removed,
 }
 
-/// The last states of the partitions that were deleted since a backup. Those of which the controllers no longer have the
-/// log are missing.
+/// The replicas of one deleted topic on all registered brokers.
 #[derive(Debug)]
-pub(crate) struct DeletedPartitions<'a>(
-    BTreeMap<(TopicId, PartitionIndex), (Stamp, &'a Partition)>,
-);
+pub(crate) struct RemainingReplicas<'a> {
+    pub(crate) topic: &'a DeletedTopic,
+    image: &'a Image,
+    files: BTreeMap<BrokerId, ReplicaFiles>,
+    /// The brokers that were started since the deletion.
+    restarted: BTreeSet<BrokerId>,
+}
 
-impl<'a> DeletedPartitions<'a> {
-    /// Those that were deleted between the two states.
-    pub(crate) fn between(then: &Image, now: &'a Image) -> Self {
-        let deleted = now.deleted_since(then.end_offset() - 1, ObjectKinds::PARTITION);
-        let last_state = |change: ObjectChange<'a>| match change.what {
-            ChangedObject::Deleted(DeletedObject::Partition { partition, .. }) => {
-                Some(((partition.topic_id, partition.index), (change.stamp, partition)))
+/// Records of a deleted topic that only `yakt strays` can restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RecordsToSave {
+    pub(crate) name: String,
+    pub(crate) topic_id: TopicId,
+    /// The running brokers to take them from.
+    pub(crate) running: BTreeSet<BrokerId>,
+    /// The stopped brokers to take them from.
+    pub(crate) stopped: BTreeSet<BrokerId>,
+    /// The time until the first of the running brokers removes them; `None` if none does.
+    pub(crate) left_ms: Option<Millis>,
+}
+
+/// The delay of a broker. `in_file` is the value in a broker's properties file, which controllers do not see.
+pub(crate) fn delete_delay_ms(image: &Image, broker: BrokerId, in_file: Option<Millis>) -> Millis {
+    let value = |resource| image.config_value(&resource, DELETE_DELAY)?.trim().parse().ok();
+    let dynamic =
+        value(ConfigResource::broker(broker)).or_else(|| value(ConfigResource::cluster()));
+    dynamic.or(in_file).unwrap_or(DELETE_DELAY_DEFAULT_MS)
+}
+
+/// Whether this broker had all committed records of the partition.
+pub(crate) fn was_in_sync(partition: &Partition, broker: BrokerId) -> bool {
+    if partition.isr.is_empty() { &partition.elr } else { &partition.isr }.contains(&broker)
+}
+
+impl<'a> RemainingReplicas<'a> {
+    /// The replicas at the time `now`, when the cluster is in the state `image`.
+    pub(crate) fn of(
+        topic: &'a DeletedTopic,
+        history: &DeletedTopics,
+        image: &'a Image,
+        now: Millis,
+        delay_in_file: Option<Millis>,
+    ) -> Self {
+        let mut remaining =
+            Self { topic, image, files: BTreeMap::new(), restarted: BTreeSet::new() };
+        // A broker without a listener was registered for placement only, and has no records.
+        for broker in image.brokers().filter(|it| !it.end_points.is_empty()) {
+            let Some(deleted) = topic.deleted else {
+                // Each stopped broker may have been offline at the deletion.
+                remaining
+                    .files
+                    .extend((!broker.is_active()).then_some((broker.id, ReplicaFiles::Stray)));
+                continue;
+            };
+            let delay_ms = delete_delay_ms(image, broker.id, delay_in_file);
+            let transitions = history.transitions(broker.id, deleted);
+            let transitions: Vec<_> = transitions.map(|(stamp, what)| (stamp.time, what)).collect();
+            let was_unfenced = topic.unfenced.contains(&broker.id);
+            let files = files_after(deleted.time, was_unfenced, &transitions, delay_ms, now);
+            remaining.files.insert(broker.id, files);
+            if transitions.iter().any(|(_, what)| *what == BrokerTransition::Registered) {
+                remaining.restarted.insert(broker.id);
             }
-            _ => None,
-        };
-        Self(deleted.filter_map(last_state).collect())
+        }
+        remaining
     }
 
-    /// The last known leader epoch and partition epoch.
-    pub(crate) fn last_epochs(&self, then: PartitionView<'_>) -> (Epoch, i32) {
-        match self.0.get(&(then.topic_id(), then.index())) {
-            Some((_, last)) => (last.leader_epoch, last.partition_epoch),
-            None => (then.leader_epoch(), then.partition_epoch()),
+    /// What this broker has done with its replicas.
+    pub(crate) fn files(&self, broker: BrokerId) -> ReplicaFiles {
+        self.files.get(&broker).copied().unwrap_or(ReplicaFiles::Removed)
+    }
+
+    /// Whether this broker was started since the deletion.
+    pub(crate) fn has_restarted(&self, broker: BrokerId) -> bool {
+        self.restarted.contains(&broker)
+    }
+
+    /// The brokers that may still have records of the partition.
+    pub(crate) fn holders(&self, partition: &Partition) -> Vec<BrokerId> {
+        let replicas = partition.replicas.iter().copied();
+        replicas.filter(|id| self.files(*id) != ReplicaFiles::Removed).collect()
+    }
+
+    /// The best of them: one that was in sync, then one that is among `chosen`, then the one that stopped last.
+    pub(crate) fn best_holder(
+        &self,
+        partition: &Partition,
+        chosen: &BTreeSet<BrokerId>,
+    ) -> Option<BrokerId> {
+        let holders = self.holders(partition).into_iter().filter_map(|id| self.image.broker(id));
+        let best = holders.max_by_key(|it| {
+            let is_in_sync = was_in_sync(partition, it.id);
+            let is_at_hand = is_in_sync && (chosen.contains(&it.id) || !it.is_active());
+            let stopped_at = if it.is_active() { -1 } else { it.stamp.offset };
+            (is_in_sync, is_at_hand, stopped_at, partition.leader == Some(it.id))
+        });
+        best.map(|it| it.id)
+    }
+
+    /// Whether `holder` serves the best remaining records of the partition as soon as it starts.
+    pub(crate) fn needs_only_a_start(&self, partition: &Partition, holder: BrokerId) -> bool {
+        let is_behind = |other| was_in_sync(partition, holder) && !was_in_sync(partition, other);
+        self.holders(partition)
+            .into_iter()
+            .all(|id| self.files(id) == ReplicaFiles::Unchanged && (id == holder || is_behind(id)))
+    }
+
+    /// Where the records of these partitions can be saved; `None` if no broker has any.
+    pub(crate) fn records_to_save(
+        &self,
+        partitions: &[&Partition],
+        now: Millis,
+    ) -> Option<RecordsToSave> {
+        let mut chosen = BTreeSet::new();
+        for partition in partitions {
+            let best = self.best_holder(partition, &chosen);
+            chosen.extend(best);
+        }
+        let removals = chosen.iter().filter_map(|id| match self.files(*id) {
+            ReplicaFiles::RemovedAt(time) => Some(time.saturating_sub(now).max(0)),
+            _ => None,
+        });
+        let (running, stopped) = chosen.iter().partition(|id| self.is_active(**id));
+        let (name, topic_id) = (self.topic.name.clone(), self.topic.id);
+        let records = RecordsToSave { name, topic_id, running, stopped, left_ms: removals.min() };
+        (!chosen.is_empty()).then_some(records)
+    }
+
+    /// The partition with the records of `holder`, or without records. `is_complete`: the holder has all committed
+    /// records, so that no other replica can lose any when it truncates its log to the holder's.
+    pub(crate) fn restored(
+        &self,
+        partition: &Partition,
+        holder: Option<BrokerId>,
+        is_complete: bool,
+    ) -> RestoredPartition {
+        let may_follow = |id: BrokerId| {
+            holder.is_some()
+                && self.image.broker(id).is_some()
+                && (is_complete || self.files(id) == ReplicaFiles::Removed)
+        };
+        // During a reassignment the list has both the old and the new replicas.
+        let target =
+            partition.replicas.iter().copied().filter(|id| !partition.removing.contains(id));
+        // A stopped broker that is left out keeps its replica as a stray one.
+        let mut replicas: Vec<_> = target
+            .filter(|id| Some(*id) == holder || self.is_active(*id) || may_follow(*id))
+            .collect();
+        if holder.is_some_and(|it| !replicas.contains(&it)) {
+            replicas.extend(holder);
+        }
+        RestoredPartition {
+            index: partition.index,
+            replicas: replicas.iter().map(|id| id.0).collect(),
+            holders: holder.iter().map(|id| id.0).collect(),
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
         }
     }
 
-    /// The broker that has most of the partition's records, if one may have any.
-    pub(crate) fn remaining_records(
-        &self,
-        now: &Image,
-        then: PartitionView<'_>,
-    ) -> RemainingRecords {
-        let Some((deleted, last)) = self.0.get(&(then.topic_id(), then.index())) else {
-            // Each stopped broker may have been offline when the partition was deleted.
-            let replicas = then.replicas();
-            let stopped = replicas.iter().filter_map(|id| now.broker(*id));
-            let stopped = stopped.filter(|broker| !broker.is_active());
-            let newest = stopped.max_by_key(|it| (then.is_in_sync(it.id), it.stamp.offset));
-            return newest.map_or(RemainingRecords::Nowhere, |it| RemainingRecords::Stopped {
-                broker: it.id,
-                is_renamed: true,
-            });
-        };
-        let was_in_sync = |id: &BrokerId| last.leader.is_some() && last.isr.contains(id);
-        let remaining = |broker: &BrokerRegistration| {
-            let has_restarted = broker.registered_at > deleted.offset;
-            let since_deletion = broker.stamp.time - deleted.time;
-            match (broker.is_active(), has_restarted) {
-                // It was running, and has deleted them.
-                (true, false) => None,
-                (_, true) if was_in_sync(&broker.id) => None,
-                (false, false)
-                    if was_in_sync(&broker.id) && since_deletion > STOPPED_AT_ONCE_MS =>
-                {
-                    None
-                }
-                (true, true) => Some(RemainingRecords::Running(broker.id)),
-                (false, _) => Some(RemainingRecords::Stopped {
-                    broker: broker.id,
-                    is_renamed: broker.stamp.offset > deleted.offset,
-                }),
-            }
-        };
-        let found = last.replicas.iter().filter_map(|id| now.broker(*id));
-        let found = found.filter_map(|broker| Some((broker, remaining(broker)?)));
-        // Members of the last ISR have all records, and the others those from before they stopped.
-        let best = found.max_by_key(|(it, _)| (last.isr.contains(&it.id), it.stamp.offset));
-        best.map_or(RemainingRecords::Nowhere, |(_, remaining)| remaining)
+    fn is_active(&self, broker: BrokerId) -> bool {
+        self.image.broker(broker).is_some_and(|it| it.is_active())
     }
+}
+
+/// The request that restores a topic with these partitions.
+pub(crate) fn restore_request(
+    name: &str,
+    topic_id: TopicId,
+    mut configs: BTreeMap<String, String>,
+    partitions: Vec<RestoredPartition>,
+) -> RestoreTopic {
+    if partitions.iter().any(|it| !it.holders.is_empty()) {
+        // The remaining records are all that is left: tiered storage was emptied with the topic, and records may have
+        // grown older than the retention.
+        configs.retain(|key, _| !TIERED_STORAGE.iter().any(|prefix| key.starts_with(prefix)));
+        configs.insert("retention.ms".to_owned(), "-1".to_owned());
+    }
+    RestoreTopic { name: name.to_owned(), topic_id, configs, partitions }
+}
+
+/// What a broker has done with its replicas by `now`, after these transitions since the deletion.
+fn files_after(
+    deleted_at: Millis,
+    was_unfenced: bool,
+    transitions: &[(Millis, BrokerTransition)],
+    delay_ms: Millis,
+    now: Millis,
+) -> ReplicaFiles {
+    use BrokerTransition::{Fenced, Registered, Unfenced};
+    use ReplicaFiles::{RemovalInterrupted, Removed, RemovedAt, Stray, Unchanged};
+    let at = |files, time: Millis| match files {
+        RemovedAt(due) if time > due.saturating_add(UNCERTAINTY_MS) => {
+            // A broker that was stopped in between may have missed the deletion, or `yakt strays` may have renamed its
+            // directories.
+            let has_run_throughout =
+                was_unfenced && transitions.first().is_none_or(|(first, _)| *first >= time);
+            if has_run_throughout { Removed } else { Stray }
+        }
+        files => files,
+    };
+    let removal_from = |time: Millis| RemovedAt(time.saturating_add(delay_ms));
+    let mut files = if was_unfenced { removal_from(deleted_at) } else { Unchanged };
+    for (time, what) in transitions {
+        files = match (at(files, *time), what) {
+            (Unchanged, Registered) => Stray,
+            (RemovedAt(_), Fenced | Registered) => RemovalInterrupted,
+            (Unchanged | RemovalInterrupted, Unfenced) => removal_from(*time),
+            (files, _) => files,
+        };
+    }
+    at(files, now)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::BrokerTransition::{Fenced, Registered, Unfenced};
+    use super::ReplicaFiles::{RemovalInterrupted, Removed, RemovedAt, Stray, Unchanged};
     use super::*;
-    use crate::records::RemoveTopicRecord;
-    use crate::rules::test_cluster::{TestCluster, topic_id};
+    use crate::rules::test_cluster::TestCluster;
 
-    /// What is left of partition 0 of topic `t` on brokers 1 and 2, after these changes to the cluster.
-    fn remaining(change: impl FnOnce(TestCluster) -> TestCluster) -> RemainingRecords {
-        let then = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]);
-        let backup = then.image.clone();
-        let now = change(then).image;
-        let partition = backup.partition(topic_id("t"), 0).expect("the fixture has it");
-        DeletedPartitions::between(&backup, &now).remaining_records(&now, partition)
-    }
-
-    fn delete(mut cluster: TestCluster) -> TestCluster {
-        cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]);
-        cluster
-    }
-
-    fn stop_2(cluster: TestCluster) -> TestCluster {
-        cluster.fenced(&[2]).partition("t", 0, &[1], 1, &[])
-    }
-
-    fn start_2(mut cluster: TestCluster) -> TestCluster {
-        cluster.add_broker(2, None);
-        cluster
+    #[test]
+    fn the_files_follow_the_stops_and_starts_of_a_broker() {
+        let stopped = [(5, Fenced)];
+        let restarted = [(5, Fenced), (500, Registered), (510, Unfenced)];
+        // The deletion is at 0. All times are seconds.
+        for (was_unfenced, transitions, now, expected) in [
+            (true, &[][..], 7, RemovedAt(60_000)),
+            (true, &[], 90, RemovedAt(60_000)),
+            (true, &[], 91, Removed),
+            (true, &stopped, 9_999, RemovalInterrupted),
+            (true, &[(91, Fenced)], 92, Removed),
+            (true, &restarted, 520, RemovedAt(570_000)),
+            (true, &restarted, 601, Stray),
+            (false, &[], 9_999, Unchanged),
+            (false, &[(500, Registered), (510, Unfenced)], 9_999, Stray),
+            (false, &[(500, Unfenced)], 510, RemovedAt(560_000)),
+        ] {
+            let in_ms: Vec<_> =
+                transitions.iter().map(|(time, what)| (time * 1_000, *what)).collect();
+            let files = files_after(0, was_unfenced, &in_ms, 60_000, now * 1_000);
+            assert_eq!(files, expected, "{was_unfenced} {transitions:?} {now}");
+        }
     }
 
     #[test]
-    fn a_broker_that_was_away_has_the_records() {
-        let stopped = |is_renamed| RemainingRecords::Stopped { broker: BrokerId(2), is_renamed };
-        assert_eq!(remaining(delete), RemainingRecords::Nowhere);
-        assert_eq!(remaining(|it| start_2(delete(it))), RemainingRecords::Nowhere);
-        assert_eq!(remaining(|it| delete(stop_2(it))), stopped(false));
-        let returned = |it| start_2(delete(stop_2(it)));
-        assert_eq!(remaining(returned), RemainingRecords::Running(BrokerId(2)));
-        assert_eq!(remaining(|it| returned(it).fenced(&[2])), stopped(true));
-    }
-
-    #[test]
-    fn a_broker_that_stops_within_a_minute_of_the_deletion_may_have_the_records() {
-        let later = |ms| {
-            move |it: TestCluster| {
-                let mut it = delete(it);
-                it.advance_ms(ms);
-                it.fenced(&[2])
-            }
-        };
-        let stopped = RemainingRecords::Stopped { broker: BrokerId(2), is_renamed: true };
-        assert_eq!(remaining(later(1_000)), stopped);
-        assert_eq!(remaining(later(STOPPED_AT_ONCE_MS + 1)), RemainingRecords::Nowhere);
-    }
-
-    #[test]
-    fn the_replica_with_the_most_records_is_chosen() {
-        let all_stopped = |it: TestCluster| {
-            delete(it.fenced(&[1]).partition("t", 0, &[2], 2, &[]).fenced(&[2]).partition(
-                "t",
-                0,
-                &[2],
-                -1,
-                &[],
-            ))
-        };
-        let stopped = RemainingRecords::Stopped { broker: BrokerId(2), is_renamed: false };
-        assert_eq!(remaining(all_stopped), stopped);
-    }
-
-    #[test]
-    fn without_the_log_each_stopped_broker_may_have_records() {
-        let backup = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]).image;
-        let now = TestCluster::new().brokers(2).fenced(&[1]).image;
-        let partition = backup.partition(topic_id("t"), 0).expect("the fixture has it");
-        let found = DeletedPartitions::between(&backup, &now).remaining_records(&now, partition);
-        let stopped = RemainingRecords::Stopped { broker: BrokerId(1), is_renamed: true };
-        assert_eq!(found, stopped);
+    fn a_dynamic_delay_takes_precedence_over_the_file() {
+        let delay =
+            |cluster: &TestCluster, in_file| delete_delay_ms(&cluster.image, BrokerId(1), in_file);
+        let cluster = TestCluster::new();
+        assert_eq!((delay(&cluster, None), delay(&cluster, Some(5))), (60_000, 5));
+        let cluster = cluster.config(ConfigResource::cluster(), DELETE_DELAY, "7");
+        assert_eq!(delay(&cluster, Some(5)), 7);
+        let cluster = cluster.config(ConfigResource::broker(BrokerId(1)), DELETE_DELAY, "9");
+        assert_eq!(delay(&cluster, Some(5)), 9);
     }
 }

@@ -2,7 +2,8 @@
 
 pub(super) mod change_moves;
 pub(super) mod migrate_to_kafka;
-mod find_deleted_topic_replicas;
+pub(super) mod deleted_topics;
+pub(super) mod find_deleted_topic_replicas;
 pub(super) mod restore;
 pub(super) mod send_to_leader;
 pub(super) mod status;

@@ -1,7 +1,10 @@
 //! `yakt restore`: compares an earlier state with the current one and writes what is missing as new records.
 //!
 //! The log never goes back: later changes stay, and all counters only increase. A deleted topic returns under its old
-//! topic id (`api/yakt_only/restore_topic.rs`). `find_deleted_topic_replicas.rs` finds the broker that still has its records.
+//! topic id (`api/yakt_only/restore_topic.rs`). `find_deleted_topic_replicas.rs` finds the brokers that still have its records.
+//!
+//! A topic is not restored while a broker may have its records in renamed directories: the broker would begin an empty
+//! log, and remove them. `yakt strays` restores such a topic (`offline/restore_strays.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +20,28 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::find_deleted_topic_replicas::{DeletedPartitions, RemainingRecords};
+use super::deleted_topics::{DeletedTopic, DeletedTopics};
+use super::find_deleted_topic_replicas::{RecordsToSave, RemainingReplicas, restore_request};
 use super::send_to_leader::send_to_leader;
-use crate::api::yakt_only::{RestoreScramCredential, RestoreTopic, RestoredPartition, YaktRequest};
+use crate::api::yakt_only::{RestoreScramCredential, RestoreTopic, YaktRequest};
 use crate::client::kafka_client::BootstrapControllers;
-use crate::ids::{BrokerId, ConfigKind, ConfigResource};
-use crate::image::{Image, PartitionView, TopicView};
+use crate::format::meta_properties::date;
+use crate::ids::{BrokerId, ConfigKind, ConfigResource, Millis, base64};
+use crate::image::acls::LITERAL;
+use crate::image::{Image, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use crate::rules::moves::ConfigsWithoutMoves;
-use crate::rules::reassignment;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
 const AT_ONCE_MAX: usize = 5_000;
 
-/// How the keys of tiered storage begin.
-const TIERED_STORAGE: [&str; 2] = ["remote.", "local.retention."];
+/// Kafka's resource type of topics in ACLs.
+const TOPIC_RESOURCE: i8 = 2;
 
 /// Which parts of the earlier state to restore.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreSelection {
-    /// Deleted topics; `None`: all of them.
+    /// Deleted topics; `None`: all of them. If any are named, only their ACLs and configurations are restored.
     pub topics: Option<BTreeSet<String>>,
     /// Deleted access control entries.
     pub acls: bool,
@@ -46,6 +51,21 @@ pub struct RestoreSelection {
     pub users: bool,
     /// Restore topics without records, even if a broker still has some.
     pub is_empty_accepted: bool,
+}
+
+impl RestoreSelection {
+    /// Whether an object of this topic, or with `None` of no topic, is within the named topics.
+    pub(crate) fn covers(&self, topic: Option<&str>) -> bool {
+        let named = self.topics.as_ref().filter(|it| !it.is_empty());
+        named.is_none_or(|named| topic.is_some_and(|it| named.contains(it)))
+    }
+
+    /// Whether this ACL is to be restored. One with a prefix concerns other topics, too.
+    pub(crate) fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
+        let is_of_one_topic =
+            entry.resource_type == TOPIC_RESOURCE && entry.pattern_type == LITERAL;
+        self.acls && self.covers(is_of_one_topic.then_some(&entry.resource_name))
+    }
 }
 
 /// What a restore writes.
@@ -61,6 +81,8 @@ pub struct RestorePlan {
     pub obstacles: Vec<String>,
     /// Brokers that still have records of restored topics. They lead as soon as they start.
     pub holders: BTreeMap<BrokerId, RecordHolder>,
+    /// Topics that are not restored, because their records would be lost.
+    pub(crate) to_save: Vec<RecordsToSave>,
 }
 
 /// A stopped broker that still has records of restored topics.
@@ -74,8 +96,55 @@ pub struct RecordHolder {
 }
 
 impl RestorePlan {
-    /// Compares both states.
+    /// Compares both states, without the log between them.
     pub fn plan(then: &Image, now: &Image, wanted: &RestoreSelection) -> Result<Self> {
+        Self::from_backup(then, now, &DeletedTopics::default(), wanted, now.last_time())
+    }
+
+    /// Restores these topics, by name or id, as they were before their deletion.
+    pub(crate) fn from_history(
+        now: &Image,
+        history: &DeletedTopics,
+        wanted: &RestoreSelection,
+        time: Millis,
+    ) -> Result<Self> {
+        let mut plan = Self::default();
+        for name in wanted.topics.iter().flatten() {
+            let mut found = history.find(name);
+            if found.iter().any(|it| now.topic(it.id).is_some()) {
+                found.retain(|it| now.topic(it.id).is_some());
+            }
+            match found[..] {
+                [] if now.topic_by_name(name).is_some() => {}
+                [] => bail!("the history has no deleted topic {name}: name a backup with --from"),
+                [topic] => plan.add_topic(topic, now, history, wanted.is_empty_accepted, time),
+                _ => {
+                    let mut ids = Vec::new();
+                    for topic in found {
+                        let partitions: Vec<_> = topic.partitions.values().collect();
+                        let remaining = RemainingReplicas::of(topic, history, now, time, None);
+                        plan.to_save.extend(remaining.records_to_save(&partitions, time));
+                        let deleted = date(topic.deleted.map_or(0, |it| it.time));
+                        ids.push(format!("--topic {} (deleted {deleted})", base64(topic.id)));
+                    }
+                    plan.obstacles.push(format!(
+                        "several deleted topics had the name {name}: select one with {}",
+                        ids.join(" or ")
+                    ));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Compares a backup with the current state. `history` has the deletions between them.
+    pub(crate) fn from_backup(
+        then: &Image,
+        now: &Image,
+        history: &DeletedTopics,
+        wanted: &RestoreSelection,
+        time: Millis,
+    ) -> Result<Self> {
         let mut plan = Self::default();
         if let Some(unknown) =
             wanted.topics.iter().flatten().find(|name| then.topic_by_name(name).is_none())
@@ -83,18 +152,22 @@ impl RestorePlan {
             bail!("the backup has no topic {unknown}");
         }
         let is_wanted = |name: &str| wanted.topics.as_ref().is_none_or(|it| it.contains(name));
-        let deleted = DeletedPartitions::between(then, now);
         let configs = ConfigsWithoutMoves::of(then);
         for topic in then.topics().filter(|it| is_wanted(it.name())) {
-            plan.add_topic(&configs, now, topic, &deleted, wanted.is_empty_accepted);
+            let mut topic = DeletedTopic::of(topic, &configs);
+            // The records are where the replicas were at the deletion.
+            if let Some(last) = history.get(topic.id).cloned() {
+                topic.partitions.extend(last.partitions);
+                (topic.deleted, topic.unfenced) = (last.deleted, last.unfenced);
+            }
+            plan.add_topic(&topic, now, history, wanted.is_empty_accepted, time);
         }
-        if wanted.acls {
-            plan.acls.extend(then.acls().filter(|it| !now.has_acl(it)).map(|it| it.value.clone()));
-        }
+        let acls = then.acls().filter(|it| wanted.has_acl(it) && !now.has_acl(it));
+        plan.acls.extend(acls.map(|it| it.value.clone()));
         if wanted.configs {
-            plan.add_configs(then, &configs, now);
+            plan.add_configs(then, &configs, now, wanted);
         }
-        if wanted.users {
+        if wanted.users && wanted.covers(None) {
             plan.add_users(then, now);
         }
         Ok(plan)
@@ -102,7 +175,8 @@ impl RestorePlan {
 
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        let Self { topics, acls, configs, quotas, users, obstacles: _, holders: _ } = self;
+        let Self { topics, acls, configs, quotas, users, obstacles: _, holders: _, to_save: _ } =
+            self;
         topics.is_empty()
             && acls.is_empty()
             && configs.is_empty()
@@ -120,84 +194,65 @@ impl RestorePlan {
     /// did not reach.
     fn add_topic(
         &mut self,
-        configs: &ConfigsWithoutMoves<'_>,
+        topic: &DeletedTopic,
         now: &Image,
-        topic: TopicView<'_>,
-        deleted: &DeletedPartitions<'_>,
+        history: &DeletedTopics,
         is_empty_accepted: bool,
+        time: Millis,
     ) {
-        let name = topic.name().to_owned();
-        let there = now.topic(topic.id());
-        let is_missing =
-            |it: &PartitionView<'_>| there.is_none_or(|now| now.partition(it.index()).is_none());
-        let missing: Vec<_> = topic.partitions().filter(is_missing).collect();
-        if missing.is_empty() && there.is_some() {
+        let (name, exists) = (&topic.name, now.topic(topic.id).is_some());
+        let missing =
+            topic.partitions.values().filter(|it| now.partition(topic.id, it.index).is_none());
+        let missing: Vec<_> = missing.collect();
+        if missing.is_empty() && exists {
             return;
         }
-        if there.is_none() && now.topic_by_name(&name).is_some() {
-            self.obstacles.push(format!("another topic has the name {name} now"));
+        let remaining = RemainingReplicas::of(topic, history, now, time, None);
+        let holder_of = |partition| {
+            remaining.best_holder(partition, &BTreeSet::new()).filter(|_| !is_empty_accepted)
+        };
+        // Without the log, `yakt strays` would know neither the replicas nor the configuration.
+        let needs_strays = |partition| {
+            topic.deleted.is_some()
+                && holder_of(partition)
+                    .is_some_and(|it| !remaining.needs_only_a_start(partition, it))
+        };
+        let is_postponed = missing.iter().copied().any(needs_strays);
+        if is_postponed {
+            self.to_save.extend(remaining.records_to_save(&missing, time));
+        }
+        if !exists && now.topic_by_name(name).is_some() {
+            self.obstacles.push(format!("another topic has the name {name} now: delete it first"));
             return;
         }
-        let mut partitions = Vec::new();
-        let mut holders = BTreeMap::new();
-        for partition in missing {
-            let remaining = match is_empty_accepted {
-                true => RemainingRecords::Nowhere,
-                false => deleted.remaining_records(now, partition),
-            };
-            let is_active = |id: &BrokerId| now.broker(*id).is_some_and(|it| it.is_active());
-            // During a reassignment the list has both the old and the new replicas.
-            let mut replicas = reassignment::target_of(partition);
-            let mut records_at = Vec::new();
-            match remaining {
-                RemainingRecords::Nowhere => replicas.retain(is_active),
-                RemainingRecords::Running(BrokerId(id)) => {
-                    self.obstacles.push(format!(
-                        "broker {id} still has records of {name}, in directories that end in -stray: stop it, restore \
-                         {name}, run `yakt strays` on its host, and start it (or add --empty to go without them)"
-                    ));
-                    return;
-                }
-                RemainingRecords::Stopped { broker, is_renamed } => {
-                    // Other stopped brokers may have other records. As replicas they would truncate them.
-                    replicas.retain(|id| *id == broker || is_active(id));
-                    if !replicas.contains(&broker) {
-                        replicas.push(broker);
-                    }
-                    records_at.push(broker.0);
-                    *holders.entry(broker).or_insert(false) |= is_renamed;
-                }
-            }
-            if replicas.is_empty() {
-                self.obstacles.push(format!("no broker of {name} is available"));
-                return;
-            }
-            let (leader_epoch, partition_epoch) = deleted.last_epochs(partition);
-            partitions.push(RestoredPartition {
-                index: partition.index(),
-                replicas: replicas.iter().map(|id| id.0).collect(),
-                holders: records_at,
-                leader_epoch,
-                partition_epoch,
-            });
+        if is_postponed {
+            return;
         }
-        for (broker, has_strays) in holders {
-            let holder = self.holders.entry(broker).or_default();
+        let restored = missing.iter().map(|it| remaining.restored(it, holder_of(it), false));
+        let partitions: Vec<_> = restored.collect();
+        if partitions.iter().any(|it| it.replicas.is_empty()) {
+            self.obstacles.push(format!("no broker of {name} is available: start one"));
+            return;
+        }
+        for broker in partitions.iter().flat_map(|it| &it.holders) {
+            let holder = self.holders.entry(BrokerId(*broker)).or_default();
             holder.topics.insert(name.clone());
-            holder.has_strays |= has_strays;
+            holder.has_strays |= topic.deleted.is_none();
         }
-        let mut configs = configs.get(&ConfigResource::topic(&name));
-        if partitions.iter().any(|it| !it.holders.is_empty()) {
-            // The remaining records are all that is left: tiered storage was emptied with the topic, and records
-            // may have grown older than the retention.
-            configs.retain(|key, _| !TIERED_STORAGE.iter().any(|prefix| key.starts_with(prefix)));
-            configs.insert("retention.ms".to_owned(), "-1".to_owned());
-        }
-        self.topics.push(RestoreTopic { name, topic_id: topic.id(), configs, partitions });
+        self.topics.push(restore_request(name, topic.id, topic.configs.clone(), partitions));
     }
 
-    fn add_configs(&mut self, then: &Image, configs: &ConfigsWithoutMoves<'_>, now: &Image) {
+    fn add_configs(
+        &mut self,
+        then: &Image,
+        configs: &ConfigsWithoutMoves<'_>,
+        now: &Image,
+        wanted: &RestoreSelection,
+    ) {
         for (resource, _) in then.configs() {
+            if !wanted.covers((resource.kind == ConfigKind::Topic).then_some(&resource.name)) {
+                continue;
+            }
             // A restored topic brings its own configuration. A new topic of the same name keeps the one that
             // it has.
             let id = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
@@ -356,7 +411,7 @@ mod tests {
         );
         assert_eq!(gone.partitions[1].replicas, [2, 3]);
         assert_eq!(gone.configs["retention.ms"], "5");
-        assert_eq!(all.obstacles, ["another topic has the name renewed now"]);
+        assert_eq!(all.obstacles, ["another topic has the name renewed now: delete it first"]);
         assert_eq!(all.configs.keys().collect::<Vec<_>>(), [&config("kept")]);
 
         let named = |name: &str| RestoreSelection {
@@ -366,6 +421,15 @@ mod tests {
         assert!(plan(&named("kept")).expect("there").is_empty());
         let said = plan(&named("other")).expect_err("unknown").to_string();
         assert_eq!(said, "the backup has no topic other");
+    }
+
+    #[test]
+    fn without_the_log_each_stopped_broker_may_have_records() {
+        let backup = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]).image;
+        let now = TestCluster::new().brokers(2).fenced(&[1]).image;
+        let plan = RestorePlan::plan(&backup, &now, &RestoreSelection::default()).unwrap();
+        assert_eq!(plan.topics[0].partitions[0].holders, [1]);
+        assert!(plan.holders[&BrokerId(1)].has_strays);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use imbl::Vector;
 
 use crate::feed::metadata_log;
 use crate::feed::record_origin::LoggedBatch;
+use crate::feed::snapshot_file::Snapshot;
 use crate::ids::{Millis, Offset};
 use crate::image::Image;
 use crate::locks::lock;
@@ -211,6 +212,10 @@ impl metadata_log::LogHistory for StoredLogHistory {
         let first = self.first_offset().max(after + 1);
         let kept = self.0.states.newest(first, last)?;
         Ok(kept.or_else(|| (first == 0).then(Image::default)))
+    }
+
+    fn snapshots(&self) -> Vec<Arc<Snapshot>> {
+        self.0.states.checkpoints(self.first_offset())
     }
 
     fn oldest_state(&self) -> Offset {

@@ -12,6 +12,7 @@ use anyhow::Result;
 use super::file_pair;
 use super::file_pair::SnapshotFilePair;
 use super::transfer::SnapshotFiles;
+use crate::feed::snapshot_file::Snapshot;
 use crate::ids::Offset;
 use crate::image::Image;
 use crate::locks::lock;
@@ -25,7 +26,7 @@ const DISTANCE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// All kept snapshots, oldest first.
 pub(super) struct KeptSnapshots {
-    /// Only for requests about the past; not published.
+    /// Only for requests about the past; brokers do not get them.
     pub(super) bases: Vec<SnapshotFilePair>,
     /// For raft's start and for downloads by brokers.
     pub(super) newest: Vec<SnapshotFilePair>,
@@ -78,6 +79,13 @@ impl KeptStates {
         let load =
             |files: SnapshotFiles| Ok(file_pair::load(&files, &files.read_raft_state()?)?.image);
         files.map(load).transpose()
+    }
+
+    /// The checkpoints that end at or after `first`, oldest first.
+    pub(crate) fn checkpoints(&self, first: Offset) -> Vec<Arc<Snapshot>> {
+        let kept = lock(&self.kept);
+        let pairs = kept.iter().filter(|pair| pair.kept.id.end_offset >= first);
+        pairs.map(|pair| Arc::clone(&pair.checkpoint)).collect()
     }
 
     /// The end offset of the oldest state that ends at or after `first`.

@@ -1,0 +1,5 @@
+# The deletion of topics with three replicas and with one is undone with the commands of docs/recover.md; all records return.
+# subjects: mixed
+# stages: offline
+# seconds: 600
+PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/undo-deletion/story.py"
