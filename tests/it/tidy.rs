@@ -385,10 +385,22 @@ fn is_test_code(file: &Path) -> bool {
             .any(|part| part.as_os_str() == "tests" || part.as_os_str() == "testing")
 }
 
-/// The code before its tests, which are at the end of a file and may import anything.
+/// The code without its test modules, which may import anything.
 fn without_tests(code: &str) -> String {
-    let end = code.find("#[cfg(test)]\nmod ").unwrap_or(code.len());
-    code[..end].to_owned()
+    let mut parts = code.split("#[cfg(test)]\nmod ");
+    let first = parts.next().unwrap_or_default();
+    let after_module = |part: &str| {
+        let (declaration, rest) = part.split_once('\n').unwrap_or((part, ""));
+        let after_body = rest.split_once("\n}\n").map_or("", |(_, after)| after);
+        if declaration.ends_with(';') { rest } else { after_body }.to_owned()
+    };
+    first.to_owned() + &parts.map(after_module).collect::<String>()
+}
+
+#[test]
+fn code_after_a_test_module_is_checked() {
+    let code = "use a;\n#[cfg(test)]\nmod testing;\nuse b;\n#[cfg(test)]\nmod tests {\n    use c;\n}\nuse d;\n";
+    assert_eq!(without_tests(code), "use a;\nuse b;\nuse d;\n");
 }
 
 fn sources() -> Vec<PathBuf> {
