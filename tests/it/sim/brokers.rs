@@ -319,7 +319,7 @@ impl World {
     }
 }
 
-fn alter_isr(
+pub(super) fn alter_isr(
     image: &Image,
     led_by_it: &Partition,
     isr: Vec<BrokerId>,

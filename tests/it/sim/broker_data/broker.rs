@@ -1,0 +1,226 @@
+//! A broker's host, disk and process: registration, heartbeats, shutdown (`BrokerLifecycleManager`).
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse,
+};
+use yakt::api::erase;
+use yakt::controller::quorum_controller::{ControllerEvent, SeenHeartbeat};
+use yakt::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
+use yakt::image::Image;
+
+use super::cluster::{BROKERS, CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
+use super::connections::Close;
+use super::replication::{PartitionKey, PartitionLog};
+use crate::requests;
+
+/// A broker repeats a request after this time if it gets no response, or if it waits to register or to stop.
+const RETRY_MS: i64 = 400;
+/// The time between a controlled shutdown and the next start.
+const RESTART_MS: i64 = 1_000;
+
+pub(super) struct Broker {
+    pub(super) id: BrokerId,
+    pub(super) disk: Disk,
+    pub(super) process: Option<Process>,
+    starts: u32,
+    /// When it starts or sends its next registration or heartbeat.
+    pub(super) next_request_ms: i64,
+    /// Until then its host sends and receives nothing.
+    pub(super) silent_until_ms: i64,
+    pub(super) paused_until_ms: i64,
+    /// Until then its host answers all packets of the controller with resets.
+    pub(super) resets_until_ms: i64,
+    /// Until then its host refuses new connections of the controller.
+    pub(super) refuses_until_ms: i64,
+    /// When it lost contact with the controller, unless a heartbeat has succeeded since.
+    pub(super) failed_at_ms: Option<i64>,
+    pub(super) last_heartbeat_ms: i64,
+    /// Whether it began a controlled shutdown since it last started.
+    pub(super) is_stopping: bool,
+}
+
+pub(super) struct Disk {
+    pub(super) id: Uuid,
+    pub(super) logs: BTreeMap<PartitionKey, PartitionLog>,
+    /// The epoch in the file of a clean shutdown.
+    clean_epoch: Option<BrokerEpoch>,
+}
+
+pub(super) struct Process {
+    incarnation: Uuid,
+    pub(super) epoch: Option<BrokerEpoch>,
+    /// The metadata that it has fetched.
+    pub(super) image: Image,
+    /// The end offset of the metadata that its disk follows.
+    pub(super) applied_offset: Offset,
+    /// Whether it has been unfenced, so that it listens and replicates.
+    pub(super) is_serving: bool,
+}
+
+impl Disk {
+    pub(super) fn replace(&mut self) {
+        let id = Uuid::from_u128(self.id.as_u128() + BROKERS as u128);
+        *self = Self { id, logs: BTreeMap::new(), clean_epoch: None };
+    }
+
+    /// The newer half of each log is unflushed, unless the broker has shut down cleanly.
+    pub(super) fn lose_unflushed_data(&mut self) {
+        if self.clean_epoch.is_none() {
+            self.logs.values_mut().for_each(|log| log.truncate(log.len() / 2));
+        }
+    }
+}
+
+impl Broker {
+    pub(super) fn new(index: usize) -> Self {
+        let id = BrokerId(index as i32);
+        Self {
+            id,
+            disk: Disk {
+                id: requests::directory_of(id.0),
+                logs: BTreeMap::new(),
+                clean_epoch: None,
+            },
+            process: None,
+            starts: 0,
+            next_request_ms: 0,
+            silent_until_ms: 0,
+            paused_until_ms: 0,
+            resets_until_ms: 0,
+            refuses_until_ms: 0,
+            failed_at_ms: None,
+            last_heartbeat_ms: 0,
+            is_stopping: false,
+        }
+    }
+
+    /// Its process, if it runs and reaches other brokers.
+    pub(super) fn running(&self, now_ms: i64) -> Option<&Process> {
+        self.process.as_ref().filter(|_| self.silent_until_ms.max(self.paused_until_ms) <= now_ms)
+    }
+
+    pub(super) fn reaches_controller(&self, now_ms: i64) -> bool {
+        self.running(now_ms).is_some() && self.resets_until_ms <= now_ms
+    }
+
+    pub(super) fn is_healthy(&self, now_ms: i64) -> bool {
+        self.reaches_controller(now_ms) && self.failed_at_ms.is_none() && !self.is_stopping
+    }
+
+    pub(super) fn next_action_ms(&self) -> i64 {
+        self.next_request_ms.max(self.silent_until_ms).max(self.paused_until_ms)
+    }
+
+    pub(super) fn begin_shutdown(&mut self, now_ms: i64) {
+        if self.process.as_ref().is_some_and(|process| process.is_serving) {
+            self.is_stopping = true;
+            self.next_request_ms = now_ms;
+        }
+    }
+
+    fn start(&mut self) {
+        self.starts += 1;
+        self.is_stopping = false;
+        let incarnation = Uuid::from_u64_pair(self.id.0 as u64 + 1, u64::from(self.starts));
+        self.process = Some(Process {
+            incarnation,
+            epoch: None,
+            image: Image::default(),
+            applied_offset: 0,
+            is_serving: false,
+        });
+    }
+}
+
+impl Cluster {
+    /// Ends the process of a broker, if it has one. The next one starts at `start_ms`.
+    pub(super) fn kill(&mut self, index: usize, start_ms: i64) {
+        self.close_all_connections(index);
+        let broker = &mut self.brokers[index];
+        broker.process = None;
+        broker.paused_until_ms = 0;
+        broker.next_request_ms = start_ms;
+        broker.failed_at_ms.get_or_insert(self.now_ms);
+    }
+
+    /// The broker closes its heartbeat connection, as after a request timeout, and connects again.
+    pub(super) fn give_up_heartbeat(&mut self, index: usize) {
+        if self.brokers[index].running(self.now_ms).is_some() {
+            self.close_heartbeat_connection(index, Close::Fin);
+            self.brokers[index].next_request_ms = self.now_ms + RETRY_MS;
+        }
+    }
+
+    /// Starts the broker or sends its next request, if that is due.
+    pub(super) fn run_broker(&mut self, index: usize) {
+        let broker = &mut self.brokers[index];
+        if broker.next_action_ms() > self.now_ms {
+            return;
+        }
+        broker.next_request_ms = self.now_ms + RETRY_MS;
+        if broker.process.is_none() {
+            broker.start();
+        }
+        if self.controller.is_none() {
+            return;
+        }
+        if broker.resets_until_ms > self.now_ms {
+            broker.failed_at_ms.get_or_insert(self.now_ms);
+            return self.close_heartbeat_connection(index, Close::Reset);
+        }
+        let epoch = broker.process.as_ref().and_then(|process| process.epoch);
+        if let Some(epoch) = epoch.or_else(|| self.register(index)) {
+            self.send_heartbeat(index, epoch);
+        }
+    }
+
+    fn register(&mut self, index: usize) -> Option<BrokerEpoch> {
+        let Broker { id, disk, process, .. } = &self.brokers[index];
+        let request = requests::registration(id.0, CLUSTER_ID, process.as_ref()?.incarnation)
+            .with_log_dirs(vec![disk.id])
+            .with_previous_broker_epoch(disk.clean_epoch.unwrap_or(-1));
+        let response =
+            self.send(erase(request), 4)?.downcast::<BrokerRegistrationResponse>().unwrap();
+        let broker = &mut self.brokers[index];
+        broker.disk.clean_epoch = None;
+        let process = broker.process.as_mut()?;
+        process.epoch = Some(response.broker_epoch);
+        process.image = self.image.clone();
+        // A broker creates its logs, and reports their directory, before it is unfenced.
+        self.apply_assignments(index, &self.image.clone());
+        Some(response.broker_epoch)
+    }
+
+    fn send_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {
+        if self.image.broker(self.brokers[index].id).is_none() {
+            // A decommission has unregistered it while it was cut off. Only a new process registers again.
+            return self.kill(index, self.now_ms + RESTART_MS);
+        }
+        self.note_heartbeat(index, epoch);
+        let broker = &self.brokers[index];
+        let offset = broker.process.as_ref().map_or(0, |process| process.image.end_offset()) - 1;
+        let request = BrokerHeartbeatRequest::default()
+            .with_broker_id(broker.id)
+            .with_broker_epoch(epoch)
+            .with_current_metadata_offset(offset)
+            .with_want_shut_down(broker.is_stopping);
+        let seen = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
+        self.step(ControllerEvent::Heartbeats(vec![seen]));
+        let Some(response) = self.send(erase(request), 1) else { return };
+        let response = response.downcast::<BrokerHeartbeatResponse>().unwrap();
+        let broker = &mut self.brokers[index];
+        broker.last_heartbeat_ms = self.now_ms;
+        broker.failed_at_ms = None;
+        if response.should_shut_down {
+            broker.disk.clean_epoch = Some(epoch);
+            self.kill(index, self.now_ms + RESTART_MS);
+        } else if let Some(process) =
+            broker.process.as_mut().filter(|_| !response.is_fenced && !broker.is_stopping)
+        {
+            process.is_serving = true;
+            broker.next_request_ms = self.now_ms + HEARTBEAT_INTERVAL_MS;
+        }
+    }
+}

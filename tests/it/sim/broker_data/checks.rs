@@ -1,0 +1,237 @@
+//! The invariants, and the causes for which Kafka loses acknowledged records too.
+//!
+//! The checks use what has really happened to each broker, and not what the controller knows of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use yakt::ids::BrokerId;
+use yakt::image::{Image, PartitionView};
+use yakt::records::Record;
+
+use super::broker::Broker;
+use super::cluster::{Cluster, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
+use super::replication::{PartitionKey, PartitionLog, common_prefix, key_of};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Invariant {
+    /// A leader has all records that were acknowledged with `acks=all`, unless a [`LossCause`] applies.
+    RecordsSurvive,
+    /// A broker does not leave an ISR to brokers that all failed before it, unless it would in Kafka.
+    FailureOrder,
+    /// A living broker is not fenced or replaced before its session is over.
+    LivingBrokerKeepsSession,
+    /// A broker that was reported as empty has no replicas while it has the same disk.
+    EmptyBrokerHoldsNothing,
+    /// After the faults all replicas get in sync, and all operations end.
+    ClusterRecovers,
+}
+
+/// Why records are lost with Kafka's rules. In all but the first, the last member of the ISR has lost its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LossCause {
+    /// No replica has the records any more.
+    AllCopiesLost,
+    /// It was the last replica in sync to fail.
+    LastReplicaToFail,
+    /// Another member failed later, but within a heartbeat interval, and its session expired first.
+    WithinHeartbeatInterval,
+    /// Another member failed later, but a new controller began all sessions at the same time.
+    Failover,
+    /// Another member left in a controlled shutdown or a reassignment, before the failure was noticed.
+    OrderlyDeparture,
+}
+
+#[derive(Default)]
+pub(super) struct Checks {
+    pub(super) violations: Vec<(Invariant, String)>,
+    pub(super) early_fences: u64,
+    /// The longest time from the failure of a broker to its fence.
+    pub(super) slowest_fence_ms: i64,
+    /// Whether the current change is a leader's AlterPartition.
+    pub(super) is_leader_changing_isr: bool,
+    partitions: BTreeMap<PartitionKey, PartitionHistory>,
+}
+
+#[derive(Default)]
+struct PartitionHistory {
+    acknowledged: PartitionLog,
+    /// The last ISR that was not empty, and that no election from outside has made.
+    last_isr: Vec<BrokerId>,
+    /// Why the members of `last_isr` stayed. `None` if another replica should have stayed.
+    cause: Option<LossCause>,
+    /// The number of acknowledged records that were lost, by cause.
+    losses: BTreeMap<LossCause, usize>,
+}
+
+impl Checks {
+    pub(super) fn acknowledge(&mut self, key: PartitionKey, log: &PartitionLog) {
+        let acknowledged = &mut self.partitions.entry(key).or_default().acknowledged;
+        if common_prefix(acknowledged, log) < acknowledged.len() {
+            let text = format!("a former leader of {key:?} acknowledges other records");
+            return self.violations.push((Invariant::RecordsSurvive, text));
+        }
+        acknowledged.extend_from_slice(&log[acknowledged.len()..]);
+    }
+
+    pub(super) fn acknowledged(&self) -> usize {
+        self.partitions.values().map(|partition| partition.acknowledged.len()).sum()
+    }
+
+    /// The causes of losses in partitions that lost fewer records in the other run.
+    pub(super) fn losses_beyond(&self, other: &Self) -> BTreeSet<LossCause> {
+        let lost = |partition: &PartitionHistory| partition.losses.values().sum::<usize>();
+        let worse = self
+            .partitions
+            .iter()
+            .filter(|(key, partition)| lost(partition) > other.partitions.get(key).map_or(0, lost));
+        worse.flat_map(|(_, partition)| partition.losses.keys().copied()).collect()
+    }
+}
+
+impl Cluster {
+    /// Checks the log of the current leader, before any follower truncates to it.
+    pub(super) fn check_leader(&mut self, leader: usize, key: PartitionKey) {
+        let history = self.checks.partitions.entry(key).or_default();
+        let kept_by = |broker: &Broker| {
+            broker.disk.logs.get(&key).map_or(0, |log| common_prefix(&history.acknowledged, log))
+        };
+        let kept = kept_by(&self.brokers[leader]);
+        let lost = history.acknowledged.len() - kept;
+        let partition = self.image.partition(key.0, key.1).expect("the leader is current");
+        if lost > 0 {
+            let mut replicas =
+                self.brokers.iter().filter(|broker| partition.replicas().contains(&broker.id));
+            let cause = if replicas.all(|broker| kept_by(broker) <= kept) {
+                Some(LossCause::AllCopiesLost)
+            } else {
+                history.cause.filter(|_| history.last_isr == [self.brokers[leader].id])
+            };
+            if cause.is_none() {
+                let text = format!(
+                    "at {} ms {} loses {lost} records under broker {leader}",
+                    self.now_ms,
+                    name(partition)
+                );
+                self.checks.violations.push((Invariant::RecordsSurvive, text));
+            }
+            cause.into_iter().for_each(|cause| *history.losses.entry(cause).or_default() += lost);
+            history.acknowledged.truncate(kept);
+        }
+        history.last_isr = partition.isr().to_vec();
+        if self.brokers[leader].failed_at_ms.is_none() {
+            history.cause = Some(LossCause::LastReplicaToFail);
+        }
+    }
+
+    /// Checks a record that was just applied.
+    pub(super) fn check_record(&mut self, record: &Record, before: &Image) {
+        let (topic_id, index) = match record {
+            Record::Partition(partition) => (partition.topic_id, partition.partition_id),
+            Record::PartitionChange(change) => (change.topic_id, change.partition_id),
+            _ => return self.check_sessions(before),
+        };
+        let image = self.image.clone();
+        let partition = image.partition(topic_id, index).expect("the record is applied");
+        self.check_isr_change(partition, matches!(record, Record::Partition(_)));
+        self.check_empty_brokers();
+    }
+
+    fn check_sessions(&mut self, before: &Image) {
+        for old in before.brokers() {
+            let new = self.image.broker(old.id);
+            let is_replaced = new.is_none_or(|new| new.epoch != old.epoch);
+            if !is_replaced && (old.fenced || new.is_some_and(|new| !new.fenced)) {
+                continue;
+            }
+            self.log(format!(
+                "broker {} is {}",
+                old.id.0,
+                if is_replaced { "replaced" } else { "fenced" }
+            ));
+            let broker = &self.brokers[old.id.0 as usize];
+            let lives =
+                broker.process.as_ref().is_some_and(|process| process.epoch == Some(old.epoch));
+            if lives && !broker.is_stopping && self.has_session(broker) {
+                let text = format!("at {} ms broker {} loses its session", self.now_ms, old.id.0);
+                self.checks.violations.push((Invariant::LivingBrokerKeepsSession, text));
+            }
+            if let Some(failed_at_ms) = broker.failed_at_ms.filter(|_| !old.fenced) {
+                self.checks.slowest_fence_ms =
+                    self.checks.slowest_fence_ms.max(self.now_ms - failed_at_ms);
+            }
+        }
+    }
+
+    fn check_isr_change(&mut self, partition: PartitionView<'_>, is_new: bool) {
+        let isr = partition.isr().to_vec();
+        let leader = partition.leader().map(|leader| leader.0);
+        self.log(format!(
+            "{} replicas {:?} isr {isr:?} leader {leader:?}",
+            name(partition),
+            partition.replicas()
+        ));
+        let mut history = self.checks.partitions.remove(&key_of(partition)).unwrap_or_default();
+        if is_new || self.checks.is_leader_changing_isr {
+            history.last_isr = isr;
+            history.cause = Some(LossCause::LastReplicaToFail);
+        } else if !isr.is_empty() && isr.iter().all(|replica| history.last_isr.contains(replica)) {
+            for left in history.last_isr.iter().filter(|replica| !isr.contains(replica)) {
+                let cause = self.cause_of_departure(*left, partition);
+                if cause.is_none() {
+                    let text = format!(
+                        "at {} ms broker {} leaves {} to {isr:?}",
+                        self.now_ms,
+                        left.0,
+                        name(partition)
+                    );
+                    self.checks.violations.push((Invariant::FailureOrder, text));
+                }
+                history.cause = history.cause.zip(cause).map(|(earlier, cause)| earlier.max(cause));
+            }
+            history.last_isr = isr;
+        }
+        self.checks.partitions.insert(key_of(partition), history);
+    }
+
+    /// Why this broker may leave the ISR to the remaining members. `None` if it would not in Kafka.
+    fn cause_of_departure(
+        &self,
+        left: BrokerId,
+        partition: PartitionView<'_>,
+    ) -> Option<LossCause> {
+        let failed_at_ms =
+            |id: &BrokerId| self.brokers[id.0 as usize].failed_at_ms.unwrap_or(self.now_ms);
+        let others_failed_at_ms = partition.isr().iter().map(failed_at_ms).max()?;
+        let later_by_ms = failed_at_ms(&left) - others_failed_at_ms;
+        let broker = &self.brokers[left.0 as usize];
+        if later_by_ms <= 0 {
+            Some(LossCause::LastReplicaToFail)
+        } else if broker.is_stopping || !partition.replicas().contains(&left) {
+            Some(LossCause::OrderlyDeparture)
+        } else if self.has_session(broker) {
+            None
+        } else if self.elected_at_ms + HEARTBEAT_INTERVAL_MS >= others_failed_at_ms {
+            Some(LossCause::Failover)
+        } else {
+            (later_by_ms <= HEARTBEAT_INTERVAL_MS).then_some(LossCause::WithinHeartbeatInterval)
+        }
+    }
+
+    pub(super) fn check_empty_brokers(&mut self) {
+        for (id, disk) in &self.operator.reported_empty {
+            let replicas = self.image.replica_count(*id);
+            if replicas > 0 && self.brokers[id.0 as usize].disk.id == *disk {
+                let text = format!("at {} ms broker {} has {replicas} replicas", self.now_ms, id.0);
+                self.checks.violations.push((Invariant::EmptyBrokerHoldsNothing, text));
+            }
+        }
+    }
+
+    fn has_session(&self, broker: &Broker) -> bool {
+        self.now_ms - broker.last_heartbeat_ms <= SESSION_TIMEOUT_MS
+    }
+}
+
+fn name(partition: PartitionView<'_>) -> String {
+    format!("{}-{}", partition.topic().name(), partition.index())
+}

@@ -1,0 +1,155 @@
+//! What the controller sees of the connections of brokers. The rules are the real `BrokerConnections`; this file takes
+//! the place of the sockets in `wire/broker_watch.rs`.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use yakt::controller::quorum_controller::ControllerEvent;
+use yakt::ids::{BrokerEpoch, BrokerId};
+use yakt::rules::broker_crash_detection::BrokerConnections;
+use yakt::rules::{BrokerFetch, DisconnectedBroker};
+use yakt::time_and_random::Ticks;
+
+use super::cluster::{BROKERS, Cluster, Defect, Variant};
+
+/// The time from a closed connection to the last probe.
+const PROBE_MS: i64 = 150;
+
+/// How a connection ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Close {
+    Fin,
+    Reset,
+}
+
+/// The connections of the active controller.
+#[derive(Default)]
+pub(super) struct Connections {
+    rules: BrokerConnections,
+    brokers: [OpenConnections; BROKERS],
+    /// Brokers whose listeners are to be probed, in the order of their disconnects.
+    suspects: VecDeque<DisconnectedBroker>,
+}
+
+/// The connections of one process.
+#[derive(Clone, Copy, Default)]
+struct OpenConnections {
+    heartbeat: Option<BrokerEpoch>,
+    idle: Option<BrokerEpoch>,
+    first_fetch: Option<Ticks>,
+}
+
+impl Connections {
+    pub(super) fn next_probe_ms(&self) -> Option<i64> {
+        self.suspects.front().map(|suspect| suspect.at.0 / 1000 + PROBE_MS)
+    }
+}
+
+impl Cluster {
+    pub(super) fn note_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {
+        let (id, now) = (self.brokers[index].id, self.ticks());
+        let registration = self.image.broker(id).filter(|broker| broker.epoch == epoch);
+        let Some(registration) = registration.filter(|_| self.variant != Variant::NoCrashDetection)
+        else {
+            return;
+        };
+        let accepts = self.accepts_connections(index) == Some(true);
+        let Connections { rules, brokers, .. } = &mut self.connections;
+        if brokers[index].heartbeat.replace(epoch).is_none() {
+            rules.open(id, epoch);
+        }
+        rules.note_heartbeat(id, epoch, listener(id).ip(), now);
+        if !registration.fenced && rules.begin_search(id, epoch, now) {
+            rules.set_listeners(id, epoch, accepts.then_some(listener(id)).into_iter().collect());
+            brokers[index].idle = accepts.then_some(epoch).or(brokers[index].idle);
+        }
+    }
+
+    /// The kernel closes the connections of a process. The controller sees nothing if the host is silent.
+    pub(super) fn close_all_connections(&mut self, index: usize) {
+        let (id, now) = (self.brokers[index].id, self.ticks());
+        if self.brokers[index].silent_until_ms <= self.now_ms {
+            if let Some(epoch) = self.connections.brokers[index].idle {
+                self.connections.rules.close_idle(id, epoch, now);
+            }
+            self.close_heartbeat_connection(index, Close::Fin);
+        }
+        self.connections.brokers[index] = OpenConnections::default();
+    }
+
+    pub(super) fn close_heartbeat_connection(&mut self, index: usize, close: Close) {
+        let Some(epoch) = self.connections.brokers[index].heartbeat.take() else { return };
+        let (broker, at) = (self.brokers[index].id, self.ticks());
+        let trusts_resets = self.has_defect(Defect::TrustsResets);
+        if trusts_resets || self.has_defect(Defect::TrustsOldListener) {
+            self.connections.rules.close_idle(broker, epoch, at);
+        }
+        if self.connections.rules.close(broker, epoch, close == Close::Fin || trusts_resets, at) {
+            let suspect = DisconnectedBroker { broker, epoch, at, refuses: false };
+            self.connections.suspects.push_back(suspect);
+            self.step(ControllerEvent::Disconnected(suspect));
+        }
+    }
+
+    pub(super) fn probe_listeners(&mut self) {
+        while self.connections.next_probe_ms().is_some_and(|at_ms| at_ms <= self.now_ms)
+            && let Some(suspect) = self.connections.suspects.pop_front()
+        {
+            let DisconnectedBroker { broker, epoch, at, .. } = suspect;
+            match self.accepts_connections(broker.0 as usize) {
+                Some(true) => self.connections.rules.forget_live_broker(broker, epoch, at),
+                Some(false)
+                    if self.connections.rules.has_ended(broker, epoch, at, self.ticks()) =>
+                {
+                    self.step(ControllerEvent::Disconnected(DisconnectedBroker {
+                        refuses: true,
+                        ..suspect
+                    }));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Every process that reaches the controller gets the new metadata, and sends its next Fetch.
+    pub(super) fn fetch_metadata(&mut self) {
+        let (now, offset) = (self.ticks(), self.image.end_offset());
+        let mut fetches = Vec::new();
+        for index in 0..BROKERS {
+            let id = self.brokers[index].id;
+            let has_fetched =
+                self.controller.is_some() && self.brokers[index].reaches_controller(self.now_ms);
+            let mut epoch = None;
+            if let Some(process) = self.brokers[index].process.as_mut().filter(|_| has_fetched) {
+                let since = *self.connections.brokers[index].first_fetch.get_or_insert(now);
+                if process.image.end_offset() == offset {
+                    continue;
+                }
+                process.image = self.image.clone();
+                epoch = self.connections.rules.epoch_of_fetcher(id, listener(id).ip(), since);
+            }
+            if self.has_defect(Defect::FencesWithoutProof)
+                || has_fetched && self.has_defect(Defect::CreditsFetchesById)
+            {
+                epoch = self.image.broker(id).map(|broker| broker.epoch);
+            }
+            fetches.extend(epoch.map(|epoch| BrokerFetch { broker: id, epoch, offset }));
+        }
+        if !fetches.is_empty() {
+            self.step(ControllerEvent::Fetches(fetches));
+        }
+    }
+
+    /// Whether the listener of a broker accepts or refuses a connection of the controller. `None`: it times out.
+    fn accepts_connections(&self, index: usize) -> Option<bool> {
+        let broker = &self.brokers[index];
+        let is_blocked = broker.resets_until_ms.max(broker.refuses_until_ms) > self.now_ms;
+        let listens = broker.process.as_ref().is_some_and(|process| process.is_serving);
+        (broker.silent_until_ms <= self.now_ms).then_some(listens && !is_blocked)
+    }
+}
+
+/// No socket is opened for this address.
+fn listener(broker: BrokerId) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1 + broker.0 as u8], 9092))
+}

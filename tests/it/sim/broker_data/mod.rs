@@ -1,0 +1,127 @@
+//! Simulates what brokers store, under several faults at once, and counts the acknowledged records that are lost.
+//!
+//! The controller is the real `QuorumController` with the real rules for crashes, moves and restores. Its proposals
+//! commit at once. The brokers are models with partition logs. Unlike the simulation of the quorum, this one keeps
+//! Kafka's times, because the order of fences depends on them.
+//!
+//! | file | what it is |
+//! |---|---|
+//! | `schedule` | the faults, and sequences of them |
+//! | `cluster` | the controller, the time, and the effect of each fault |
+//! | `broker` | a broker's host, disk and process: registration, heartbeats, shutdown |
+//! | `connections` | what the controller sees of connections, as `wire/broker_watch.rs` reports it |
+//! | `replication` | partition logs: appends, truncation, acknowledgements, ISR expansion |
+//! | `operator` | a decommission, and the deletion and restore of a topic |
+//! | `checks` | the invariants, and the causes for which Kafka loses records too |
+
+mod broker;
+mod checks;
+mod cluster;
+mod connections;
+mod operator;
+mod replication;
+mod schedule;
+
+use std::collections::BTreeMap;
+
+use checks::{Invariant, LossCause};
+use cluster::{Cluster, Defect, Variant};
+use schedule::{Fault, Schedule};
+
+/// Seeded schedules of the ordinary tests.
+const SEEDED_SCHEDULES: u64 = 250;
+
+/// The result of schedules that ran with and without crash detection.
+#[derive(Debug, Default)]
+struct Comparison {
+    schedules: usize,
+    acknowledged: usize,
+    early_fences: u64,
+    /// Schedules that lose more records of a partition with crash detection, by cause.
+    more_with_detection: BTreeMap<LossCause, usize>,
+    /// The same without it.
+    more_without_detection: BTreeMap<LossCause, usize>,
+}
+
+/// Runs each schedule with and without crash detection, and panics if an invariant is violated.
+#[expect(clippy::print_stdout, reason = "scripts/sim shows the comparison")]
+fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
+    let mut comparison = Comparison::default();
+    for schedule in schedules {
+        let [with, without] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
+            let cluster = Cluster::run(&schedule, variant);
+            let violation = cluster.checks.violations.first();
+            assert!(
+                violation.is_none(),
+                "{violation:?}\n{variant:?}, {schedule:?}\n{}\nreplay: scripts/sim --broker-data --seed {}",
+                cluster.history(),
+                schedule.round,
+            );
+            cluster.checks
+        });
+        comparison.schedules += 1;
+        comparison.acknowledged += with.acknowledged();
+        comparison.early_fences += with.early_fences;
+        for cause in with.losses_beyond(&without) {
+            *comparison.more_with_detection.entry(cause).or_default() += 1;
+        }
+        for cause in without.losses_beyond(&with) {
+            *comparison.more_without_detection.entry(cause).or_default() += 1;
+        }
+    }
+    println!("{comparison:#?}");
+    assert!(comparison.acknowledged > 0 && comparison.early_fences > 0, "{comparison:?}");
+    comparison
+}
+
+/// Each round has other durations of faults and other phases of heartbeats. `scripts/sim` names its own.
+fn rounds() -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let first = number("YAKT_SIM_SEED").unwrap_or(0);
+    first..first + number("YAKT_SIM_SEEDS").unwrap_or(1)
+}
+
+#[test]
+fn two_faults_violate_no_invariant() {
+    let comparison = compare(rounds().flat_map(Schedule::pairs));
+    // Writes resume earlier with crash detection, so a second fault can destroy records that Kafka has not accepted yet.
+    // No loss may come from the order of fences.
+    let mut causes = comparison.more_with_detection.keys();
+    assert!(causes.all(|cause| *cause <= LossCause::LastReplicaToFail), "{comparison:?}");
+}
+
+#[test]
+fn up_to_five_faults_violate_no_invariant() {
+    let seeded = |round| (0..SEEDED_SCHEDULES).map(move |index| Schedule::seeded(round, index));
+    compare(rounds().flat_map(seeded));
+}
+
+#[test]
+fn a_single_crash_is_fenced_within_half_a_second() {
+    for round in 0..8 {
+        let schedule = Schedule::single(round, Fault::Crash);
+        let checks = Cluster::run(&schedule, Variant::Product).checks;
+        assert_eq!(checks.early_fences, 1, "{schedule:?}");
+        assert!(checks.slowest_fence_ms <= 500, "{} ms, {schedule:?}", checks.slowest_fence_ms);
+    }
+}
+
+#[test]
+fn the_invariants_find_each_defect() {
+    let expected = [
+        (Defect::FencesWithoutProof, Fault::HostReplaced, Invariant::RecordsSurvive),
+        (Defect::CreditsFetchesById, Fault::HostReplaced, Invariant::FailureOrder),
+        (Defect::TrustsResets, Fault::Firewall, Invariant::LivingBrokerKeepsSession),
+        (Defect::TrustsOldListener, Fault::LaterFirewallRule, Invariant::LivingBrokerKeepsSession),
+        (Defect::ForgetsDecommission, Fault::Decommission, Invariant::EmptyBrokerHoldsNothing),
+    ];
+    for (defect, first, invariant) in expected {
+        let schedules = (0..4).flat_map(Schedule::pairs);
+        let is_found =
+            schedules.filter(|schedule| schedule.events[0].fault == first).any(|schedule| {
+                let checks = Cluster::run(&schedule, Variant::Defective(defect)).checks;
+                checks.violations.iter().any(|(violated, _)| *violated == invariant)
+            });
+        assert!(is_found, "{defect:?} does not violate {invariant:?}");
+    }
+}

@@ -1,0 +1,167 @@
+//! What an operator does: a decommission, and the deletion and restore of a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use yakt::api::erase;
+use yakt::api::yakt_only::{
+    MovesAction, MovesRequest, RestoreTopic, RestoredPartition, YaktRequest,
+};
+use yakt::controller::read_context::view;
+use yakt::feed::PublishedState;
+use yakt::ids::{BrokerId, Uuid};
+use yakt::image::Image;
+use yakt::rules::Caller;
+use yakt::rules::moves::MoveContext;
+use yakt::rules::moves::intent::MoveIntent;
+use yakt::rules::moves::report::MoveState;
+use yakt::rules::moves::scheduler::MoveScheduler;
+
+use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
+use super::replication::key_of;
+use crate::requests;
+
+/// The topic that is deleted and restored.
+const RESTORED: (&str, &str, &[&[i32]]) = TOPICS[1];
+/// Brokers start this long after a restore.
+const START_DELAY_MS: i64 = 1_000;
+
+#[derive(Default)]
+pub(super) struct Operator {
+    /// The broker to decommission. Only one can go, because a topic has three replicas.
+    leaving: Option<BrokerId>,
+    is_decommission_stored: bool,
+    scheduler: MoveScheduler,
+    /// The brokers that were reported as empty, each with its disk at that time.
+    pub(super) reported_empty: BTreeMap<BrokerId, Uuid>,
+    /// When to restore the topic.
+    restore_at_ms: Option<i64>,
+    /// The metadata before the deletion.
+    backup: Option<Image>,
+}
+
+impl Operator {
+    pub(super) fn decommission(&mut self, broker: usize) {
+        self.leaving.get_or_insert(BrokerId(broker as i32));
+    }
+
+    pub(super) fn delete_and_restore(&mut self, restore_at_ms: i64) {
+        self.restore_at_ms = Some(restore_at_ms);
+    }
+
+    /// A new controller plans again.
+    pub(super) fn forget_plan(&mut self) {
+        self.scheduler = MoveScheduler::default();
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.restore_at_ms.is_none()
+            && self.leaving.is_none_or(|broker| self.reported_empty.contains_key(&broker))
+    }
+}
+
+impl Cluster {
+    /// Continues the operations. A request that fails is repeated in the next round.
+    pub(super) fn run_operator(&mut self) {
+        if self.controller.is_none() {
+            return;
+        }
+        if let Some(broker) = self.operator.leaving {
+            self.run_decommission(broker);
+        }
+        let Some(restore_at_ms) = self.operator.restore_at_ms else { return };
+        if self.operator.backup.is_none() {
+            self.operator.backup = Some(self.image.clone());
+            self.send(erase(requests::delete_topic(RESTORED.0)), 6);
+        } else if self
+            .brokers
+            .iter()
+            .all(|broker| broker.silent_until_ms.max(restore_at_ms) <= self.now_ms)
+        {
+            self.restore();
+        }
+    }
+
+    fn run_decommission(&mut self, broker: BrokerId) {
+        let brokers = vec![broker.0];
+        if !self.operator.is_decommission_stored {
+            let action = MovesAction::Decommission {
+                brokers,
+                to: None,
+                allows_fewer_racks: false,
+                is_forced: true,
+            };
+            self.operator.is_decommission_stored = self.request_moves(action);
+        } else if self.has_defect(Defect::ForgetsDecommission)
+            && self.operator.reported_empty.contains_key(&broker)
+            && self.image.broker(broker).is_some_and(|registration| registration.fenced)
+        {
+            self.request_moves(MovesAction::CancelDecommission(brokers));
+        }
+        let published = PublishedState { image: self.image.clone(), ..PublishedState::default() };
+        let (caller, intent) = (Caller::internal(), MoveIntent::of(&self.image));
+        let view = view(&published, &self.settings, &caller, 0);
+        let context =
+            MoveContext { view, intent: &intent, sizes: &Default::default(), now: self.now_ms };
+        let (round, report) = self.operator.scheduler.next_round(&context);
+        for empty in report.brokers.iter().filter(|it| it.decommission == Some(MoveState::Empty)) {
+            self.operator
+                .reported_empty
+                .insert(BrokerId(empty.id), self.brokers[empty.id as usize].disk.id);
+        }
+        self.check_empty_brokers();
+        self.send(Box::new(round), 0);
+    }
+
+    fn request_moves(&mut self, action: MovesAction) -> bool {
+        let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+        self.send(Box::new(YaktRequest::Moves(request)), 0).is_some()
+    }
+
+    /// A new topic must get no replica on a broker that was reported as empty.
+    pub(super) fn create_topic_after_decommission(&mut self) {
+        if self.operator.leaving.is_some() {
+            self.send(erase(requests::create_topic("later", BROKERS as i32, 2)), 7);
+            assert!(
+                self.image.topic_by_name("later").is_some() || !self.checks.violations.is_empty()
+            );
+        }
+    }
+
+    /// Kills all brokers, and restores the topic on those that have the newest records of each partition.
+    fn restore(&mut self) {
+        let Some(backup) = self.operator.backup.take() else { return };
+        (0..BROKERS).for_each(|broker| self.kill(broker, self.now_ms + START_DELAY_MS));
+        // The topic returns to the brokers that have its records. A decommission then empties its broker again.
+        self.operator.reported_empty.clear();
+        let topic = backup.topic_by_name(RESTORED.0).expect("the backup has the topic");
+        let partitions = topic.partitions().map(|partition| {
+            let log_end = |replica: &i32| {
+                let log = self.brokers[*replica as usize].disk.logs.get(&key_of(partition));
+                log.and_then(|log| Some((log.last()?.0, log.len())))
+            };
+            let replicas: Vec<i32> = partition.replicas().iter().map(|replica| replica.0).collect();
+            let newest = replicas.iter().map(log_end).max().flatten();
+            let holders: BTreeSet<i32> =
+                replicas.iter().copied().filter(|it| log_end(it) == newest).collect();
+            RestoredPartition {
+                index: partition.index(),
+                replicas,
+                holders: holders.into_iter().collect(),
+                leader_epoch: partition.leader_epoch(),
+                partition_epoch: partition.partition_epoch(),
+            }
+        });
+        let request = RestoreTopic {
+            name: RESTORED.0.to_owned(),
+            topic_id: topic.id(),
+            configs: BTreeMap::from([("min.insync.replicas".to_owned(), RESTORED.1.to_owned())]),
+            partitions: partitions.collect(),
+        };
+        assert!(
+            self.send(Box::new(YaktRequest::RestoreTopic(request)), 0).is_some(),
+            "{}",
+            self.history()
+        );
+        self.operator.restore_at_ms = None;
+    }
+}

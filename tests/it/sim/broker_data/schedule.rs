@@ -1,0 +1,141 @@
+//! The faults, and sequences of them.
+
+use yakt::time_and_random::RandomSource;
+
+use super::cluster::{BROKERS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
+
+/// By this time the controller watches the connections of all brokers.
+const FIRST_FAULT_MS: i64 = 4_500;
+/// The gaps between two faults: at once, before a crash is confirmed, within a heartbeat interval, within a session,
+/// just after a session, and two sessions.
+const GAPS_MS: [i64; 6] = [0, 100, 1_000, 4_000, SESSION_TIMEOUT_MS + 500, 2 * SESSION_TIMEOUT_MS];
+/// A fault ends well within a session, at about its end, or well after it.
+const DURATIONS_MS: [i64; 3] = [3_000, 8_000, 15_000];
+/// Most faults of a seeded schedule.
+const FAULTS_MAX: usize = 5;
+
+/// What happens to a broker. Each fault ends after its duration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// `kill -9`. The page cache survives.
+    Crash,
+    /// `kill -9`, and the next process has an empty disk.
+    NewDisk,
+    /// The host falls silent, and starts again without its unflushed data.
+    PowerLoss,
+    /// The host falls silent, and one with an empty disk takes its address.
+    HostReplaced,
+    /// The host drops all packets. Its process lives.
+    NetworkLoss,
+    /// SIGSTOP.
+    Pause,
+    /// The host answers all packets of the controller with resets.
+    Firewall,
+    /// The host refuses new connections of the controller, and the broker closes its heartbeat connection once.
+    LaterFirewallRule,
+    /// A controlled shutdown.
+    Restart,
+    /// The broker is decommissioned.
+    Decommission,
+    /// Another controller becomes active.
+    Failover,
+    /// A topic is deleted, and restored from the disks of the brokers.
+    Restore,
+}
+
+impl Fault {
+    const ALL: [Self; 12] = [
+        Self::Crash,
+        Self::NewDisk,
+        Self::PowerLoss,
+        Self::HostReplaced,
+        Self::NetworkLoss,
+        Self::Pause,
+        Self::Firewall,
+        Self::LaterFirewallRule,
+        Self::Restart,
+        Self::Decommission,
+        Self::Failover,
+        Self::Restore,
+    ];
+
+    fn concerns_one_broker(self) -> bool {
+        !matches!(self, Self::Failover | Self::Restore)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FaultEvent {
+    pub(super) at_ms: i64,
+    pub(super) fault: Fault,
+    /// The index of the broker, which is its id.
+    pub(super) broker: usize,
+    pub(super) duration_ms: i64,
+}
+
+/// Everything that determines a run.
+#[derive(Clone, Debug)]
+pub(super) struct Schedule {
+    pub(super) round: u64,
+    pub(super) events: Vec<FaultEvent>,
+    pub(super) has_elr: bool,
+    /// When each broker sends its second heartbeat.
+    pub(super) heartbeat_phases_ms: [i64; BROKERS],
+}
+
+impl Schedule {
+    /// All sequences of two faults at all gaps. The second one hits the same broker or another one. The assignments of
+    /// the partitions give these two brokers every role.
+    pub(super) fn pairs(round: u64) -> impl Iterator<Item = Self> {
+        let random = RandomSource::seeded(round);
+        let mut schedules = Vec::new();
+        for (first, second) in
+            Fault::ALL.into_iter().flat_map(|it| Fault::ALL.map(|next| (it, next)))
+        {
+            let brokers =
+                if first.concerns_one_broker() && second.concerns_one_broker() { 2 } else { 1 };
+            for (broker, gap_ms) in (0..brokers).flat_map(|broker| GAPS_MS.map(|gap| (broker, gap)))
+            {
+                schedules.push(Self::new(
+                    round,
+                    &random,
+                    &[(0, first, 0), (gap_ms, second, broker)],
+                ));
+            }
+        }
+        schedules.into_iter()
+    }
+
+    /// Three to five faults of any broker.
+    pub(super) fn seeded(round: u64, index: u64) -> Self {
+        let random = RandomSource::seeded(round << 32 | index);
+        let fault = |_| {
+            let gap_ms_max = GAPS_MS[random.below(GAPS_MS.len())];
+            let gap_ms = random.below(gap_ms_max as usize + 1) as i64;
+            (gap_ms, Fault::ALL[random.below(Fault::ALL.len())], random.below(BROKERS))
+        };
+        let faults: Vec<_> = (0..3 + random.below(FAULTS_MAX - 2)).map(fault).collect();
+        Self::new(round, &random, &faults)
+    }
+
+    pub(super) fn single(round: u64, fault: Fault) -> Self {
+        Self::new(round, &RandomSource::seeded(round), &[(0, fault, 0)])
+    }
+
+    /// `faults`: the gap before each fault, the fault, and its broker.
+    fn new(round: u64, random: &RandomSource, faults: &[(i64, Fault, usize)]) -> Self {
+        let mut at_ms = FIRST_FAULT_MS;
+        let event = |&(gap_ms, fault, broker): &(i64, Fault, usize)| {
+            at_ms += gap_ms;
+            let duration_ms = DURATIONS_MS[random.below(DURATIONS_MS.len())];
+            FaultEvent { at_ms, fault, broker, duration_ms }
+        };
+        let phase = |_| 1 + random.below(HEARTBEAT_INTERVAL_MS as usize) as i64;
+        Self {
+            round,
+            events: faults.iter().map(event).collect(),
+            has_elr: random.below(3) != 0,
+            heartbeat_phases_ms: std::array::from_fn(phase),
+        }
+    }
+}
