@@ -16,6 +16,7 @@ use yakt::rules::moves::intent::MoveIntent;
 use yakt::rules::moves::report::MoveState;
 use yakt::rules::moves::scheduler::MoveScheduler;
 
+use super::broker::Broker;
 use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
 use super::replication::key_of;
 use crate::requests;
@@ -72,13 +73,16 @@ impl Cluster {
         if self.operator.backup.is_none() {
             self.operator.backup = Some(self.image.clone());
             self.send(erase(requests::delete_topic(RESTORED.0)), 6);
-        } else if self
-            .brokers
-            .iter()
-            .all(|broker| broker.silent_until_ms.max(restore_at_ms) <= self.now_ms)
+        } else if restore_at_ms <= self.now_ms
+            && self.brokers.iter().all(|broker| self.can_restore_to(broker))
         {
             self.restore();
         }
+    }
+
+    /// The operator waits for silent hosts, and for a decommissioned broker to register again.
+    fn can_restore_to(&self, broker: &Broker) -> bool {
+        broker.silent_until_ms <= self.now_ms && self.image.broker(broker.id).is_some()
     }
 
     fn run_decommission(&mut self, broker: BrokerId) {
