@@ -3,8 +3,7 @@
 //! (`ClusterControlManager.unregisterController`, 4.4.0).
 //!
 //! A running controller notices and registers again. So an operator first removes the voter, then stops the
-//! controller, and then unregisters it. A voter is refused, because no feature level could be changed without its
-//! registration (KAFKA-20865; 4.4.0 accepts it).
+//! controller, and then unregisters it.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -88,12 +87,6 @@ impl WriteRequest for UnregisterControllerRequest {
                 format!("Controller ID {} is not currently registered.", id.0),
             ));
         }
-        if ctx.quorum.is_voter(id) {
-            return Err(refusal::invalid_request(format!(
-                "Controller {} is a voter. Remove it first with kafka-metadata-quorum remove-controller.",
-                id.0
-            )));
-        }
         let record = UnregisterControllerRecord { controller_id: id };
         Ok(Decision::write(vec![record.into()], UnregisterBrokerResponse::default()))
     }
@@ -110,7 +103,6 @@ mod tests {
     use bytes::{Bytes, BytesMut};
 
     use super::*;
-    use crate::ids::Voter;
     use crate::records::RegisterControllerRecord;
     use crate::rules::test_cluster::TestCluster;
 
@@ -136,11 +128,6 @@ mod tests {
                 check(&mut fixture, 3001, 35, "MetadataVersion is too old");
                 continue;
             }
-            let voters = fixture.quorum.voters.clone();
-            let second = Voter { id: BrokerId(3001), ..voters[0].clone() };
-            fixture.quorum.voters = vec![voters[0].clone(), second].into();
-            check(&mut fixture, 3001, 42, "Controller 3001 is a voter");
-            fixture.quorum.voters = voters;
             check(&mut fixture, 3001, 0, "");
             assert!(fixture.image.controller(BrokerId(3001)).is_none());
             check(&mut fixture, 3001, 136, "Controller ID 3001 is not currently registered.");
