@@ -19,7 +19,7 @@ use crate::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
 use crate::image::{BrokerRegistration, Image};
 use crate::time_and_random::Ticks;
 
-/// The time of the last heartbeat of a session that ends now.
+/// The last contact of a broker that has sent no heartbeat.
 const LONG_AGO: Ticks = Ticks(i64::MIN);
 
 /// No log is this long. Brokers that do not read the log report such an offset.
@@ -55,6 +55,8 @@ struct BrokerSession {
     epoch: BrokerEpoch,
     /// Its newest heartbeat, on the clock that excludes pauses of the controller.
     contact: Option<Ticks>,
+    /// The same, also after the session is over.
+    last_contact: Ticks,
     metadata_offset: Offset,
     /// The offset of its newest Fetch that was reported. Fetches are reported only after a crash.
     fetch_offset: Offset,
@@ -197,13 +199,13 @@ impl LeaderSoftState {
     }
 
     /// The soft state after a resync. As [`begin`](Self::begin), but the times of the heartbeats remain. The
-    /// session of a broker whose fencing had begun expires at once.
+    /// session of a broker whose fencing had begun expires again, in the same order.
     pub fn resync(&self, image: &Image, now: Ticks) -> Self {
         let mut live = Self { away: self.away, ..Self::begin(image, Ticks(now.0 - self.away)) };
         for (broker, session) in &self.brokers {
             let begun = live.brokers.get(broker).filter(|begun| begun.epoch == session.epoch);
             if begun.is_some_and(|begun| begun.contact.is_some()) {
-                live.set_contact(*broker, Some(session.contact.unwrap_or(LONG_AGO)));
+                live.set_contact(*broker, Some(session.last_contact));
                 live.edit(*broker, |begun| begun.has_crashed = session.has_crashed);
                 if let Some(offset) = self.crash_offsets.get(broker) {
                     live.set_crash_offset(*broker, *offset);
@@ -461,6 +463,7 @@ impl LeaderSoftState {
         }
         self.crash_offsets.remove(&broker);
         if let Some(new) = contact {
+            session.last_contact = new;
             self.contacts.insert((new, broker));
         }
     }
@@ -477,6 +480,7 @@ impl BrokerSession {
         Self {
             epoch,
             contact: None,
+            last_contact: LONG_AGO,
             metadata_offset: -1,
             fetch_offset: 0,
             shutdown_offset: None,
@@ -637,6 +641,18 @@ mod tests {
         live.apply(SoftStateChange::Fenced { broker: B });
         assert_eq!(live.shutdown_offset(B), None);
         assert_eq!(live.lowest_active_offset(|_| false), Offset::MAX);
+    }
+
+    #[test]
+    fn fences_that_were_not_committed_are_repeated_in_the_same_order() {
+        let fixture = crate::rules::test_cluster::TestCluster::new().brokers(2);
+        let epoch = |id| fixture.image.broker(id).expect("the fixture has it").epoch;
+        let mut live = LeaderSoftState::begin(&fixture.image, ms(0));
+        live.touch(A, epoch(A), ms(3_000));
+        live.apply(SoftStateChange::SessionOver { broker: B });
+        live.apply(SoftStateChange::SessionOver { broker: A });
+        let live = live.resync(&fixture.image, ms(12_001));
+        assert_eq!(live.expired(ms(12_001), TIMEOUT_MS), Some((B, epoch(B))));
     }
 
     /// After a failover every unfenced broker has a full session, and fenced ones have none.
