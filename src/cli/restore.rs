@@ -45,7 +45,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, requires = "from")]
     configs: bool,
     /// Restore deleted and changed SCRAM credentials and quotas.
-    #[arg(long, conflicts_with = "topic")]
+    #[arg(long, requires = "from")]
     users: bool,
     /// Restore topics without records, even if brokers may still have some.
     #[arg(long)]

@@ -169,7 +169,8 @@ fn a_named_topic_limits_the_configurations_and_acls_that_are_restored() {
     assert_eq!(topic(&node, "other")["config"]["retention.ms"], "9");
     let acls = node.get("/v1/acls");
     assert!(acls.contains("\"kept\"") && !acls.contains("\"other\""), "{acls}");
-    assert!(!run(&[&restore[..], &["--users"]].concat()).status.success());
+    assert!(run(&[&restore[..], &["--users"]].concat()).status.success());
+    assert_eq!(topic(&node, "other")["config"]["retention.ms"], "9");
     node.stop();
 }
 

@@ -167,7 +167,7 @@ impl RestorePlan {
         if wanted.configs {
             plan.add_configs(then, &configs, now, wanted);
         }
-        if wanted.users && wanted.covers(None) {
+        if wanted.users {
             plan.add_users(then, now);
         }
         Ok(plan)
