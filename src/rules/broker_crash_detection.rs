@@ -3,19 +3,20 @@
 //! The kernel closes all connections and listeners of a process that ends, however it ends. It closes a connection
 //! with FIN unless there is unread data. A firewall that rejects sends resets, and never FIN. So a process has ended if
 //!
-//! 1. it has closed its last heartbeat connection with FIN,
+//! 1. its last heartbeat connection is closed or reset,
 //! 2. at the same time it has closed, with FIN, an idle connection that this controller keeps to its listener, and
 //! 3. its listeners then refuse connections.
 //!
-//! The second shows that the listener was reachable until then. A paused process, a lost network and a host without
-//! power close nothing. These cases wait for `broker.session.timeout.ms`:
+//! A firewall can cause the first and the third, but not the second. The heartbeat connection of an ending process is
+//! reset if a response has just arrived; the idle one never has data. A paused process, a lost network and a host
+//! without power close nothing. These cases wait for `broker.session.timeout.ms`:
 //!
 //! | case | recognized by |
 //! |---|---|
-//! | this controller closed the connection, or it was reset | [`close`](BrokerConnections::close) |
+//! | this controller closed the connection | [`close`](BrokerConnections::close) |
 //! | the broker has connected again, or accepts connections | [`forget_live_broker`](BrokerConnections::forget_live_broker) |
 //! | a firewall or NAT refuses all connections to the broker | its listeners have not accepted one lately |
-//! | the broker gives up a heartbeat, and a firewall refuses new connections | the idle connection stays open |
+//! | a firewall resets the heartbeat connection, or refuses new connections | the idle connection is not closed with FIN |
 //! | the heartbeats come from a proxy | no listener of the broker has that address |
 //! | one address stands for several brokers | they have the same listener |
 //! | the broker closes one of its listeners | another one accepts connections |
@@ -127,7 +128,7 @@ impl BrokerConnections {
         }
     }
 
-    /// Notes the end of a connection. Returns whether the broker has no other one and closed this one with FIN.
+    /// Notes the end of a connection. Returns whether the broker has no other one and closed this one itself.
     pub fn close(
         &mut self,
         broker: BrokerId,

@@ -63,8 +63,6 @@ pub struct HeartbeatConnection {
     broker: BrokerId,
     epoch: BrokerEpoch,
     closed_by_broker: bool,
-    /// A firewall may have sent the reset.
-    is_reset: bool,
 }
 
 impl BrokerWatch {
@@ -93,13 +91,8 @@ impl BrokerWatch {
         if !connection.as_ref().is_some_and(is_known) {
             lock(&self.connections).open(broker, epoch);
             let watch = Arc::clone(self);
-            *connection = Some(HeartbeatConnection {
-                watch,
-                broker,
-                epoch,
-                closed_by_broker: false,
-                is_reset: false,
-            });
+            *connection =
+                Some(HeartbeatConnection { watch, broker, epoch, closed_by_broker: false });
         }
         let now = self.context.clock.ticks();
         lock(&self.connections).note_heartbeat(broker, epoch, from, now);
@@ -201,18 +194,13 @@ impl HeartbeatConnection {
     pub fn set_close_reason(&mut self, why: CloseReason) {
         self.closed_by_broker = why == CloseReason::ByClient;
     }
-
-    /// Notes that the connection ends with a reset, and not with FIN.
-    pub(super) fn note_reset(&mut self) {
-        self.is_reset = true;
-    }
 }
 
 impl Drop for HeartbeatConnection {
     fn drop(&mut self) {
-        let Self { watch, broker, epoch, closed_by_broker, is_reset } = self;
+        let Self { watch, broker, epoch, closed_by_broker } = self;
         let now = watch.context.clock.ticks();
-        if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker && !*is_reset, now) {
+        if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker, now) {
             tokio::spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));
         }
     }

@@ -296,7 +296,7 @@ impl ConnectionTask {
                     taken = sent.saturating_add(taken);
                 }
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
-                    return Err(self.closed_by_client(&error));
+                    return Err(CloseReason::ByClient);
                 }
                 Poll::Ready(_) => return Err(CloseReason::Io),
                 Poll::Pending => return Ok(taken),
@@ -343,7 +343,7 @@ impl ConnectionTask {
                 }
                 // A port check closes the connection without sending anything.
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
-                    Err(self.closed_by_client(&error))
+                    Err(CloseReason::ByClient)
                 }
                 Poll::Ready(Err(error)) if self.stream.is_handshaking() => {
                     self.dispatcher.rejections.log_failed_authentication(
@@ -356,16 +356,6 @@ impl ConnectionTask {
                 Poll::Pending => Ok(false),
             }
         })
-    }
-
-    /// The reason for an error that [`is_closed_by_client`]. TLS reports a FIN without its close_notify as an error.
-    fn closed_by_client(&mut self, error: &io::Error) -> CloseReason {
-        if let Some(heartbeats) = &mut self.session.heartbeats
-            && error.kind() != io::ErrorKind::UnexpectedEof
-        {
-            heartbeats.note_reset();
-        }
-        CloseReason::ByClient
     }
 }
 

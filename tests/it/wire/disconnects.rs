@@ -123,17 +123,20 @@ async fn a_living_broker_is_not_reported_as_ended() {
     assert_eq!(told(&server, 3).await[1..], [(2, false), (2, true)]);
 }
 
-/// A firewall that rejects resets established connections and refuses new ones.
+/// A firewall that rejects resets established connections and refuses new ones. A process that ends with an unread
+/// response resets only its heartbeat connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reset_is_not_taken_for_the_end_of_a_process() {
-    for resets_heartbeats in [true, false] {
+async fn only_fin_on_the_idle_connection_shows_the_end_of_a_process() {
+    for is_firewall in [true, false] {
         let mut broker = Broker::listening(1).await;
         let server = controller(Settings::default(), &[&broker]).await;
         let client = broker.connect(&server).await;
-        let reset = if resets_heartbeats { &client.stream } else { broker.idle.as_ref().unwrap() };
-        reset.set_zero_linger().unwrap();
+        client.stream.set_zero_linger().unwrap();
+        if is_firewall {
+            broker.idle.as_ref().unwrap().set_zero_linger().unwrap();
+        }
         drop((client, broker));
-        let expected: &[_] = if resets_heartbeats { &[] } else { &[(1, false)] };
+        let expected: &[_] = if is_firewall { &[(1, false)] } else { &[(1, false), (1, true)] };
         assert_eq!(told(&server, expected.len()).await, expected);
     }
 }

@@ -11,7 +11,6 @@ use yakt::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
 use yakt::image::Image;
 
 use super::cluster::{BROKERS, CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
-use super::connections::Close;
 use super::replication::{PartitionKey, PartitionLog};
 use crate::requests;
 
@@ -148,7 +147,7 @@ impl Cluster {
     /// The broker closes its heartbeat connection, as after a request timeout, and connects again.
     pub(super) fn give_up_heartbeat(&mut self, index: usize) {
         if self.brokers[index].running(self.now_ms).is_some() {
-            self.close_heartbeat_connection(index, Close::Fin);
+            self.close_heartbeat_connection(index);
             self.brokers[index].next_request_ms = self.now_ms + RETRY_MS;
         }
     }
@@ -168,7 +167,7 @@ impl Cluster {
         }
         if broker.resets_until_ms > self.now_ms {
             broker.failed_at_ms.get_or_insert(self.now_ms);
-            return self.close_heartbeat_connection(index, Close::Reset);
+            return self.close_heartbeat_connection(index);
         }
         let epoch = broker.process.as_ref().and_then(|process| process.epoch);
         if let Some(epoch) = epoch.or_else(|| self.register(index)) {

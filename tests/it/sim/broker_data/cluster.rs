@@ -62,10 +62,8 @@ pub(super) enum Defect {
     FencesWithoutProof,
     /// The Fetch of a new process counts for the registered one.
     CreditsFetchesById,
-    /// A reset counts as the end of the process.
-    TrustsResets,
-    /// A listener that has once accepted a connection counts as reachable.
-    TrustsOldListener,
+    /// A lost heartbeat connection and refused probes count as the end of the process, without the idle connection.
+    TrustsRefusals,
     /// The decommission of an empty broker ends as soon as it is fenced.
     ForgetsDecommission,
 }

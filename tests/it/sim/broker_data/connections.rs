@@ -15,13 +15,6 @@ use super::cluster::{BROKERS, Cluster, Defect, Variant};
 /// The time from a closed connection to the last probe.
 const PROBE_MS: i64 = 150;
 
-/// How a connection ends.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Close {
-    Fin,
-    Reset,
-}
-
 /// The connections of the active controller.
 #[derive(Default)]
 pub(super) struct Connections {
@@ -72,19 +65,19 @@ impl Cluster {
             if let Some(epoch) = self.connections.brokers[index].idle {
                 self.connections.rules.close_idle(id, epoch, now);
             }
-            self.close_heartbeat_connection(index, Close::Fin);
+            self.close_heartbeat_connection(index);
         }
         self.connections.brokers[index] = OpenConnections::default();
     }
 
-    pub(super) fn close_heartbeat_connection(&mut self, index: usize, close: Close) {
+    /// With FIN or with a reset: the controller does not distinguish them.
+    pub(super) fn close_heartbeat_connection(&mut self, index: usize) {
         let Some(epoch) = self.connections.brokers[index].heartbeat.take() else { return };
         let (broker, at) = (self.brokers[index].id, self.ticks());
-        let trusts_resets = self.has_defect(Defect::TrustsResets);
-        if trusts_resets || self.has_defect(Defect::TrustsOldListener) {
+        if self.has_defect(Defect::TrustsRefusals) {
             self.connections.rules.close_idle(broker, epoch, at);
         }
-        if self.connections.rules.close(broker, epoch, close == Close::Fin || trusts_resets, at) {
+        if self.connections.rules.close(broker, epoch, true, at) {
             let suspect = DisconnectedBroker { broker, epoch, at, refuses: false };
             self.connections.suspects.push_back(suspect);
             self.step(ControllerEvent::Disconnected(suspect));

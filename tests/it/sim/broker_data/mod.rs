@@ -111,8 +111,8 @@ fn the_invariants_find_each_defect() {
     let expected = [
         (Defect::FencesWithoutProof, Fault::HostReplaced, Invariant::RecordsSurvive),
         (Defect::CreditsFetchesById, Fault::HostReplaced, Invariant::FailureOrder),
-        (Defect::TrustsResets, Fault::Firewall, Invariant::LivingBrokerKeepsSession),
-        (Defect::TrustsOldListener, Fault::LaterFirewallRule, Invariant::LivingBrokerKeepsSession),
+        (Defect::TrustsRefusals, Fault::Firewall, Invariant::LivingBrokerKeepsSession),
+        (Defect::TrustsRefusals, Fault::LaterFirewallRule, Invariant::LivingBrokerKeepsSession),
         (Defect::ForgetsDecommission, Fault::Decommission, Invariant::EmptyBrokerHoldsNothing),
     ];
     for (defect, first, invariant) in expected {
