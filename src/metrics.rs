@@ -21,6 +21,12 @@ const REFUSED_MS_MIN: i64 = 15_000;
 /// A broker that has not tried to register for longer than this has given up.
 const REFUSED_MS_MAX: i64 = 60_000;
 
+/// Most counters of violated rules: more than a topic policy has rules. Beyond it, all begin again at 0.
+const POLICY_COUNTERS_MAX: usize = 5_000;
+
+/// The violations of topic policies, by rule and mode.
+pub type PolicyViolationCounts = BTreeMap<(Arc<str>, &'static str), u64>;
+
 /// The refused registrations of a broker.
 #[derive(Debug)]
 struct RefusedRegistration {
@@ -35,6 +41,7 @@ pub struct Metrics {
     apis: Apis,
     heartbeats: Mutex<BTreeMap<BrokerId, Ticks>>,
     refused_brokers: Mutex<BTreeMap<BrokerId, RefusedRegistration>>,
+    policy_violations: Mutex<PolicyViolationCounts>,
 
     /// Kafka connections accepted.
     pub connections_accepted: Counter,
@@ -172,6 +179,18 @@ impl Metrics {
             now.ms_since(it.first) >= REFUSED_MS_MIN && now.ms_since(it.last) <= REFUSED_MS_MAX
         });
         lasting.map(|(broker, it)| (*broker, it.reason.clone())).collect()
+    }
+    /// Counts violations of a rule for topics.
+    pub fn add_policy_violations(&self, rule: &Arc<str>, mode: &'static str, count: u64) {
+        let mut counts = lock(&self.policy_violations);
+        if counts.len() >= POLICY_COUNTERS_MAX {
+            counts.clear();
+        }
+        *counts.entry((Arc::clone(rule), mode)).or_default() += count;
+    }
+    /// The violations of rules for topics.
+    pub fn policy_violations(&self) -> PolicyViolationCounts {
+        lock(&self.policy_violations).clone()
     }
     fn lock_heartbeats(&self) -> std::sync::MutexGuard<'_, BTreeMap<BrokerId, Ticks>> {
         lock(&self.heartbeats)

@@ -196,4 +196,9 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::plain("moves.create.p99", "The same, p99", 2),
     Figure::plain("moves.heartbeat.p50", "BrokerHeartbeat during a decommission, 1 in flight: p50, times that before it", 2).target(1.2),
     Figure::plain("moves.heartbeat.p99", "The same, p99", 2),
+    Figure::plain("policy.create.1", "CreateTopics with 100 rules, 1 in flight: p50, times that without rules", 2).target(1.1),
+    Figure::plain("policy.create.64", "The same at 64 connections: time for each topic, times that without rules", 2).target(1.1),
+    Figure::less("policy.list", "The list of violations among 100,000 topics, ms", 0),
+    Figure::plain("policy.list.p50", "CreateTopics while that list is requested without a pause, 1 in flight: p50, times that without it", 2).target(1.2),
+    Figure::plain("policy.list.p99", "The same, p99", 2),
 ];

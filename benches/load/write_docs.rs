@@ -35,10 +35,11 @@ pub(crate) enum Section {
     Secured,
     Recovery,
     Moves,
+    Policy,
 }
 
 impl Section {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Writes,
         Self::Crashes,
         Self::Size,
@@ -46,6 +47,7 @@ impl Section {
         Self::Secured,
         Self::Recovery,
         Self::Moves,
+        Self::Policy,
     ];
 
     fn of(stage: Stage) -> Self {
@@ -65,6 +67,7 @@ impl Section {
             Stage::Locked => Self::Secured,
             Stage::Backup | Stage::Switch => Self::Recovery,
             Stage::Moves => Self::Moves,
+            Stage::Policy => Self::Policy,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Common code of AlterConfigs and IncrementalAlterConfigs: each resource is checked separately, and the
 //! changes of all valid ones are written together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -12,6 +12,7 @@ use crate::refusal::{self, Refusal};
 use crate::rules::authorize::{self, AclOperation, RequestAuthorizer};
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, Overrides, overrides};
+use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{Decision, DecisionContext};
 
 /// The resource type of a node's loggers. Their levels are never stored.
@@ -100,6 +101,9 @@ pub(super) fn alter_all<R: AlteredResource>(
     }
     let layers = ConfigLayers::of(ctx);
     let authorizer = RequestAuthorizer::of(ctx, R::API);
+    let mut guard = PolicyGuard::of(ctx);
+    let topics = named.keys().filter(|(kind, _)| *kind == ConfigKind::Topic as i8);
+    let topics: BTreeSet<&str> = topics.map(|(_, name)| *name).collect();
     let (mut records, mut unclear, mut judged, mut loggers) = (vec![], vec![], vec![], vec![]);
     for resource in resources {
         let code = resource.kind();
@@ -114,7 +118,9 @@ pub(super) fn alter_all<R: AlteredResource>(
                 Some(kind) => {
                     let may_alter =
                         authorizer.check(AclOperation::AlterConfigs, owner(code, resource.name()));
-                    let altered = may_alter.and_then(|()| alter_one(ctx, resource, kind, &layers));
+                    let altered = may_alter.and_then(|()| {
+                        alter_one(ctx, resource, kind, &layers, &mut guard, &topics)
+                    });
                     judged.push(row(resource, altered.map(|more| records.extend(more))));
                 }
                 None => loggers.push(row(resource, resource.logger(ctx))),
@@ -134,7 +140,7 @@ pub(super) fn alter_all<R: AlteredResource>(
         records.clear();
     }
     let rows = [unclear, judged, loggers].into_iter().flatten().collect();
-    Ok(Decision::write(records, rows))
+    Ok(guard.save_unless(validate_only, Decision::write(records, rows)))
 }
 
 /// The rows of the response if the whole request is refused.
@@ -153,9 +159,13 @@ fn alter_one(
     resource: &impl AlteredResource,
     kind: ConfigKind,
     layers: &ConfigLayers<'_>,
+    guard: &mut PolicyGuard<'_>,
+    topics: &BTreeSet<&str>,
 ) -> Result<Vec<Record>, Refusal> {
     let named = ConfigResource { kind, name: resource.name().to_string() };
     let existing = overrides(ctx.image, &named);
     let changes = resource.changes(kind, &existing)?;
-    alter::records(ctx, &named, &existing, &changes, layers, false)
+    let records = alter::records(ctx, &named, &existing, &changes, layers, false)?;
+    guard.check_configs(&named, &existing, &records, topics)?;
+    Ok(records)
 }

@@ -24,6 +24,7 @@ use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::moves::other_tools::MoveConflicts;
+use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{
     Decision, DecisionContext, RECORDS_PER_DECISION_MAX, new_partitions, reassignment,
 };
@@ -41,6 +42,7 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             records: Vec::new(),
             changed: BTreeMap::new(),
             conflicts: MoveConflicts::new(ctx.view.image),
+            guard: PolicyGuard::of(ctx),
         };
         let results = self.topics.iter().map(|topic| work.topic(topic)).collect();
         let response = AlterPartitionReassignmentsResponse::default()
@@ -48,7 +50,7 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             .with_error_message(None)
             .with_responses(results);
         work.records.extend(work.conflicts.records());
-        Ok(Decision::write(work.records, response))
+        Ok(work.guard.save_in(Decision::write(work.records, response)))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
@@ -99,6 +101,7 @@ struct Reassignments<'a> {
     /// Kafka uses the state before the request, and then writes contradictory records.
     changed: BTreeMap<(TopicId, PartitionIndex), Partition>,
     conflicts: MoveConflicts<'a>,
+    guard: PolicyGuard<'a>,
 }
 
 impl<'a> Reassignments<'a> {
@@ -140,21 +143,20 @@ impl<'a> Reassignments<'a> {
     }
 
     fn change(
-        &self,
+        &mut self,
         topic: TopicView<'_>,
         partition: &Partition,
         target: &[BrokerId],
     ) -> Result<Option<PartitionChangeRecord>, Refusal> {
         new_partitions::check_assignment(self.ctx, target, None)?;
-        if !self.may_change_size {
-            let size = reassignment::target_size(partition);
-            if size != target.len() {
-                return Err(Refusal::new(
-                    ResponseError::InvalidReplicationFactor,
-                    format!("The replication factor is changed from {size} to {}", target.len()),
-                ));
-            }
+        let size = reassignment::target_size(partition);
+        if !self.may_change_size && size != target.len() {
+            return Err(Refusal::new(
+                ResponseError::InvalidReplicationFactor,
+                format!("The replication factor is changed from {size} to {}", target.len()),
+            ));
         }
+        self.guard.check_replicas(topic.name(), size, target.len())?;
         Ok(self.eligibility.reassign(topic, partition, target))
     }
 

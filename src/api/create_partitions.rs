@@ -19,6 +19,7 @@ use crate::refusal::{self, Refusal};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::mutation_quota::MutationQuota;
 use crate::rules::placement::Racks;
+use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, new_partitions};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
@@ -44,10 +45,11 @@ impl WriteRequest for CreatePartitionsRequest {
         }
         check_total(ctx, allowed.iter().copied())?;
         let mut quota = MutationQuota::of(ctx, STRICT_SINCE);
+        let mut guard = PolicyGuard::of(ctx);
         let racks = OnceCell::new();
         let mut records = Vec::new();
         for topic in allowed {
-            let created = create(ctx, topic, &racks, &mut quota);
+            let created = create(ctx, topic, &racks, &mut quota, &mut guard);
             results.push(result(&topic.name, created.as_ref().err()));
             records.extend(created.into_iter().flatten());
         }
@@ -57,7 +59,7 @@ impl WriteRequest for CreatePartitionsRequest {
         let response = CreatePartitionsResponse::default()
             .with_throttle_time_ms(quota.throttle_time_ms())
             .with_results(results);
-        Ok(quota.save_in(Decision::write(records, response)))
+        Ok(guard.save_unless(self.validate_only, quota.save_in(Decision::write(records, response))))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
@@ -109,6 +111,7 @@ fn create(
     request: &CreatePartitionsTopic,
     racks: &OnceCell<Arc<Racks>>,
     quota: &mut MutationQuota,
+    guard: &mut PolicyGuard<'_>,
 ) -> Result<Vec<Record>, Refusal> {
     let topic =
         ctx.image.topic_by_name(&request.name).ok_or_else(refusal::unknown_topic_or_partition)?;
@@ -122,6 +125,11 @@ fn create(
             assignments.len()
         )));
     }
+    // Kafka charges the quota before it places the replicas.
+    let first = topic.partitions().next().map(|partition| partition.replica_count());
+    let assigned = request.assignments.iter().flatten().next().map(|it| it.broker_ids.len());
+    let default = ctx.settings.default_replication_factor as usize;
+    guard.check_partitions(topic, additional, first.or(assigned).unwrap_or(default))?;
     quota.charge(additional)?;
     let placed = place(ctx, &topic, request, additional, racks)?;
     let mut records = Vec::with_capacity(additional);
@@ -134,6 +142,7 @@ fn create(
         })?;
         records.push(record.into());
     }
+    guard.add_partitions(additional);
     Ok(records)
 }
 

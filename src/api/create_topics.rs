@@ -38,6 +38,7 @@ use crate::rules::configs::{ConfigLayers, Overrides};
 use crate::rules::leader_eligibility::is_active;
 use crate::rules::mutation_quota::MutationQuota;
 use crate::rules::placement::Racks;
+use crate::rules::policy::guard::{NewTopicShape, PolicyGuard};
 use crate::rules::{Decision, DecisionContext, new_partitions, topic_names};
 
 /// Most partitions that one request may ask for (`MAX_PARTITIONS_PER_BATCH`, 4.3.1).
@@ -117,7 +118,8 @@ fn create(
             .with_topics(results),
         defaults: draft.defaults,
     };
-    Ok(draft.quota.save_in(Decision::write(records, created)))
+    let decision = draft.quota.save_in(Decision::write(records, created));
+    Ok(draft.guard.save_unless(request.validate_only, decision))
 }
 
 /// Refuses very large requests before any replicas are placed.
@@ -189,6 +191,7 @@ struct NewTopics<'a> {
     /// Names of this request as they appear in metrics. The image has only earlier topics.
     spellings: BTreeSet<String>,
     quota: MutationQuota,
+    guard: PolicyGuard<'a>,
 }
 
 impl<'a> NewTopics<'a> {
@@ -202,6 +205,7 @@ impl<'a> NewTopics<'a> {
             defaults: None,
             spellings: BTreeSet::new(),
             quota: MutationQuota::of(ctx, STRICT_SINCE),
+            guard: PolicyGuard::of(ctx),
         }
     }
 
@@ -217,8 +221,7 @@ impl<'a> NewTopics<'a> {
         self.records.push(record.into());
         self.records.extend(configs);
         let partitions = self.partitions(topic, topic_id);
-        let affordable = |it: NewPartitionCount| self.quota.charge(it.count as usize).map(|()| it);
-        let partitions = match partitions.and_then(affordable) {
+        let partitions = match partitions.and_then(|it| self.admit(topic, &overrides, it)) {
             Ok(partitions) => partitions,
             Err(refusal) => {
                 self.records.truncate(begin);
@@ -247,6 +250,29 @@ impl<'a> NewTopics<'a> {
             .with_num_partitions(partitions.count)
             .with_replication_factor(partitions.replication_factor)
             .with_configs(self.effective(&overrides)))
+    }
+
+    /// Checks a valid topic against the topic policy, and then against the mutation quota.
+    fn admit(
+        &mut self,
+        topic: &CreatableTopic,
+        configs: &Overrides<'_>,
+        size: NewPartitionCount,
+    ) -> Result<NewPartitionCount, Refusal> {
+        let (partitions, is_placed) = (size.count as usize, topic.assignments.is_empty());
+        self.guard.check_creation(NewTopicShape {
+            name: &topic.name,
+            partitions,
+            replication_factor: Some(size.replication_factor as usize),
+            defaults: (
+                is_placed && topic.num_partitions == -1,
+                is_placed && topic.replication_factor == -1,
+            ),
+            configs,
+        })?;
+        self.quota.charge(partitions)?;
+        self.guard.add_partitions(partitions);
+        Ok(size)
     }
 
     fn layers(&self) -> &ConfigLayers<'a> {

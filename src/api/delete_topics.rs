@@ -18,6 +18,7 @@ use crate::refusal::{self, Refusal};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::mutation_quota::MutationQuota;
 use crate::rules::placement::shuffle;
+use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{Decision, DecisionContext};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
@@ -64,13 +65,15 @@ fn delete(
     let named = named(request, &mut results);
     let to_delete = topics_to_delete(ctx, named, &mut results);
     let mut quota = MutationQuota::of(ctx, STRICT_SINCE);
+    let mut guard = PolicyGuard::of(ctx);
     let (mut records, mut partitions) = (Vec::new(), 0);
     for (topic_id, name) in to_delete {
         let Some(name) = name else { continue };
         let count = ctx.image.topic(topic_id).map_or(0, |topic| topic.partition_count());
         let has_room = partitions < partitions_max;
-        let charged = if has_room { quota.charge(count) } else { Err(refusal::too_many_records()) };
-        match charged {
+        let charge =
+            |()| if has_room { quota.charge(count) } else { Err(refusal::too_many_records()) };
+        match guard.check_deletion(&name).and_then(charge) {
             Ok(()) => {
                 partitions += count;
                 records.push(RemoveTopicRecord { topic_id }.into());
@@ -84,7 +87,7 @@ fn delete(
     let response = DeleteTopicsResponse::default()
         .with_throttle_time_ms(quota.throttle_time_ms())
         .with_responses(results);
-    Ok(quota.save_in(Decision::write(records, response)))
+    Ok(guard.save_in(quota.save_in(Decision::write(records, response))))
 }
 
 fn check_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {

@@ -51,7 +51,8 @@ pub(super) fn export(args: &ExportArgs) -> anyhow::Result<()> {
         }
         ExportChoice { .. } => node::Export::Snapshot,
     };
-    for file in run_to_end(node::export(&settings, kind, &args.output))?? {
+    let warn = |warning: &str| print_to_stderr(&format!("Warning: {warning}."));
+    for file in run_to_end(node::export_with_warnings(&settings, kind, &args.output, &warn))?? {
         print_line(&file.display().to_string())?;
     }
     Ok(())

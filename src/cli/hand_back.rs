@@ -9,6 +9,7 @@ use super::cluster_args::ClusterArgs;
 use super::{print_line, print_to_stderr, wait_for};
 use crate::api::yakt_only::NewController;
 use crate::node;
+use crate::rules::policy::MIGRATION_WARNING;
 use crate::settings::listeners::join;
 
 /// Printed when a cluster that uses SCRAM migrates to more than one Apache Kafka controller.
@@ -37,6 +38,9 @@ pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
     wait_for(async {
         let answer = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
         print_line(&format_controllers(&answer.successors))?;
+        if answer.has_policy {
+            print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
+        }
         ensure!(answer.obstacles.is_empty(), "{}", answer.obstacles.join("; "));
         if answer.ends_moves {
             print_line(

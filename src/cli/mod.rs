@@ -13,6 +13,7 @@ mod export;
 mod grafana;
 mod hand_back;
 mod moves;
+mod policy;
 mod migrate_in_place;
 mod admit_diverged_broker;
 mod nonblocking_stderr;
@@ -83,6 +84,11 @@ enum Command {
     Rebalance(moves::RebalanceArgs),
     /// Show the progress of a decommission or a rebalance; pause it, resume it, or change its throttle.
     Moves(moves::MovesArgs),
+    /// Show or change the rules for topics, and protect topics against deletion.
+    ///
+    /// Without options, shows the rules, the topics that violate them, and the protected topics. The active controller
+    /// refuses requests that violate a rule with POLICY_VIOLATION, also those of super users.
+    Policy(policy::PolicyArgs),
     /// Print metadata changes as they happen, with the user who made them.
     Tail(tail::TailArgs),
     /// Print the metadata state or log as JSON, one record per line, without secrets.
@@ -280,6 +286,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Decommission(args)) => moves::decommission(&args)?,
         Some(Command::Rebalance(args)) => moves::rebalance(&args)?,
         Some(Command::Moves(args)) => moves::moves(&args)?,
+        Some(Command::Policy(args)) => policy::policy(&args)?,
         Some(Command::Tail(args)) => tail::tail(&args, log)?,
         Some(Command::Dump(args)) => dump::dump(&args)?,
         Some(Command::Diff(args)) => return diff::diff(&args, log),

@@ -9,6 +9,7 @@ use clap::Args;
 use super::{NodeFile, load, print_line, run_to_end};
 use crate::features;
 use crate::node;
+use crate::rules::policy;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_servers;
@@ -135,6 +136,12 @@ fn format_copies(found: &KafkaQuorumCopies) -> String {
             image.delegation_tokens().count()
         ),
     ];
+    let rules = policy::stored_entries(image).into_iter();
+    lines.extend(rules.map(|(key, value)| format!("  topic policy: {key}={value}")));
+    let protected = policy::protected_by_name(image).count();
+    lines.extend(
+        (protected > 0).then(|| format!("  topics that are protected by name: {protected}")),
+    );
     for (place, copy) in found.copies.iter().enumerate() {
         let is_best = place == 0 && found.copies.len() > 1;
         lines.push(format!(

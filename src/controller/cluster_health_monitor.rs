@@ -24,6 +24,7 @@ use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
 use crate::rules::health::{self, ClusterCondition, ClusterHealth, NodeCondition};
+use crate::rules::policy::{PolicyCache, TopicPolicy};
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
 
@@ -48,6 +49,7 @@ pub struct HealthMonitor {
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     known: Mutex<KnownHealth>,
+    policy: Mutex<PolicyCache>,
 }
 
 #[derive(Default)]
@@ -77,7 +79,15 @@ impl HealthMonitor {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { published, feed, settings, clock, metrics, known: Mutex::default() }
+        Self {
+            published,
+            feed,
+            settings,
+            clock,
+            metrics,
+            known: Mutex::default(),
+            policy: Mutex::default(),
+        }
     }
 
     /// Exchanges conditions with the leader as long as the node runs.
@@ -112,7 +122,7 @@ impl HealthMonitor {
             return health;
         };
         // A leader of an older release sends none.
-        health_in(body).unwrap_or_else(|| self.evaluate())
+        health_in(body).map_or_else(|| self.evaluate(), |health| self.with_policy_problems(health))
     }
 
     /// The result of the last exchange, without a request and without work.
@@ -167,7 +177,7 @@ impl HealthMonitor {
         nodes.dedup_by_key(|node| node.node_id);
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.feed.observer_rows(quorum.epoch));
-        health::evaluate(&ClusterCondition {
+        self.with_policy_problems(health::evaluate(&ClusterCondition {
             view: view(&now, &self.settings, &Caller::internal(), 0),
             replicas: &replicas,
             diverged_brokers: &self.feed.observers().diverged_brokers().all(),
@@ -176,7 +186,16 @@ impl HealthMonitor {
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
-        })
+        }))
+    }
+
+    fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
+        let (now, caller) = (self.published(), Caller::internal());
+        let view = view(&now, &self.settings, &caller, 0);
+        if let Some(policy) = TopicPolicy::cached(&view, &lock(&self.policy)) {
+            health.add_policy_problems(&view, &policy);
+        }
+        health
     }
 
     fn own_condition(&self) -> NodeCondition {

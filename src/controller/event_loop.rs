@@ -11,6 +11,7 @@ use crate::controller::mailbox::{
     BROKER_MAILBOX_MAX, ControllerHandle, DISCONNECTS_MAX, FETCHES_MAX, MAILBOX_MAX,
 };
 use crate::controller::operator_log::OperatorLog;
+use crate::controller::policy_log::PolicyLog;
 use crate::controller::quorum_controller::{
     ControllerEvent, QueuedRequest, QuorumController, SeenHeartbeat, StepEffects, StepTime,
 };
@@ -43,6 +44,7 @@ pub struct ControllerLoop {
     is_warned: bool,
     meter: ControllerMetrics,
     operator_log: OperatorLog,
+    policy_log: PolicyLog,
 }
 
 impl ControllerLoop {
@@ -86,6 +88,7 @@ impl ControllerLoop {
                 is_warned: false,
                 meter,
                 operator_log: OperatorLog::default(),
+                policy_log: PolicyLog::default(),
             },
             handle,
         )
@@ -231,6 +234,7 @@ impl ControllerLoop {
             fences: _,
             mutations,
             admitted_brokers: let_in,
+            policy_violations,
         } = effects;
         for proposal in proposals {
             self.operator_log.proposed(&proposal);
@@ -243,6 +247,9 @@ impl ControllerLoop {
                 replica.0.0
             );
             self.observers.diverged_brokers().allow_registration(replica);
+        }
+        for (origin, violations) in policy_violations {
+            self.policy_log.note(&origin, &violations, &self.meter.metrics, now.ticks);
         }
         for (reply, replied) in replies {
             reply(replied);

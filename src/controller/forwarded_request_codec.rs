@@ -34,6 +34,9 @@ use crate::text_normalization;
 pub const CALL_KEY: i16 = 20_100;
 /// The private API that carries changes from HTTP and from commands.
 pub const CHANGE_KEY: i16 = 20_101;
+/// The message of every release for a [`YaktRequest`] that it does not know.
+pub const UNKNOWN_REQUEST: &str =
+    "The leader does not know this request: it runs an older version.";
 const NO_CLIENT_ID: u16 = u16::MAX;
 
 /// A request of the Kafka protocol.
@@ -101,9 +104,7 @@ pub(super) fn take_change(
     let Ok(passed) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
         // A newer follower can send changes that this node does not know. The connection stays open, because
         // it also carries other requests.
-        return Some(Err(refusal::unsupported_version(
-            "The leader does not know this request: it runs an older version.",
-        )));
+        return Some(Err(refusal::unsupported_version(UNKNOWN_REQUEST)));
     };
     let ForwardedChange { principal, host, is_judged, change, .. } = passed;
     let listener = if is_judged { Caller::WEB } else { Caller::HTTP }.to_owned();

@@ -20,7 +20,7 @@ use super::mailbox::Mailbox;
 use super::move_service::{LocalController, MoveService};
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
-use super::{BoxedFuture, ChangeSource, forwarded_request_codec};
+use super::{BoxedFuture, ChangeSource, forwarded_request_codec, policy_command};
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::api::{AnyWriteRequest, ApiResult};
 use crate::feed::PublishedState;
@@ -169,6 +169,13 @@ impl LeaderRouter {
         if let YaktRequest::Moves(request) = change {
             let (moves, controller) = (Arc::clone(&self.moves), self.local_controller());
             let answer = async move { moves.answer(&controller, request, caller, source).await };
+            return WriteReply::Remote(Box::pin(answer));
+        }
+        if let YaktRequest::Policy(request) = &change
+            && let Some(listing) = request.listing.clone()
+        {
+            let answer =
+                policy_command::answer(self.local_controller(), request.clone(), listing, caller);
             return WriteReply::Remote(Box::pin(answer));
         }
         WriteReply::Local(self.mailbox.submit(Box::new(change), caller.into(), source, 0))

@@ -19,7 +19,8 @@ use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds, QuotaEntity
 use crate::records::control::ControlRecord;
 use crate::records::{AccessControlEntryRecord, PartitionChangeRecord, Record};
 use crate::rules::acls;
-use crate::rules::config_keys::is_secret;
+use crate::rules::config_keys::{is_policy_key, is_secret};
+use crate::rules::policy::PROTECTED_PREFIX;
 
 use change_group::ChangeGroup;
 pub use change_group::many;
@@ -220,6 +221,17 @@ impl<'a> ChangeDescriber<'a> {
         value: Option<&str>,
     ) -> &mut ChangeGroup {
         let ConfigResource { kind, name } = resource;
+        if let Some(topic) =
+            key.strip_prefix(PROTECTED_PREFIX).filter(|_| is_policy_key(resource, key))
+        {
+            let (action, verb) = match value {
+                Some(_) => ("topic.protect", "protected"),
+                None => ("topic.unprotect", "ended the protection by name of"),
+            };
+            let group = self.topic_group_by_name(action, topic);
+            group.text = format!("{verb} {topic}");
+            return group;
+        }
         let is_topic = *kind == ConfigKind::Topic;
         let is_new = is_topic && self.places.contains_key(&("topic.create", name.clone()));
         let group = match (is_new, value) {

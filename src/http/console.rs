@@ -59,6 +59,7 @@ const ASSETS: &[Asset] = assets! {
     "overview.js" SCRIPT,
     "partitions.js" SCRIPT,
     "parts.js" SCRIPT,
+    "policy.js" SCRIPT,
     "request.js" SCRIPT,
     "settings.js" SCRIPT,
     "time_bar.js" SCRIPT,

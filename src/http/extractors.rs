@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode};
@@ -53,25 +53,7 @@ impl<S: Sync> FromRequest<S> for JsonObject {
     async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, HttpError> {
         let query = request.uri().query().filter(|_| *request.method() == Method::DELETE);
         let query = query.map(str::to_owned);
-        let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
-        let body = match tokio::time::timeout(BODY_WAIT_MAX, body).await {
-            Ok(Ok(body)) => body,
-            Ok(Err(error)) if is_too_long(&error) => {
-                return Err(HttpError::new(
-                    StatusCode::PAYLOAD_TOO_LARGE,
-                    format!("The body may have at most {BODY_BYTES_MAX} bytes."),
-                ));
-            }
-            Ok(Err(error)) => {
-                return Err(HttpError::bad(format!("The request body is incomplete: {error}")));
-            }
-            Err(_) => {
-                return Err(HttpError::new(
-                    StatusCode::REQUEST_TIMEOUT,
-                    "The request body was not received in time.",
-                ));
-            }
-        };
+        let body = read_body(request).await?;
         if let Some(query) = query.filter(|_| body.is_empty()) {
             let fields = form_urlencoded::parse(query.as_bytes()).into_owned();
             return Ok(Self(LenientFields(
@@ -83,6 +65,23 @@ impl<S: Sync> FromRequest<S> for JsonObject {
             Ok(_) => Err(HttpError::bad("The body must be a JSON object.")),
             Err(error) => Err(HttpError::bad(format!("The body is not JSON: {error}"))),
         }
+    }
+}
+
+/// The body of a request, within the limits of its size and of the time to receive it.
+pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError> {
+    let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
+    match tokio::time::timeout(BODY_WAIT_MAX, body).await {
+        Ok(Ok(body)) => Ok(body),
+        Ok(Err(error)) if is_too_long(&error) => Err(HttpError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("The body may have at most {BODY_BYTES_MAX} bytes."),
+        )),
+        Ok(Err(error)) => Err(HttpError::bad(format!("The request body is incomplete: {error}"))),
+        Err(_) => Err(HttpError::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "The request body was not received in time.",
+        )),
     }
 }
 

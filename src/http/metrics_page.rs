@@ -19,6 +19,7 @@ mod help_texts;
 mod text_format;
 mod process_metrics;
 mod move_metrics;
+mod policy_metrics;
 
 use std::sync::{Arc, Mutex};
 
@@ -69,6 +70,7 @@ pub(super) async fn page(
     cluster(&mut page, &context, &now);
     let moves = context.leader.moves.current(&now).filter(|_| now.quorum.active);
     move_metrics::add_to(&mut page, moves.as_deref());
+    policy_metrics::add_to(&mut page, &context.metrics, &now.image);
     process_metrics::add_to(&mut page, &context.settings.metadata_log_dir);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.text())
 }

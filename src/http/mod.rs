@@ -33,7 +33,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, delete, get, post};
+use axum::routing::{MethodRouter, delete, get, post, put};
 use axum::{Extension, Router};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
@@ -42,6 +42,7 @@ use tokio::task::JoinHandle;
 use crate::ids::ApiKey;
 use crate::rules::authorize::AclOperation::{Alter, ClusterAction, Describe, DescribeConfigs};
 use crate::rules::moves::report::MovesReport;
+use crate::rules::policy::report::PolicyReport;
 use crate::security::{ListenerSecurity, TokenValidator};
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
@@ -259,6 +260,28 @@ fn routes() -> Vec<Route> {
             .describe("Cancels the rebalance: running moves are taken back.")
             .takes(v1::dry_run::DRY_RUN)
             .answers::<MovesReport>(),
+        Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::policy))
+            .describe("The rules for topics, the topics that violate them, and the protected topics.")
+            .takes(v1::policy::PARAMETERS)
+            .takes(history::state_at::AT)
+            .answers::<PolicyReport>(),
+        Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace))
+            .describe("Replaces all rules by those of the properties file in the body.")
+            .accepts_text(v1::policy::EXAMPLE)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<PolicyReport>(),
+        Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear))
+            .describe("Deletes all rules. Topics that are protected by name stay protected.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<PolicyReport>(),
+        Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::protection))
+            .describe("Protects a topic by name: nobody can delete it or lower its retention.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<PolicyReport>(),
+        Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::protection))
+            .describe("Ends the protection by name.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<PolicyReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
             .describe("Makes a snapshot of the state as it is now.")
             .takes(v1::dry_run::DRY_RUN)

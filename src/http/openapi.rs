@@ -31,6 +31,8 @@ pub(super) struct Route {
     /// Whether its response is also available as CSV.
     has_csv: bool,
     example: Option<&'static str>,
+    /// An example of a body that is plain text.
+    text_example: Option<&'static str>,
     answer: RouteResponse,
 }
 
@@ -89,6 +91,7 @@ impl Route {
             only_reads: method == "get",
             has_csv: false,
             example: None,
+            text_example: None,
             answer: RouteResponse::Bytes("text/plain"),
         }
     }
@@ -105,6 +108,13 @@ impl Route {
         handler: MethodRouter<HttpContext>,
     ) -> Self {
         Self::new("post", path, needs, handler)
+    }
+    pub(super) fn put(
+        path: &'static str,
+        needs: RouteAccess,
+        handler: MethodRouter<HttpContext>,
+    ) -> Self {
+        Self::new("put", path, needs, handler)
     }
     pub(super) fn delete(
         path: &'static str,
@@ -155,6 +165,11 @@ impl Route {
     /// Sets an example of the request body.
     pub(super) fn accepts(mut self, example: &'static str) -> Self {
         self.example = Some(example);
+        self
+    }
+    /// Sets an example of a request body that is plain text.
+    pub(super) fn accepts_text(mut self, example: &'static str) -> Self {
+        self.text_example = Some(example);
         self
     }
     /// Sets the type of the JSON response.
@@ -222,6 +237,12 @@ impl Route {
             operation["requestBody"] = json!({
                 "required": true,
                 "content": {"application/json": {"schema": object_with(self.required, &example), "example": example}},
+            });
+        }
+        if let Some(example) = self.text_example {
+            operation["requestBody"] = json!({
+                "required": true,
+                "content": {"text/plain": {"schema": {"type": "string"}, "example": example}},
             });
         }
         operation

@@ -2,6 +2,7 @@
 //! keys (`ConfigurationsImage`, 4.3.1).
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -41,6 +42,16 @@ impl ConfigurationImage {
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.entries.iter().map(|(key, value)| (&**key, &**value))
     }
+    /// The keys that begin with this prefix, and their values, ordered by key.
+    pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+        self.entries[self.prefixed(prefix)].iter().map(|(key, value)| (&**key, &**value))
+    }
+    /// The other keys, and their values, ordered by key.
+    pub fn without_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+        let Range { start, end } = self.prefixed(prefix);
+        let others = self.entries[..start].iter().chain(&self.entries[end..]);
+        others.map(|(key, value)| (&**key, &**value))
+    }
     /// How many keys are set.
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -52,6 +63,10 @@ impl ConfigurationImage {
     /// The last change of any of its keys.
     pub fn stamp(&self) -> Stamp {
         self.stamp
+    }
+    fn prefixed(&self, prefix: &str) -> Range<usize> {
+        let start = self.entries.partition_point(|(key, _)| **key < *prefix);
+        start..start + self.entries[start..].partition_point(|(key, _)| key.starts_with(prefix))
     }
     fn place(&self, key: &str) -> Result<usize, usize> {
         self.entries.binary_search_by(|(other, _)| (**other).cmp(key))

@@ -50,7 +50,7 @@ use crate::wire::{self, KafkaListeners, WireContext};
 pub use doctor::{Finding, Severity, examine};
 pub use dump_diff_tail_input::MetadataSource;
 pub use offline::admit_diverged_broker::{AdmissionPlan, admit_diverged_broker};
-pub use offline::export::{Export, export};
+pub use offline::export::{Export, export, export_with_warnings};
 pub use offline::log_copies::{LogCopy, MissingTopic};
 pub use offline::migrate_from_kafka::{check_migration_target, migrate_from_kafka};
 pub use offline::migrate_in_place::migrate_in_place;
@@ -60,6 +60,7 @@ pub use offline::restore_strays::{FoundStray, StrayOptions, StrayReplicas, Stray
 pub use offline::stopped_node::{accept_loss, check_log_is_owned, confirm_format};
 use quorum_adapters::{PeerApi, QuorumApi};
 pub use remote::change_moves::change_moves;
+pub use remote::change_policy::change_policy;
 pub(crate) use remote::deleted_topics::DeletedTopics;
 pub(crate) use remote::find_deleted_topic_replicas::RecordsToSave;
 pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};

@@ -8,7 +8,7 @@ mod broker;
 
 pub use broker::BROKER;
 
-use crate::ids::ConfigKind;
+use crate::ids::{ConfigKind, ConfigResource};
 
 /// The type of a value, with the number that DescribeConfigs uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,9 +119,21 @@ pub fn find(table: &'static [ConfigKey], name: &str) -> Option<&'static ConfigKe
     Some(&table[place])
 }
 
-/// Whether the value of a key is secret. Unknown broker keys count as secret.
+/// Whether the value of a key is secret. Unknown broker keys count as secret, except those of topic policies.
 pub fn is_secret(kind: ConfigKind, key: &str) -> bool {
-    kind == ConfigKind::Broker && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
+    kind == ConfigKind::Broker
+        && !POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
+}
+
+/// The beginnings of the cluster-wide keys that hold the rules for topics, and the topics that are protected by name.
+pub const POLICY_PREFIXES: [&str; 2] = ["yakt.policy.", "yakt.protected."];
+
+/// Whether this key belongs to the topic policy, so that configuration requests can neither change nor delete it.
+pub fn is_policy_key(resource: &ConfigResource, key: &str) -> bool {
+    resource.kind == ConfigKind::Broker
+        && resource.name.is_empty()
+        && POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
 const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];

@@ -51,6 +51,13 @@ pub fn overrides<'a>(image: &'a Image, resource: &ConfigResource) -> Overrides<'
     image.config(resource).into_iter().flat_map(|config| config.iter()).collect()
 }
 
+/// The cluster-wide dynamic defaults. YAKt's own keys are left out: they are no defaults, and topic policies can have
+/// thousands.
+pub fn cluster_defaults(image: &Image) -> Overrides<'_> {
+    let config = image.config(&ConfigResource::cluster());
+    config.into_iter().flat_map(|config| config.without_prefix("yakt.")).collect()
+}
+
 /// A value and its source. `None` if there is no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedConfig<'a> {
@@ -76,7 +83,7 @@ impl<'a> ConfigLayers<'a> {
     pub fn of(view: &ReadContext<'a>) -> Self {
         Self {
             node: overrides(view.image, &ConfigResource::broker(view.settings.node_id)),
-            cluster: overrides(view.image, &ConfigResource::cluster()),
+            cluster: cluster_defaults(view.image),
             given: view.settings.given.iter().map(|(key, text)| (&**key, &**text)).collect(),
         }
     }

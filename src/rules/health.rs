@@ -6,12 +6,14 @@
 mod partition_problems;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ApiKey, BrokerId, DivergedBroker, Millis, ReplicaState, Voter};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::policy::{TopicPolicy, outdated_voters};
 
 use partition_problems::PartitionProblems;
 
@@ -62,9 +64,9 @@ pub struct HealthProblem {
     pub summary: String,
     /// What to do, in one or two sentences.
     pub hint: Cow<'static, str>,
-    /// What the objects are: `partition`, `broker` or `controller`.
+    /// What the objects are: `partition`, `broker`, `controller` or `rule`.
     pub object_type: Cow<'static, str>,
-    /// The first few of them: `topic-0` for a partition, else an id.
+    /// The first few of them: `topic-0` for a partition, else an id or a name.
     pub objects: Vec<String>,
 }
 
@@ -244,6 +246,20 @@ const KINDS: &[ProblemKind] = {
             "Replace the certificate. A running controller loads the new file automatically.",
         ),
         kind(
+            "policy_not_supported",
+            Warning,
+            "controller",
+            "{n} too old for topic policies: they are not enforced while such a controller leads",
+            "Upgrade the controller. While it leads, protected topics can be deleted.",
+        ),
+        kind(
+            "unreadable_policy",
+            Warning,
+            "rule",
+            "{n} not enforced in full: the stored entries are invalid",
+            "`yakt policy` shows the reason. Store a valid file with `yakt policy --file`.",
+        ),
+        kind(
             "migrated_to_kafka",
             Warning,
             "controller",
@@ -294,6 +310,26 @@ impl ClusterHealth {
     pub fn add_unreachable_leader(&mut self) {
         let problem = HealthProblem::new("unreachable_leader", 1, []);
         self.problems.splice(0..0, problem);
+    }
+
+    /// Adds the problems of the topic policy, unless the list has them. A leader of an older release does not know them.
+    pub fn add_policy_problems(&mut self, view: &ReadContext<'_>, policy: &TopicPolicy) {
+        let rules =
+            policy.unreadable.iter().map(|(key, _)| key.split('.').next().unwrap_or_default());
+        let rules: BTreeSet<String> = rules.map(str::to_owned).collect();
+        let found = [
+            HealthProblem::of_nodes(
+                "policy_not_supported",
+                outdated_voters(view).unwrap_or_default(),
+            ),
+            HealthProblem::new("unreadable_policy", rules.len(), rules),
+        ];
+        let is_migrated = view.image.features().handed_over_by().is_some();
+        for problem in found.into_iter().flatten().filter(|_| !is_migrated) {
+            if self.problems.iter().all(|known| known.name != problem.name) {
+                self.problems.push(problem);
+            }
+        }
     }
 
     /// Removes the names of topics that this caller may not describe. The counts remain.

@@ -15,6 +15,8 @@ use super::configs::created_topic_configs::{LayerMarks, TopicDefaults};
 use super::mutation_quota::{QuotaBucket, QuotaBuckets, QuotaOwner};
 use super::new_partitions::RacksMark;
 use super::placement::Racks;
+use super::policy::PolicyCache;
+use super::policy::guard::RuleViolations;
 use crate::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
 use crate::image::{BrokerRegistration, Image};
 use crate::time_and_random::Ticks;
@@ -47,6 +49,8 @@ pub struct LeaderSoftState {
     pub(crate) topic_defaults: CachedValue<LayerMarks, TopicDefaults>,
     /// The brokers that can get new replicas.
     pub(crate) racks: CachedValue<RacksMark, Racks>,
+    /// The compiled rules for topics.
+    pub(crate) policy: PolicyCache,
 }
 
 /// The session of one broker.
@@ -173,6 +177,8 @@ pub enum SoftStateChange {
         /// Its metadata directory.
         directory_id: Uuid,
     },
+    /// The request violated these rules for topics. The controller only logs and counts that.
+    PolicyViolated(Vec<RuleViolations>),
     /// The remaining controller mutation quota of a user or client.
     Mutations {
         /// The user or client.
@@ -252,6 +258,7 @@ impl LeaderSoftState {
                     .retain(|diverged_broker| diverged_broker.broker != broker);
             }
             SoftStateChange::ProducerIds(block) => self.producer_ids = Some(block),
+            SoftStateChange::PolicyViolated(_) => {}
             SoftStateChange::Mutations { owner, bucket } => self.mutations.put(owner, bucket),
         }
     }

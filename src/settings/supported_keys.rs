@@ -155,7 +155,8 @@ const ELECTION_TIMEOUT_MS_MIN: i64 = 60;
 fn no_policy(class: &str) -> Result<(), String> {
     match class {
         "" => Ok(()),
-        _ => Err("it must be empty, since YAKt cannot run Java classes".to_owned()),
+        _ => Err("it must be empty, since YAKt cannot run Java classes. Rules of yakt policy replace it: see \"Replace a \
+                  policy class\" in docs/policy.md".to_owned()),
     }
 }
 
@@ -290,9 +291,9 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::flag("allow.everyone.if.no.acl.found", |settings, value| settings.allow_everyone_if_no_acl_found = value,
         "whether all users may access a resource that has no ACL"),
     SupportedKey::text("create.topic.policy.class.name", |_, value| no_policy(value),
-        "must be empty: YAKt cannot run a Java class that decides which topics are created"),
+        "must be empty: YAKt cannot run a Java class that decides which topics are created; use yakt policy"),
     SupportedKey::text("alter.config.policy.class.name", |_, value| no_policy(value),
-        "must be empty: YAKt cannot run a Java class that decides which configurations are altered"),
+        "must be empty: YAKt cannot run a Java class that decides which configurations are altered; use yakt policy"),
     SupportedKey::text("delegation.token.secret.key", |settings, value| {
         settings.delegation_token_secret_key = Some(value.as_bytes().to_vec().into());
         if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(()) }

@@ -256,7 +256,8 @@ fn a_policy_that_would_not_be_asked_stops_the_start() {
         refused(
             &format!("{key}=com.example.Mine"),
             &format!(
-                "{key}=com.example.Mine: it must be empty, since YAKt cannot run Java classes"
+                "{key}=com.example.Mine: it must be empty, since YAKt cannot run Java classes. Rules of yakt policy \
+                 replace it: see \"Replace a policy class\" in docs/policy.md"
             ),
         );
         let settings = load(&format!("{key}="), &[], &[]).expect("valid");

@@ -83,6 +83,11 @@ fn names() {
 }
 
 #[test]
+fn rules() {
+    check("rules");
+}
+
+#[test]
 fn logins() {
     check("logins");
 }

@@ -19,6 +19,7 @@ mod manual;
 mod model;
 #[path = "../../benches/load/ports.rs"]
 mod ports;
+mod policy;
 mod process;
 mod quorum;
 mod recover;

@@ -29,7 +29,7 @@ include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 [[operations]]
-include-method = ["POST", "DELETE"]
+include-method = ["POST", "PUT", "DELETE"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 """
 TOOL = REPOSITORY / "target" / "compat" / "schemathesis" / "bin" / "st"

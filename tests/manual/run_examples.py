@@ -18,6 +18,7 @@ PAGES: list[tuple[str, ...]] = [
     ("install.md", "monitor.md", "recover.md", "history.md", "operate.md"),
     ("security.md",),
     ("migrate.md",),
+    ("policy.md",),
 ]
 
 TOOLS = {

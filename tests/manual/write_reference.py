@@ -316,12 +316,15 @@ class Calls:
         node.ask("POST", "/v1/snapshots")
 
     def example(self, method: str, path: str, operation: Json) -> str:
-        body, query = self.arguments(method, path, operation)
         if path in ("/v1/watch", "/openapi.json", "/metrics", "/v1/snapshots/{id}"):
             return ""
         # These need an operation in progress.
         if (method, path) == ("POST", "/v1/moves") or (method == "DELETE" and path.startswith("/v1/")):
             return ""
+        # policy.md has these examples.
+        if method == "PUT":
+            return ""
+        body, query = self.arguments(method, path, operation)
         url = path.replace("{name}", "orders").replace("{id}/decommission", "2/decommission") + query
         status, answer = self.node.ask(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")

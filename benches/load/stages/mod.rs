@@ -12,6 +12,7 @@ pub(crate) mod image;
 mod load;
 mod tls_load;
 mod moves;
+mod policy;
 mod propagate;
 mod restart;
 mod scale;
@@ -74,6 +75,8 @@ pub(crate) enum Stage {
     Switch,
     /// Writes and heartbeats while a broker is decommissioned
     Moves,
+    /// CreateTopics with 100 rules for topics, and writes beside the list of violations
+    Policy,
 }
 
 impl Stage {
@@ -95,7 +98,7 @@ impl Stage {
             (_, Subject::Yakt) | (Self::Load | Self::Propagate, _) => true,
             (Self::Three, _) | (Self::BrokerCrash, Subject::Apache) => is_first,
             (_, Subject::Tuned) | (Self::Image | Self::History | Self::Lan, _) => false,
-            (Self::Backup | Self::Switch | Self::Moves, _) => false,
+            (Self::Backup | Self::Switch | Self::Moves | Self::Policy, _) => false,
             (Self::Scale | Self::Heartbeats | Self::Locked | Self::Fencing | Self::Failover, _) => {
                 is_first
             }
@@ -164,6 +167,7 @@ async fn measure_one(
         Stage::Backup => backup::measure(site, size, sheet).await,
         Stage::Switch => migration::measure(site, sheet).await,
         Stage::Moves => moves::measure(site, size, sheet).await,
+        Stage::Policy => policy::measure(site, size, sheet).await,
         Stage::Idle => Ok(()),
     }
 }

@@ -54,6 +54,7 @@ SCREENS = {
     "acls": "access",
     "users": "access?view=users",
     "quotas": "access?view=quotas",
+    "policy": "policy",
     "changes": "changes",
     "change": "changes/0",
     "difference": "difference",
@@ -258,3 +259,6 @@ class Cluster:
         self.set_password("alice")
         self.set_quota("alice", "producer_byte_rate", 1048576)
         self.delete("gone")
+        rules = b"old.topics=single\nold.replication.factor=2..\npay.topics=payments[.].*\npay.protect=true\n"
+        request = urllib.request.Request(f"{self.root()}v1/policy", rules, method="PUT")
+        urllib.request.urlopen(request, timeout=PATIENCE_S).close()

@@ -31,9 +31,11 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
     ("which users have passwords", ["Access", "Users"], r"alice.*SCRAM-SHA-256", "/v1/users", "alice"),
     ("which settings are overridden", ["Topics", "orders"], r"retention\.ms.*1 hour.*7 days.*this topic", "/v1/topics/orders/configs", '"default":"604800000"'),
     ("which topics have own settings", ["Topics", ("With override", "retention.ms")], r"orders.*1 topic", "/v1/topics?config=retention.ms", '"total":1'),
-    ("replicas and partitions of all topics", ["Topics", "Partitions ", "Partitions "], r"orders\s+1 reassigning\s+3\s+2.*payments\.events\s+healthy\s+2\s+2", "/v1/topics?sort=partitions&order=desc", '"replication_factor":2'),
+    ("replicas and partitions of all topics", ["Topics", "Partitions ", "Partitions "], r"orders\s+1 reassigning\s+3\s+2.*payments\.events protected\s+healthy\s+2\s+2", "/v1/topics?sort=partitions&order=desc", '"replication_factor":2'),
     ("are replicas in several racks", ["Partitions", "All replicas in one rack"], r"one-rack", "/v1/partitions?state=one_rack", "one-rack"),
     ("which topics have no spare replica", ["Topics", "At min ISR"], r"payments\.events", "/v1/topics?state=at_min_isr", "payments.events"),
+    ("which topics violate a rule", ["Policy"], r"old\s+enforce.*replication\.factor=2\.\..*replication\.factor of single is 1.*payments\.events\s+by rule pay", "/v1/policy", '"violation_count":1'),
+    ("is this topic protected", ["Topics", "payments.events"], r"Protected by rule pay", "/v1/topics?q=payments", '"protected":true'),
     ("the audit as a file", ["Changes"], r"Download as CSV", "/v1/audit?format=csv", "time,offset,principal"),
     ("how are the controllers", ["Controllers"], r"active controller.*follower.*follower", "/v1/quorum", '"is_complete":true'),
 ]

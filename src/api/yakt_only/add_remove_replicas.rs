@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
+use super::change_policy::guarded;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
 use crate::image::PartitionView;
 use crate::refusal::{self, Refusal};
@@ -32,7 +33,13 @@ impl ChangeReplicas {
         let target = self.target(ctx, view)?;
         let change = LeaderEligibility::of(ctx).reassign(view.topic(), &view.to_owned(), &target);
         let records = change.into_iter().map(Into::into).collect();
-        Ok(Decision::write(records, YaktResponse::Partition { index: self.index }))
+        let decision = Decision::write(records, YaktResponse::Partition { index: self.index });
+        let size = reassignment::target_of(view).len();
+        Ok(guarded(
+            ctx,
+            |guard| guard.check_replicas(view.topic_name(), size, target.len()),
+            decision,
+        ))
     }
 
     /// The requested partition.

@@ -3,9 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
+use super::change_policy::guarded;
 use crate::api::create_topics;
 use crate::records::TopicRecord;
 use crate::refusal::Refusal;
+use crate::rules::configs::Overrides;
+use crate::rules::policy::guard::NewTopicShape;
 use crate::rules::{Decision, DecisionContext};
 
 /// The request.
@@ -23,6 +26,14 @@ impl CreateEmptyTopic {
         create_topics::check_name(ctx.image, &self.name)?;
         let topic_id = ctx.random.uuid();
         let record = TopicRecord { name: self.name.clone(), topic_id };
-        Ok(Decision::write(vec![record.into()], YaktResponse::Topic { topic_id }))
+        let decision = Decision::write(vec![record.into()], YaktResponse::Topic { topic_id });
+        let topic = NewTopicShape {
+            name: &self.name,
+            partitions: 0,
+            replication_factor: None,
+            defaults: (false, false),
+            configs: &Overrides::new(),
+        };
+        Ok(guarded(ctx, |guard| guard.check_creation(topic), decision))
     }
 }

@@ -4,6 +4,7 @@
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
+use super::change_policy::guarded;
 use super::{YaktResponse, ids};
 use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
 use crate::records::PartitionRecord;
@@ -45,7 +46,8 @@ impl CreateOnePartition {
         let record = new_partitions::record(ctx, self.topic_id, index, replicas);
         let record = record.ok_or_else(|| new_partitions::none_active_by_hand(index))?;
         let record = self.with_isr_and_leader(ctx, record)?;
-        Ok(Decision::write(vec![record.into()], YaktResponse::Partition { index }))
+        let decision = Decision::write(vec![record.into()], YaktResponse::Partition { index });
+        Ok(guarded(ctx, |guard| guard.check_partitions(topic, 1, self.replicas.len()), decision))
     }
 
     /// The record with the requested ISR and leader.

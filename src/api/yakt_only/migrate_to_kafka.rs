@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::YaktResponse;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
-use crate::rules::{Decision, DecisionContext, moves};
+use crate::rules::{Decision, DecisionContext, moves, policy};
 
 /// Most controllers in a request.
 const NEW_CONTROLLERS_MAX: usize = 15;
@@ -72,6 +72,7 @@ impl MigrateToKafka {
             obstacles,
             is_done,
             ends_moves,
+            has_policy: policy::is_in_use(ctx.image),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }

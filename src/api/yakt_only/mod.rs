@@ -20,6 +20,7 @@ mod dry_run;
 mod register_sessionless_broker;
 mod restore_scram_credential;
 mod change_moves;
+mod change_policy;
 
 #[cfg(test)]
 mod tests;
@@ -40,11 +41,13 @@ use crate::records::BrokerEndpoint;
 use crate::refusal::{self, Refusal};
 use crate::rules::find_stray_replicas::ReplicasOnDisk;
 use crate::rules::moves::report::MovesReport;
+use crate::rules::policy::report::PolicyReport;
 use crate::rules::{Decision, DecisionContext};
 
 pub use add_remove_replicas::ChangeReplicas;
 pub use admit_diverged_broker::AdmitDivergedBroker;
 pub use change_moves::{MovesAction, MovesRequest};
+pub use change_policy::{PolicyAction, PolicyRequest};
 pub use create_empty_topic::CreateEmptyTopic;
 pub use create_one_partition::CreateOnePartition;
 pub use dry_run::{DryRunRequest, DryRunResult};
@@ -99,6 +102,8 @@ pub enum YaktRequest {
     RestoreScramCredential(RestoreScramCredential),
     /// Shows or changes decommissions and rebalances.
     Moves(MovesRequest),
+    /// Shows or changes the rules for topics, and the protected topics.
+    Policy(PolicyRequest),
 }
 
 /// The result of a [`YaktRequest`].
@@ -148,6 +153,9 @@ pub enum YaktResponse {
         /// Whether it ends a decommission or a rebalance.
         #[serde(default)]
         ends_moves: bool,
+        /// Whether the cluster has rules for topics, or protected topics.
+        #[serde(default)]
+        has_policy: bool,
     },
     /// The topic was restored.
     #[serde(rename = "BroughtBack")]
@@ -164,6 +172,8 @@ pub enum YaktResponse {
         /// The obstacle because of which the request is not carried out.
         refusal: Option<String>,
     },
+    /// The topic policy after the request.
+    Policy(Box<PolicyReport>),
     /// The request was refused.
     Refused {
         /// Kafka's error code.
@@ -183,6 +193,7 @@ impl YaktRequest {
                 | Self::RestoreTopic(_)
                 | Self::RestoreScramCredential(_)
                 | Self::Moves(MovesRequest { is_command: true, .. })
+                | Self::Policy(PolicyRequest { listing: Some(_), .. })
         )
     }
 
@@ -226,6 +237,7 @@ impl YaktRequest {
             Self::DryRun(request) => request.decide(ctx),
             Self::RestoreScramCredential(request) => request.decide(ctx),
             Self::Moves(request) => request.decide(ctx),
+            Self::Policy(request) => request.decide(ctx),
         }
     }
 }
@@ -251,7 +263,10 @@ impl YaktResponse {
         match *answer.into_any().downcast().map_err(|_| refusal::internal())? {
             Self::Refused { code, text } => {
                 let code = ResponseError::try_from_code(code);
-                Err(Refusal::new(code.unwrap_or(ResponseError::UnknownServerError), text))
+                Err(Refusal {
+                    code: code.unwrap_or(ResponseError::UnknownServerError),
+                    text: text.into(),
+                })
             }
             done => Ok(done),
         }

@@ -1,6 +1,6 @@
 //! The ACLs that these requests need: the same as for the corresponding Kafka requests.
 
-use super::{SessionlessStatus, YaktRequest};
+use super::{PolicyAction, SessionlessStatus, YaktRequest};
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
 use crate::rules::ReadContext;
@@ -30,6 +30,12 @@ impl YaktRequest {
             }
             // Moves are reassignments with throttles.
             Self::Moves(_) => cluster(ApiKey::AlterPartitionReassignments, Alter)
+                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
+            Self::Policy(it) if it.action == PolicyAction::Show => {
+                cluster(ApiKey::DescribeCluster, Describe)
+            }
+            // AlterConfigs alone would let everyone who tunes brokers end a protection.
+            Self::Policy(_) => cluster(ApiKey::IncrementalAlterConfigs, Alter)
                 .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),

@@ -83,7 +83,8 @@ pub(super) fn format_plan(
             "quota.set" if wanted.users => restored.push(values_text(change, "becomes")),
             "credential.set" if wanted.users => restored.push(text.clone()),
             "config.set" | "quota.set" => other.push(values_text(change, "in the backup")),
-            "acl.add" | "credential.set" => other.push(text.clone()),
+            "topic.protect" if wanted.configs && wanted.covers(None) => restored.push(text.clone()),
+            "acl.add" | "credential.set" | "topic.protect" => other.push(text.clone()),
             "topic.delete" => new.push(without("deleted ")),
             "acl.remove" => new.push(without("deleted ACL: ")),
             _ => {}

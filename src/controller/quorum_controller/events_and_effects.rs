@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::deferred_answers::WaitingRequest;
 use crate::api::{AnyWriteRequest, ApiResult};
+use crate::controller::RecordOrigin;
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, QuorumEvent};
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, Offset, Uuid};
 use crate::image::Image;
@@ -11,6 +12,7 @@ use crate::records::Record;
 use crate::refusal::Refusal;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::mutation_quota::{QuotaBucket, QuotaOwner};
+use crate::rules::policy::guard::RuleViolations;
 use crate::rules::{BrokerFetch, Caller, DisconnectedBroker};
 use crate::time_and_random::Ticks;
 
@@ -111,6 +113,8 @@ pub struct StepEffects {
     pub mutations: Vec<(QuotaOwner, QuotaBucket)>,
     /// Diverged brokers that an operator admitted: their ids and metadata directories.
     pub admitted_brokers: Vec<(BrokerId, Uuid)>,
+    /// Violations of topic policies, each with the origin of its request.
+    pub policy_violations: Vec<(RecordOrigin, RuleViolations)>,
 }
 
 /// Elections of leaders from outside the ISR.

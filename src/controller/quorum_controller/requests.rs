@@ -126,6 +126,10 @@ impl QuorumController {
                 SoftStateChange::DivergedBrokerAdmitted { broker, directory_id } => {
                     effects.admitted_brokers.push((*broker, *directory_id));
                 }
+                SoftStateChange::PolicyViolated(violations) => {
+                    let violations = violations.iter().map(|it| (origin.clone(), it.clone()));
+                    effects.policy_violations.extend(violations);
+                }
                 _ => {}
             }
             lead.live.apply(change);

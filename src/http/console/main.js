@@ -11,6 +11,7 @@ import { followChanges } from "./live.js";
 import { Moves } from "./moves.js";
 import { HealthState, Overview } from "./overview.js";
 import { Partitions } from "./partitions.js";
+import { Policy } from "./policy.js";
 import { ask, html, useAddress, useLive, useRead } from "./request.js";
 import { step, TimeBar, toggleMark } from "./time_bar.js";
 import { Topic } from "./topic.js";
@@ -27,6 +28,7 @@ const SCREENS = /** @type {const} */ ([
   ["moves", "Moves", "v"],
   ["controllers", "Controllers", "q"],
   ["access", "Access", "a"],
+  ["policy", "Policy", "r"],
   ["changes", "Changes", "c"],
   ["difference", "Difference", "d"],
 ]);
@@ -88,6 +90,8 @@ function Screen({ cluster, health }) {
       return html`<${Controllers} />`;
     case "access":
       return html`<${Access} />`;
+    case "policy":
+      return html`<${Policy} />`;
     case "changes":
       return name === "" ? html`<${AllChanges} />` : html`<${OneChange} key=${name} offset=${name} />`;
     case "difference":

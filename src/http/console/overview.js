@@ -78,7 +78,7 @@ function Health({ health }) {
   return html`
     ${sentence}
     <ul class="problems">${problems.map((/** @type {any} */ problem) => {
-      const lists = { partition: "partitions", broker: "brokers", controller: "controllers" };
+      const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
       const list = LISTS[problem.name] ?? link(lists[/** @type {"broker"} */ (problem.object_type)] ?? "");
       const more = problem.objects.length > 0 ? problem.count - problem.objects.length : 0;
       return html`

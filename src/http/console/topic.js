@@ -7,6 +7,7 @@ import { ConditionChips, TopicState } from "./conditions.js";
 import { exactly, number, retention, roughly, tool, when, who } from "./format.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, Command, quoted } from "./parts.js";
+import { PolicyOfTopic } from "./policy.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
 import { useEffect, useState } from "./vendor/hooks.js";
@@ -45,6 +46,7 @@ function Details({ name, route }) {
       <div><dt>Topic id</dt><dd>${it.id}</dd></div>
     </dl>`
     }
+    <${PolicyOfTopic} name=${name} />
     <h2>Partitions</h2>
     ${it !== undefined && it.partition_count > 1 && html`<${ConditionChips} counts=${it.states} />`}
     <${PartitionTable} query=${{ topic: name }} none="No partitions match." />

@@ -9,7 +9,12 @@ import { html, useAddress, useRead } from "./request.js";
 
 /** @type {import("./parts.js").Column[]} */
 const COLUMNS = [
-  { label: "Name", sort: "name", cell: (it) => html`<${TopicLink} name=${it.name} />` },
+  {
+    label: "Name",
+    sort: "name",
+    cell: (it) =>
+      html`<span><${TopicLink} name=${it.name} />${it.protected && html` <span class="note">protected</span>`}</span>`,
+  },
   {
     label: "State",
     sort: "state",

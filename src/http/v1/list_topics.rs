@@ -28,6 +28,7 @@ use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::config_keys::{self, TOPIC};
 use crate::rules::configs::{ConfigLayers, Overrides, overrides};
+use crate::rules::policy::{self, TopicPolicy};
 
 /// Maximum number of topics in a response.
 const TOPICS_MAX: usize = 10_000;
@@ -121,6 +122,10 @@ struct TopicJson {
     /// The settings of the topic itself.
     #[schema(required = true)]
     config: Option<BTreeMap<String, String>>,
+    /// Present and true if the topic is protected against deletion.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    protected: bool,
 }
 
 /// `GET /v1/topics`.
@@ -233,6 +238,8 @@ impl TopicFilter {
             image,
             layers: effective_layers(&ReadContext { image, ..*view }),
             racks: BrokerRacks::of(image),
+            policy: policy::is_in_use(image)
+                .then(|| TopicPolicy::of(&ReadContext { image, ..*view })),
         };
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
@@ -303,6 +310,7 @@ struct TopicLister<'a> {
     image: &'a Image,
     layers: ConfigLayers<'a>,
     racks: BrokerRacks,
+    policy: Option<TopicPolicy>,
 }
 
 impl<'a> TopicLister<'a> {
@@ -353,6 +361,7 @@ impl<'a> TopicLister<'a> {
             retention_ms: self.number(name, "retention.ms").filter(|_| has_configs),
             cleanup_policy: self.text(name, "cleanup.policy").filter(|_| has_configs),
             config: has_configs.then(|| own().collect()),
+            protected: self.policy.as_ref().is_some_and(|it| it.is_protected(name)),
         }
     }
 }

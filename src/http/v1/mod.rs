@@ -12,4 +12,5 @@ pub(super) mod describe_configs;
 pub(super) mod list_partitions;
 pub(super) mod list_topics;
 pub(super) mod moves;
+pub(super) mod policy;
 mod partition_conditions;

@@ -36,8 +36,18 @@ pub enum Export {
 /// Writes Kafka's files from the store of a stopped node into `output`, and returns their paths. An existing
 /// file is an error.
 pub async fn export(settings: &Settings, what: Export, output: &Path) -> Result<Vec<PathBuf>> {
+    export_with_warnings(settings, what, output, &|_| {}).await
+}
+
+/// The same. `warn` gets the consequences that the operator may not expect.
+pub async fn export_with_warnings(
+    settings: &Settings,
+    what: Export,
+    output: &Path,
+    warn: &(dyn Fn(&str) + Sync),
+) -> Result<Vec<PathBuf>> {
     if let Export::Controllers(controllers, from) = &what {
-        return migrate_to_kafka::write(settings, from, controllers, output).await;
+        return migrate_to_kafka::write(settings, from, controllers, output, warn).await;
     }
     let _held = stopped_node::lock_directory(settings)?;
     let stopped = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;

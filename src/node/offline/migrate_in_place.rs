@@ -26,6 +26,7 @@ use crate::format::{check_owner, kafka_start_guard};
 use crate::ids::{BrokerId, Uuid, listed};
 use crate::image::Image;
 use crate::quorum::{self, Quorum};
+use crate::rules::policy;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
@@ -199,6 +200,9 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
+        if policy::is_in_use(copy.image()) {
+            (self.tell)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
+        }
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
         migrate_to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new)?;
         let (end, known_epoch) = (copy.end, copy.epoch);

@@ -20,6 +20,7 @@ use crate::ids::{BrokerId, Endpoint, Epoch, Voter};
 use crate::quorum::Quorum;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
+use crate::rules::policy;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_voters;
 use crate::takeover::kafka_quorum_state;
@@ -54,6 +55,7 @@ pub(crate) async fn write(
     from: &[PathBuf],
     controllers: &str,
     output: &Path,
+    warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
     let voters = voters(settings, controllers).map_err(anyhow::Error::msg);
     let voters = voters.with_context(|| format!("--controllers {controllers}"))?;
@@ -65,6 +67,9 @@ pub(crate) async fn write(
             "--controllers {controllers}: {} is a broker's id",
             voter.id.0
         );
+    }
+    if policy::is_in_use(&cluster.published.image) {
+        warn(policy::MIGRATION_WARNING);
     }
     let write = |own: &Voter| {
         let directory = output.join(own.id.0.to_string());

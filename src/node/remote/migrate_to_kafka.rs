@@ -28,6 +28,8 @@ pub struct MigrationOutcome {
     pub is_done: bool,
     /// Whether the migration ends a decommission or a rebalance.
     pub ends_moves: bool,
+    /// Whether the cluster has rules for topics, or protected topics.
+    pub has_policy: bool,
 }
 
 /// Asks the leader what prevents a migration to these controllers, and with `is_agreed` to transfer the
@@ -39,9 +41,13 @@ pub async fn migrate_to_kafka(
 ) -> Result<MigrationOutcome> {
     let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed });
     match send_to_cluster(controllers, &request).await? {
-        YaktResponse::MigrationToKafka { successors, obstacles, is_done, ends_moves } => {
-            Ok(MigrationOutcome { successors, obstacles, is_done, ends_moves })
-        }
+        YaktResponse::MigrationToKafka {
+            successors,
+            obstacles,
+            is_done,
+            ends_moves,
+            has_policy,
+        } => Ok(MigrationOutcome { successors, obstacles, is_done, ends_moves, has_policy }),
         other => bail!("unexpected response from the leader: {other:?}"),
     }
 }

@@ -1,6 +1,7 @@
 //! Commands that ask a running cluster.
 
 pub(super) mod change_moves;
+pub(super) mod change_policy;
 pub(super) mod migrate_to_kafka;
 pub(super) mod deleted_topics;
 pub(super) mod find_deleted_topic_replicas;

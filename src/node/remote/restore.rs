@@ -23,13 +23,14 @@ use kafka_protocol::protocol::StrBytes;
 use super::deleted_topics::{DeletedTopic, DeletedTopics};
 use super::find_deleted_topic_replicas::{RecordsToSave, RemainingReplicas, restore_request};
 use super::send_to_leader::send_to_leader;
-use crate::api::yakt_only::{RestoreScramCredential, RestoreTopic, YaktRequest};
+use crate::api::yakt_only::{PolicyRequest, RestoreScramCredential, RestoreTopic, YaktRequest};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, Millis, base64};
 use crate::image::acls::LITERAL;
 use crate::image::{Image, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
+use crate::rules::config_keys::is_policy_key;
 use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
@@ -332,6 +333,8 @@ impl RestorePlan {
             }
         }
         for (resource, keys) in self.configs {
+            let (policy, keys): (BTreeMap<_, _>, BTreeMap<_, _>) =
+                keys.into_iter().partition(|(key, _)| is_policy_key(&resource, key));
             let configs = keys.iter().map(|(key, value)| {
                 AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
             });
@@ -343,6 +346,10 @@ impl RestorePlan {
             let answer = client.send(1, &request).await?;
             for result in answer.responses {
                 check(result.error_code, result.error_message.as_ref())?;
+            }
+            if !policy.is_empty() {
+                let request = YaktRequest::Policy(PolicyRequest::restore(policy));
+                send_to_leader(controllers, cluster_id, &request).await?;
             }
         }
         for quotas in self.quotas.chunks(AT_ONCE_MAX) {

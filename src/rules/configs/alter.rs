@@ -11,7 +11,7 @@ use crate::features::gate;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::records::{ClearElrRecord, ConfigRecord, Record};
 use crate::refusal::{Refusal, invalid_config};
-use crate::rules::config_keys;
+use crate::rules::config_keys::{self, is_policy_key};
 use crate::rules::moves::intent::is_managed_key;
 use crate::rules::{DecisionContext, RECORDS_PER_DECISION_MAX};
 use crate::text_normalization::list;
@@ -85,7 +85,8 @@ fn written<'a>(
     let is_change = |(key, value): &(&str, Option<&str>)| {
         resource.kind == ConfigKind::Broker || existing.get(key).copied() != *value
     };
-    let unnamed = changes.unnamed.iter().filter(|key| !is_managed_key(resource, key));
+    let is_kept = |key: &str| is_managed_key(resource, key) || is_policy_key(resource, key);
+    let unnamed = changes.unnamed.iter().filter(|key| !is_kept(key));
     let unnamed = unnamed.map(|key| (*key, None));
     named.filter(is_change).chain(unnamed).collect()
 }
@@ -116,6 +117,9 @@ fn check_key(
         return Err(invalid_config(format!(
             "{key} cannot be altered: use yakt decommission, yakt rebalance or yakt moves."
         )));
+    }
+    if is_policy_key(resource, key) && existing.get(key).copied() != value {
+        return Err(invalid_config(format!("{key} cannot be altered: use yakt policy.")));
     }
     if is_broker && key == CORDONED_LOG_DIRS {
         check_cordoned(ctx, existing, value.unwrap_or_default())?;

@@ -219,7 +219,7 @@ fn diverged_logs() {
 #[test]
 fn every_name_is_used_once_and_fits_a_label() {
     let names: Vec<_> = known_problems().map(|(name, _)| name).collect();
-    let distinct: std::collections::BTreeSet<_> = names.iter().collect();
+    let distinct: BTreeSet<_> = names.iter().collect();
     assert_eq!(distinct.len(), names.len());
     let is_letter = |letter: char| letter.is_ascii_lowercase() || letter == '_';
     assert!(names.iter().all(|name| name.chars().all(is_letter)), "{names:?}");

@@ -24,6 +24,7 @@ pub(super) fn of(name: &str) -> Vec<Vec<u8>> {
         "snapshots" => files("golden/snapshots"),
         "peers" => PEERS.iter().map(|text| unhex(text)).collect(),
         "properties" => PROPERTIES.iter().map(|text| text.as_bytes().to_vec()).collect(),
+        "rules" => vec![RULES.as_bytes().to_vec()],
         "http" => http(),
         "certificates" => certificates(),
         "names" => NAMES.iter().map(|text| text.as_bytes().to_vec()).collect(),
@@ -209,6 +210,10 @@ const HTTP: &[&str] = &[
     "GET /v1/snapshots/00000000000000003400-0000000005\n",
     "GET /v1/brokers?consistent=true\n",
 ];
+
+/// A file of rules for topics.
+const RULES: &str = "# Größe\r\na.topics=x\\.y|z{1,3}\na.partitions=3,6\na.config.retention.ms=1.5h..\\\n -1\n\
+    a.config.cleanup.policy=compact\nb.total.partitions=..9\nb.mode: warn\n";
 
 /// Files of a controller.
 const PROPERTIES: &[&str] = &[

@@ -62,6 +62,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("certificates", certificates, (1 << 20, 200)),
     // A pattern may need that much when it is compiled.
     target("names", names, (64 << 20, 200)),
+    target("rules", rules, (64 << 20, 200)),
     target("logins", login::server, (1 << 20, 200)),
     target("peer_logins", login::client, (1 << 20, 200)),
     target("jaas", login::jaas, (64 << 10, 200)),
@@ -328,6 +329,12 @@ fn properties(bytes: &[u8]) {
     for new_id in [NewNodeId::Broker(None), NewNodeId::Controller] {
         drop(settings::split_combined_mode::split(bytes, new_id));
     }
+}
+
+/// A file of rules for topics.
+fn rules(bytes: &[u8]) {
+    use yakt::rules::policy::file;
+    drop(file::decode(bytes).and_then(|text| file::parse(&text)));
 }
 
 /// The contents of stores, and what peers present: PEM, Java keystores with their keys, certificates.

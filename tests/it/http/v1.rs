@@ -277,9 +277,17 @@ async fn a_dry_run_changes_nothing_by_any_route() {
         match answer.status {
             400 if answer.body.contains("has no dry run") => refused += 1,
             _ => assert!(
-                ["/v1/snapshots", "/v1/plan", "/v1/moves", "/v1/brokers/", "/v1/rebalance"]
-                    .iter()
-                    .any(|it| path.starts_with(it))
+                [
+                    "/v1/snapshots",
+                    "/v1/plan",
+                    "/v1/moves",
+                    "/v1/brokers/",
+                    "/v1/rebalance",
+                    "/v1/policy",
+                    "/v1/topics/"
+                ]
+                .iter()
+                .any(|it| path.starts_with(it))
                     || ["/get_", "/broker_mgmt", "/client_mgmt"]
                         .iter()
                         .any(|it| path.starts_with(it)),

@@ -1,0 +1,198 @@
+//! `yakt policy` and `/v1/policy`: requests that change the rules and the protected topics of `rules/policy`.
+//!
+//! The decision only stores them. The response of a command, which lists topics, is made before the decision and on another
+//! thread: see [`PolicyRequest::preview`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::error::ResponseError;
+use serde::{Deserialize, Serialize};
+
+use super::YaktResponse;
+use crate::api::check_records;
+use crate::ids::{ConfigKind, ConfigResource};
+use crate::records::{ConfigRecord, Record};
+use crate::refusal::{self, Refusal, invalid_request};
+use crate::rules::config_keys::is_policy_key;
+use crate::rules::configs::alter::TEXT_BYTES_MAX;
+use crate::rules::policy::guard::PolicyGuard;
+use crate::rules::policy::report::{PolicyListing, PolicyReport};
+use crate::rules::policy::{self, PolicyEntries, RULE_PREFIX, TopicPolicy, file, protection_key};
+use crate::rules::{Decision, DecisionContext, ReadContext};
+
+/// Most topics that are protected by name. A rule protects any number.
+const PROTECTED_MAX: usize = 5_000;
+
+/// A request about the topic policy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyRequest {
+    /// What to do.
+    pub action: PolicyAction,
+    /// Whether to return the result without changing anything.
+    pub is_dry_run: bool,
+    /// The lists that a command wants in its response. `None`: the HTTP API sends the request, and makes its own report.
+    pub listing: Option<PolicyListing>,
+}
+
+/// What a [`PolicyRequest`] does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PolicyAction {
+    /// Nothing.
+    Show,
+    /// Replaces all rules by those of a file with this text. Topics stay protected by name.
+    Replace(String),
+    /// Deletes all rules. Topics stay protected by name.
+    Clear,
+    /// Protects these topics by name.
+    Protect(Vec<String>),
+    /// Ends the protection by name of these topics.
+    Unprotect(Vec<String>),
+    /// Sets these cluster-wide keys of the policy to their values in a backup, and keeps the others.
+    Restore(BTreeMap<String, String>),
+}
+
+impl PolicyRequest {
+    /// The request of `yakt restore`, which shows no lists.
+    pub fn restore(keys: BTreeMap<String, String>) -> Self {
+        let listing = Some(PolicyListing { topic: None, skip: 0, limit: 0 });
+        Self { action: PolicyAction::Restore(keys), is_dry_run: false, listing }
+    }
+
+    /// Whether it changes nothing.
+    pub fn is_read(&self) -> bool {
+        self.is_dry_run || self.action == PolicyAction::Show
+    }
+
+    /// The report of the state after this request. It reads all topics, so it must not run in a decision.
+    pub fn preview(
+        &self,
+        view: &ReadContext<'_>,
+        listing: &PolicyListing,
+    ) -> Result<PolicyReport, Refusal> {
+        let before = view.image;
+        if self.action == PolicyAction::Show {
+            return Ok(PolicyReport::of(view, None, before, listing));
+        }
+        let (records, mut after) = (self.records(view)?, before.clone());
+        if !records.is_empty() {
+            let (offset, epoch, time) =
+                (before.end_offset(), before.last_epoch(), before.last_time());
+            after
+                .apply_records(offset, epoch, time, &records, &[])
+                .map_err(|_| refusal::internal())?;
+        }
+        Ok(PolicyReport::of(view, Some(before), &after, listing))
+    }
+
+    pub(super) fn decide(
+        &self,
+        ctx: &DecisionContext<'_>,
+    ) -> Result<Decision<YaktResponse>, Refusal> {
+        let records = if self.is_read() { Vec::new() } else { self.records(ctx)? };
+        Ok(Decision::write(records, YaktResponse::Nothing))
+    }
+
+    fn records(&self, view: &ReadContext<'_>) -> Result<Vec<Record>, Refusal> {
+        let changes = match &self.action {
+            PolicyAction::Show => BTreeMap::new(),
+            PolicyAction::Replace(text) => replace(view, parse(text)?),
+            PolicyAction::Clear => replace(view, PolicyEntries::new()),
+            PolicyAction::Protect(topics) => protect(view, topics)?,
+            PolicyAction::Unprotect(topics) => unprotect(view, topics)?,
+            PolicyAction::Restore(keys) => restore(keys)?,
+        };
+        let cluster = ConfigResource::cluster();
+        let changes = changes.into_iter();
+        let changes = changes
+            .filter(|(key, value)| view.image.config_value(&cluster, key) != value.as_deref());
+        let record = |(name, value)| {
+            let (resource_type, resource_name) = (ConfigKind::Broker as i8, String::new());
+            Record::from(ConfigRecord { resource_type, resource_name, name, value })
+        };
+        let records: Vec<_> = changes.map(record).collect();
+        check_records(&records)?;
+        Ok(records)
+    }
+}
+
+/// The new values of cluster-wide keys; `None` deletes the key.
+type KeyChanges = BTreeMap<String, Option<String>>;
+
+/// An empty file is refused: it is more often the result of a failed command than the wish to delete all rules.
+fn parse(text: &str) -> Result<PolicyEntries, Refusal> {
+    // The errors of a file have their own limits, and can be longer than other refusals.
+    let invalid = |text: String| Refusal { code: ResponseError::InvalidConfig, text: text.into() };
+    let entries = file::parse(text).map_err(invalid)?;
+    if entries.is_empty() {
+        return Err(invalid(
+            "it has no rules. To delete all rules, use yakt policy --clear or DELETE /v1/policy"
+                .to_owned(),
+        ));
+    }
+    Ok(entries)
+}
+
+fn replace(view: &ReadContext<'_>, entries: PolicyEntries) -> KeyChanges {
+    let deleted = policy::stored_entries(view.image).into_keys().map(|key| (key, None));
+    let changes = deleted.chain(entries.into_iter().map(|(key, value)| (key, Some(value))));
+    changes.map(|(key, value)| (format!("{RULE_PREFIX}{key}"), value)).collect()
+}
+
+fn protect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
+    if let Some(topic) = topics.iter().find(|it| view.image.topic_by_name(it).is_none()) {
+        return Err(unknown_topic(topic));
+    }
+    let all = policy::protected_by_name(view.image).chain(topics.iter().map(String::as_str));
+    if all.collect::<BTreeSet<_>>().len() > PROTECTED_MAX {
+        return Err(invalid_request(format!(
+            "At most {PROTECTED_MAX} topics can be protected by name: use a rule with protect=true."
+        )));
+    }
+    Ok(topics.iter().map(|topic| (protection_key(topic), Some("true".to_owned()))).collect())
+}
+
+/// A topic that is not protected at all is no error, so that the request can be repeated.
+fn unprotect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
+    let policy = TopicPolicy::of(view);
+    for topic in topics.iter().filter(|topic| !policy.is_protected_by_name(topic)) {
+        if view.image.topic_by_name(topic).is_none() {
+            return Err(unknown_topic(topic));
+        }
+        if let Some(rule) = policy.protecting_rules(topic).next() {
+            return Err(invalid_request(format!(
+                "Topic {topic} is protected by rule {rule}, not by name: add it to {rule}.except in the file of rules."
+            )));
+        }
+    }
+    Ok(topics.iter().map(|topic| (protection_key(topic), None)).collect())
+}
+
+fn restore(keys: &BTreeMap<String, String>) -> Result<KeyChanges, Refusal> {
+    let cluster = ConfigResource::cluster();
+    let is_valid = |(key, value): &(&String, &String)| {
+        is_policy_key(&cluster, key) && key.len().max(value.len()) <= TEXT_BYTES_MAX
+    };
+    match keys.iter().find(|entry| !is_valid(entry)) {
+        Some((key, _)) => Err(invalid_request(format!("{key} is not an entry of a topic policy."))),
+        None => Ok(keys.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect()),
+    }
+}
+
+fn unknown_topic(topic: &str) -> Refusal {
+    Refusal::new(ResponseError::UnknownTopicOrPartition, format!("Topic {topic} does not exist."))
+}
+
+/// The decision of one of YAKt's own requests if the rules allow it. A refusal is a response here, not an error, so that
+/// the controller logs and counts its violations.
+pub(super) fn guarded<'a>(
+    ctx: &DecisionContext<'a>,
+    check: impl FnOnce(&mut PolicyGuard<'a>) -> Result<(), Refusal>,
+    decision: Decision<YaktResponse>,
+) -> Decision<YaktResponse> {
+    let mut guard = PolicyGuard::of(ctx);
+    let decision = match check(&mut guard) {
+        Ok(()) => decision,
+        Err(refusal) => Decision::answer(YaktResponse::refused(&refusal)),
+    };
+    guard.save_in(decision)
+}

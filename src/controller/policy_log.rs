@@ -1,0 +1,88 @@
+//! Logs and counts violations of topic policies. A client that retries in a loop causes one line a second for each rule.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::RecordOrigin;
+use crate::metrics::Metrics;
+use crate::rules::policy::PolicyMode;
+use crate::rules::policy::guard::RuleViolations;
+use crate::time_and_random::Ticks;
+
+/// The least time between two lines of one rule.
+const LINE_EVERY_MS: i64 = 1_000;
+/// Most rules whose last line is remembered: more than a policy has. Beyond it, all are forgotten.
+const RULES_MAX: usize = 5_000;
+
+/// For each rule, the time of its last line and the violations since then.
+#[derive(Default)]
+pub(super) struct PolicyLog(BTreeMap<Arc<str>, (Ticks, u64)>);
+
+impl PolicyLog {
+    pub(super) fn note(
+        &mut self,
+        origin: &RecordOrigin,
+        found: &RuleViolations,
+        metrics: &Metrics,
+        now: Ticks,
+    ) {
+        metrics.add_policy_violations(&found.rule, found.mode.name(), found.count);
+        let Some(omitted) = self.admit(found, now) else { return };
+        let (principal, client_id) =
+            (origin.principal.escape_debug(), origin.client_id.escape_debug());
+        let caller = format_args!("{principal} ({client_id}, {})", origin.host);
+        let omitted = match omitted {
+            0 => String::new(),
+            count => format!(" Violations of this rule that were not logged: {count}."),
+        };
+        let message = &found.message;
+        match found.mode {
+            PolicyMode::Enforce => {
+                tracing::warn!("topic policy refused a request of {caller}: {message}{omitted}")
+            }
+            PolicyMode::Warn => {
+                tracing::warn!(
+                    "topic policy would refuse a request of {caller}: {message}{omitted}"
+                );
+            }
+        }
+    }
+
+    /// The number of violations that have no line, if a line is due.
+    fn admit(&mut self, found: &RuleViolations, now: Ticks) -> Option<u64> {
+        if let Some((last, omitted)) = self.0.get_mut(&found.rule)
+            && now.ms_since(*last) < LINE_EVERY_MS
+        {
+            *omitted += found.count;
+            return None;
+        }
+        if self.0.len() >= RULES_MAX {
+            self.0.clear();
+        }
+        let earlier = self.0.insert(Arc::clone(&found.rule), (now, 0));
+        Some(earlier.map_or(0, |(_, omitted)| omitted) + found.count - 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_has_one_line_a_second_which_counts_the_omitted_violations() {
+        let mut log = PolicyLog::default();
+        let mut admit = |rule: &str, count, ms| {
+            let found = RuleViolations {
+                rule: rule.into(),
+                mode: PolicyMode::Warn,
+                count,
+                message: String::new(),
+            };
+            log.admit(&found, Ticks(0).plus_ms(ms))
+        };
+        assert_eq!(admit("a", 3, 0), Some(2));
+        assert_eq!(admit("a", 4, 999), None);
+        assert_eq!(admit("b", 1, 999), Some(0));
+        assert_eq!(admit("a", 1, 1_000), Some(4));
+    }
+}

@@ -1,0 +1,158 @@
+//! `/v1/policy` and `/v1/topics/{name}/protection`. This node makes the reports; the leader only stores changes.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Query, Request, State};
+use axum::http::Method;
+use serde::Deserialize;
+
+use super::describe_brokers_acls_users::limit;
+use super::dry_run::DryRun;
+use super::moves::NoBody;
+use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
+use crate::http::HttpContext;
+use crate::http::auth::authorization::HttpCaller;
+use crate::http::extractors::{CheckedExtractor, read_body};
+use crate::http::history::state_at::RequestedState;
+use crate::http::history::work_queue::ListQueue;
+use crate::http::legacy::endpoints::check_writes;
+use crate::http::openapi::Parameter;
+use crate::http::response::{HttpError, JsonReply};
+use crate::rules::policy::file;
+use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport};
+
+/// The permissions of all changes.
+pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
+
+/// An example of a file of rules.
+pub(crate) const EXAMPLE: &str =
+    "all.replication.factor=3..\nprod.topics=prod[.].*\nprod.protect=true\n";
+
+/// The parameters of the lists.
+pub(crate) const PARAMETERS: &[Parameter] = &[
+    Parameter {
+        name: "topic",
+        about: "Only the violations and the protection of this topic.",
+        kind: "string",
+    },
+    Parameter {
+        name: "skip",
+        about: "Number of violations, and of protected topics, to skip.",
+        kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
+    },
+    Parameter {
+        name: "limit",
+        about: "Maximum number of violations, and of protected topics.",
+        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
+    },
+];
+
+#[derive(Deserialize)]
+pub(crate) struct PolicyQuery {
+    topic: Option<String>,
+    skip: Option<String>,
+    limit: Option<String>,
+}
+
+type Client = Extension<Arc<HttpCaller>>;
+type PolicyReply = Result<JsonReply<PolicyReport>, HttpError>;
+
+/// `GET /v1/policy`.
+pub(crate) async fn policy(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    Extension(ListQueue(queue)): Extension<ListQueue>,
+    seen: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<PolicyQuery>>,
+) -> PolicyReply {
+    let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
+    let listing = PolicyListing {
+        topic: query.topic,
+        skip: skip.map_err(|_| HttpError::bad("skip must be a whole number."))? as usize,
+        limit: limit(query.limit.as_deref(), LISTED_MAX)?,
+    };
+    let report = move || {
+        let (view, image) = (client.view(&seen.now, &context.settings), seen.image());
+        Ok(JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing)))
+    };
+    queue.run(report).await
+}
+
+/// `PUT /v1/policy`.
+pub(crate) async fn replace(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    Extension(queue): Extension<ListQueue>,
+    CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
+    request: Request,
+) -> PolicyReply {
+    check_permissions(&context, &client)?;
+    let text = file::decode(&read_body(request).await?).map_err(HttpError::bad)?;
+    change(&context, client, queue, PolicyAction::Replace(text), None, &dry_run).await
+}
+
+/// `DELETE /v1/policy`.
+pub(crate) async fn clear(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    Extension(queue): Extension<ListQueue>,
+    CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
+    body: Result<NoBody, HttpError>,
+) -> PolicyReply {
+    check_permissions(&context, &client)?;
+    body?;
+    change(&context, client, queue, PolicyAction::Clear, None, &dry_run).await
+}
+
+/// `PUT` and `DELETE /v1/topics/{name}/protection`.
+pub(crate) async fn protection(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    Extension(queue): Extension<ListQueue>,
+    CheckedExtractor(Path(topic)): CheckedExtractor<Path<String>>,
+    CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
+    method: Method,
+    body: Result<NoBody, HttpError>,
+) -> PolicyReply {
+    check_permissions(&context, &client)?;
+    body?;
+    let action = match method {
+        Method::DELETE => PolicyAction::Unprotect(vec![topic.clone()]),
+        _ => PolicyAction::Protect(vec![topic.clone()]),
+    };
+    change(&context, client, queue, action, Some(topic), &dry_run).await
+}
+
+/// All changes need the same permissions. They are checked before the body, as on other routes.
+fn check_permissions(context: &HttpContext, client: &HttpCaller) -> Result<(), HttpError> {
+    check_writes(client)?;
+    let request = PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
+    Ok(YaktRequest::Policy(request).check(&client.view(&context.now(), &context.settings))?)
+}
+
+async fn change(
+    context: &HttpContext,
+    client: Arc<HttpCaller>,
+    ListQueue(queue): ListQueue,
+    action: PolicyAction,
+    topic: Option<String>,
+    dry_run: &DryRun,
+) -> PolicyReply {
+    let request = PolicyRequest { action, is_dry_run: dry_run.is_meant()?, listing: None };
+    // The report must know the topics that were just created through another node.
+    context.catch_up().await?;
+    let (now, caller) = (context.now(), client.caller.clone());
+    let preview = {
+        let (request, now, settings) =
+            (request.clone(), Arc::clone(&now), Arc::clone(&context.settings));
+        let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
+        move || Ok(request.preview(&client.view(&now, &settings), &listing))
+    };
+    let report = queue.run(preview).await??;
+    let now = match request.is_dry_run {
+        true => now,
+        false => context.write(YaktRequest::Policy(request), caller).await?.1,
+    };
+    Ok(JsonReply::at_end(&now.image, report))
+}

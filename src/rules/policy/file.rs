@@ -1,0 +1,117 @@
+//! The file of rules: a properties file with one entry `RULE.FIELD=VALUE` in each line.
+
+use std::collections::BTreeMap;
+
+use super::{PolicyEntries, rule};
+use crate::rules::configs::alter::TEXT_BYTES_MAX;
+use crate::settings::properties;
+use crate::text_normalization::{self, Text, trim};
+
+/// Most bytes and most entries of a file. The active controller compiles all rules in one step.
+pub const FILE_BYTES_MAX: usize = 256 << 10;
+const ENTRIES_MAX: usize = 2_000;
+/// Most errors that are named, and most characters of an entry in an error.
+const ERRORS_MAX: usize = 5;
+const QUOTED_MAX: usize = 100;
+
+/// The text of a file in UTF-8 or UTF-16, with or without a byte order mark; otherwise in ISO-8859-1.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    check_size(bytes.len())?;
+    Ok(match text_normalization::read(bytes).map_err(|error| error.to_string())? {
+        Text::Letters(letters) => letters,
+        Text::Bytes(bytes) => match std::str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => bytes.iter().copied().map(char::from).collect(),
+        },
+    })
+}
+
+/// The entries of a valid file. The error has one line for each mistake, which begins with the number of its line.
+pub fn parse(text: &str) -> Result<PolicyEntries, String> {
+    check_size(text.len())?;
+    let text = keep_backslashes(text);
+    let (mut entries, mut numbers) = (PolicyEntries::new(), BTreeMap::new());
+    let (mut errors, mut number) = (Vec::new(), 1);
+    for line in properties::lines(&text).map_err(|error| format!("{error:#}"))? {
+        let first = number;
+        number += line.text.replace("\r\n", "\n").matches(['\r', '\n']).count();
+        let Some((key, value)) = &line.entry else { continue };
+        let (key, value) = (trim(key), trim(value));
+        // A line of invisible characters, or a comment behind one.
+        if (key.is_empty() && value.is_empty()) || key.starts_with('#') {
+            continue;
+        }
+        if let Some(earlier) = numbers.get(key) {
+            errors.push((first, quote(key, value), format!("line {earlier} has the same key")));
+            continue;
+        }
+        if value.len() > TEXT_BYTES_MAX {
+            let reason = format!("a value can have at most {TEXT_BYTES_MAX} bytes");
+            errors.push((first, quote(key, value), reason));
+        }
+        numbers.insert(key.to_owned(), first);
+        entries.insert(key.to_owned(), value.to_owned());
+    }
+    check_count(&entries)?;
+    let invalid = rule::compile(&entries).errors.into_iter();
+    errors
+        .extend(invalid.map(|(key, reason)| (numbers[&key], quote(&key, &entries[&key]), reason)));
+    errors.sort_by_key(|(number, ..)| *number);
+    errors.dedup_by_key(|(number, ..)| *number);
+    if errors.is_empty() {
+        return Ok(entries);
+    }
+    let named = errors.iter().take(ERRORS_MAX);
+    let mut lines: Vec<_> =
+        named.map(|(number, entry, reason)| format!("line {number}: {entry}: {reason}")).collect();
+    if errors.len() > ERRORS_MAX {
+        lines.push(format!("and {} more lines with errors", errors.len() - ERRORS_MAX));
+    }
+    Err(lines.join("\n"))
+}
+
+/// A file with these entries. [`parse`] returns them again.
+pub(super) fn export(entries: &PolicyEntries) -> String {
+    let line = |(key, value): (&String, &String)| format!("{key}={}\n", value.replace('\\', r"\\"));
+    entries.iter().map(line).collect()
+}
+
+fn check_count(entries: &PolicyEntries) -> Result<(), String> {
+    match entries.len() {
+        ..=ENTRIES_MAX => Ok(()),
+        count => Err(format!("it has {count} entries, and may have at most {ENTRIES_MAX}")),
+    }
+}
+
+fn check_size(bytes: usize) -> Result<(), String> {
+    match bytes {
+        ..=FILE_BYTES_MAX => Ok(()),
+        _ => Err(format!("it is larger than {FILE_BYTES_MAX} bytes")),
+    }
+}
+
+/// Doubles single backslashes. Java drops them, so that `prod\..*` would match `products` and `\d` the letter d. Escapes that
+/// Java itself writes keep their meaning.
+fn keep_backslashes(text: &str) -> String {
+    let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars());
+    while let Some(letter) = letters.next() {
+        out.push(letter);
+        if letter == '\\' {
+            let next = letters.next();
+            if next.is_some_and(|it| !"\\\r\n=:#!u".contains(it)) {
+                out.push('\\');
+            }
+            out.extend(next);
+        }
+    }
+    out
+}
+
+/// An entry for an error message.
+fn quote(key: &str, value: &str) -> String {
+    let entry = if value.is_empty() { key.to_owned() } else { format!("{key}={value}") };
+    let printable = entry.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let mut quoted: String = printable.take(QUOTED_MAX).collect();
+    quoted.extend((entry.chars().count() > QUOTED_MAX).then_some('…'));
+    quoted
+}

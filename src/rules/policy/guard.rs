@@ -1,0 +1,282 @@
+//! The check that a decision makes before it creates, changes or deletes a topic: after Kafka's own checks, and before the
+//! mutation quota. Elections, changes of the ISR, the controller's own moves, cancelled reassignments and restored topics
+//! are not checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+
+use super::values::{CLEANUP_POLICY, TopicDefaultValues, TopicValues, is_retention};
+use super::violations::{PROTECTED_KEYS, TopicShape, Violation, may_delete_records};
+use super::{PolicyMode, TopicPolicy};
+use crate::ids::{ConfigKind, ConfigResource};
+use crate::image::TopicView;
+use crate::records::Record;
+use crate::refusal::Refusal;
+use crate::rules::configs::{Overrides, cluster_defaults};
+use crate::rules::{Decision, DecisionContext, ReadContext, SoftStateChange, reassignment};
+
+/// A refusal names further violations until it has this length, and then only their number.
+const MESSAGE_BYTES_MAX: usize = 1_500;
+
+/// The violations of one rule by one request, for the log and the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RuleViolations {
+    /// The name of the rule.
+    pub rule: Arc<str>,
+    /// Its mode.
+    pub mode: PolicyMode,
+    /// The number of violations.
+    pub count: u64,
+    /// The message of the first one.
+    pub message: String,
+}
+
+/// A topic that a request creates.
+#[derive(Clone, Copy, Debug)]
+pub struct NewTopicShape<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// The number of its partitions.
+    pub partitions: usize,
+    /// The replicas of each; `None` without partitions.
+    pub replication_factor: Option<usize>,
+    /// Whether the request left the partitions, and the replication factor, to their defaults.
+    pub defaults: (bool, bool),
+    /// Its own configuration.
+    pub configs: &'a Overrides<'a>,
+}
+
+/// Checks the changes of one request. Without rules every check succeeds at once.
+pub struct PolicyGuard<'a> {
+    view: ReadContext<'a>,
+    policy: Option<Arc<TopicPolicy>>,
+    /// The partitions that the request has created so far.
+    added_partitions: usize,
+    /// For a protected key, the first protected topic that gets its value from the brokers' defaults.
+    inheriting: BTreeMap<&'static str, Option<&'a str>>,
+    violations: BTreeMap<Arc<str>, RuleViolations>,
+}
+
+impl<'a> PolicyGuard<'a> {
+    /// The guard for one decision.
+    pub fn of(ctx: &DecisionContext<'a>) -> Self {
+        Self {
+            view: ctx.view,
+            policy: TopicPolicy::cached(&ctx.view, &ctx.soft_state.policy),
+            added_partitions: 0,
+            inheriting: BTreeMap::new(),
+            violations: BTreeMap::new(),
+        }
+    }
+
+    /// Checks a new topic.
+    pub fn check_creation(&mut self, topic: NewTopicShape<'_>) -> Result<(), Refusal> {
+        let NewTopicShape { name, partitions, replication_factor, defaults, configs } = topic;
+        let total = self.total_with(partitions);
+        self.check(|policy, found| {
+            let configs = values(configs, &policy.defaults);
+            let (partitions, configs) = (Some(partitions), Some(&configs));
+            let after = TopicShape { partitions, replication_factor, configs, defaults };
+            policy.violations(name, None, Some(after), found);
+            if partitions > Some(0) {
+                policy.total_violations(name, total, found);
+            }
+        })
+    }
+
+    /// Checks `count` more partitions with this number of replicas.
+    pub fn check_partitions(
+        &mut self,
+        topic: TopicView<'_>,
+        count: usize,
+        replication_factor: usize,
+    ) -> Result<(), Refusal> {
+        let total = self.total_with(count);
+        self.check(|policy, found| {
+            let first = topic.partitions().next().map(|it| reassignment::target_of(it).len());
+            let shape = |partitions, replication_factor| TopicShape {
+                partitions: Some(partitions),
+                replication_factor,
+                ..TopicShape::default()
+            };
+            let before = shape(topic.partition_count(), first);
+            let after = shape(topic.partition_count() + count, Some(replication_factor));
+            policy.violations(topic.name(), Some(before), Some(after), found);
+            policy.total_violations(topic.name(), total, found);
+        })
+    }
+
+    /// Counts partitions that have passed all checks, so that later topics of the request see them.
+    pub fn add_partitions(&mut self, count: usize) {
+        self.added_partitions += count;
+    }
+
+    /// Checks a reassignment that changes the number of replicas of a partition from `before` to `after`.
+    pub fn check_replicas(
+        &mut self,
+        topic: &str,
+        before: usize,
+        after: usize,
+    ) -> Result<(), Refusal> {
+        let shape =
+            |count| Some(TopicShape { replication_factor: Some(count), ..TopicShape::default() });
+        self.check(|policy, found| policy.violations(topic, shape(before), shape(after), found))
+    }
+
+    /// Checks the deletion of a topic.
+    pub fn check_deletion(&mut self, topic: &str) -> Result<(), Refusal> {
+        self.check(|policy, found| {
+            policy.violations(topic, Some(TopicShape::default()), None, found)
+        })
+    }
+
+    /// Checks the ConfigRecords for one resource. `topics` are all topics whose configuration the request changes.
+    pub fn check_configs(
+        &mut self,
+        resource: &ConfigResource,
+        existing: &Overrides<'_>,
+        records: &[Record],
+        topics: &BTreeSet<&str>,
+    ) -> Result<(), Refusal> {
+        let Some(policy) = self.policy.clone() else { return Ok(()) };
+        let mut resulting = existing.clone();
+        for record in records {
+            let Record::Config(record) = record else { continue };
+            match &record.value {
+                Some(value) => resulting.insert(&record.name, value),
+                None => resulting.remove(&*record.name),
+            };
+        }
+        match resource.kind {
+            ConfigKind::Topic => self.check(|policy, found| {
+                let (old, new) =
+                    (values(existing, &policy.defaults), values(&resulting, &policy.defaults));
+                policy.violations(
+                    &resource.name,
+                    Some(shape_of(&old)),
+                    Some(shape_of(&new)),
+                    found,
+                );
+            }),
+            ConfigKind::Broker => {
+                let (view, none) = (self.view, Overrides::new());
+                let cluster = cluster_defaults(view.image);
+                let defaults = |layer| match resource.name.is_empty() {
+                    true => TopicDefaultValues::of(&view, &none, layer),
+                    false => TopicDefaultValues::of(&view, layer, &cluster),
+                };
+                self.check_defaults(&policy, &defaults(existing), &defaults(&resulting), topics)
+            }
+            ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
+        }
+    }
+
+    /// Adds the violations to a decision, so that the controller logs and counts them.
+    pub fn save_in<R>(self, decision: Decision<R>) -> Decision<R> {
+        if self.violations.is_empty() {
+            return decision;
+        }
+        decision.with_live(SoftStateChange::PolicyViolated(self.violations.into_values().collect()))
+    }
+
+    /// The same for a request that can only validate. Then nothing is logged or counted.
+    pub fn save_unless<R>(self, validate_only: bool, decision: Decision<R>) -> Decision<R> {
+        if validate_only { decision } else { self.save_in(decision) }
+    }
+
+    /// Checks a change of the brokers' defaults. Only protection applies to it: a lower `log.retention.ms` deletes the
+    /// records of every topic without a retention of its own.
+    fn check_defaults(
+        &mut self,
+        policy: &TopicPolicy,
+        before: &TopicDefaultValues,
+        after: &TopicDefaultValues,
+        changed_topics: &BTreeSet<&str>,
+    ) -> Result<(), Refusal> {
+        let (old, new) = (TopicValues::new([], before), TopicValues::new([], after));
+        let image = self.view.image;
+        for key in PROTECTED_KEYS {
+            let values = old.named(key).zip(new.named(key));
+            if !values.is_some_and(|(old, new)| may_delete_records(key, old, new)) {
+                continue;
+            }
+            let inherits = |topic: &&str| {
+                let own = |key| image.config_value(&ConfigResource::topic(*topic), key);
+                let is_only_compacted =
+                    own(CLEANUP_POLICY).is_some_and(|it| !it.contains("delete"));
+                // The same request may delete the topic's own values.
+                changed_topics.contains(topic)
+                    || (own(key).is_none() && !(is_retention(key) && is_only_compacted))
+            };
+            let find = || {
+                let names = || image.topics().map(TopicView::name);
+                let enforced = names().filter(|it| policy.is_protected(it)).find(inherits);
+                enforced
+                    .or_else(|| names().filter(|it| policy.warns_of_deletion(it)).find(inherits))
+            };
+            let Some(topic) = *self.inheriting.entry(key).or_insert_with(find) else { continue };
+            self.check(|policy, found| {
+                policy.violations(topic, Some(shape_of(&old)), Some(shape_of(&new)), &mut |it| {
+                    if it.protected_key() == Some(key) {
+                        found(it);
+                    }
+                });
+            })
+            .map_err(|refusal| {
+                let remedy =
+                    format!("Or set {key} on the topic, which takes it from the brokers' default.");
+                Refusal { text: format!("{} {remedy}", refusal.text).into(), ..refusal }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn total_with(&self, partitions: usize) -> usize {
+        self.view.image.counts().partitions + self.added_partitions + partitions
+    }
+
+    /// Runs a comparison with the rules, notes its violations, and refuses if an enforced rule is among them.
+    fn check(
+        &mut self,
+        compare: impl FnOnce(&TopicPolicy, &mut dyn FnMut(Violation<'_>)),
+    ) -> Result<(), Refusal> {
+        let Some(policy) = &self.policy else { return Ok(()) };
+        let (mut sentences, mut length, mut more) = (Vec::new(), 0, 0);
+        compare(policy, &mut |violation| {
+            let (rule, mode) = (violation.rule_name(), violation.mode());
+            let sentence =
+                || Refusal::new(ResponseError::PolicyViolation, violation.to_string()).text;
+            let first = |rule: &Arc<str>| RuleViolations {
+                rule: Arc::clone(rule),
+                mode,
+                count: 0,
+                message: sentence().into_owned(),
+            };
+            self.violations.entry(rule).or_insert_with_key(first).count += 1;
+            match mode {
+                PolicyMode::Warn => {}
+                PolicyMode::Enforce if length >= MESSAGE_BYTES_MAX => more += 1,
+                PolicyMode::Enforce => {
+                    let sentence = sentence();
+                    length += sentence.len();
+                    sentences.push(sentence);
+                }
+            }
+        });
+        if sentences.is_empty() {
+            return Ok(());
+        }
+        sentences.extend((more > 0).then(|| format!("Further violations: {more}.").into()));
+        Err(Refusal { code: ResponseError::PolicyViolation, text: sentences.join(" ").into() })
+    }
+}
+
+fn values<'a>(own: &Overrides<'_>, defaults: &'a TopicDefaultValues) -> TopicValues<'a> {
+    TopicValues::new(own.iter().map(|(key, value)| (*key, *value)), defaults)
+}
+
+fn shape_of<'a>(configs: &'a TopicValues<'a>) -> TopicShape<'a> {
+    TopicShape { configs: Some(configs), ..TopicShape::default() }
+}

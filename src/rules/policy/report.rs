@@ -1,0 +1,333 @@
+//! The rules, the topics that violate them and the protected topics, as commands and HTTP show them. A report reads every
+//! topic, so it is never made in a decision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::values::TopicValues;
+use super::violations::{TopicShape, Violation};
+use super::{
+    PolicyMode, TopicPolicy, file, outdated_voters, protected_by_name, stored_entries, stored_modes,
+};
+use crate::ids::{ApiKey, ConfigResource, listed};
+use crate::image::{Image, TopicView};
+use crate::rules::ReadContext;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+
+/// Most violations, and most topics, in a list of a report.
+pub const LISTED_MAX: usize = 10_000;
+
+/// The topic policy of a cluster. For a change, it shows the state after the change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PolicyReport {
+    /// The rules, by name.
+    pub rules: Vec<RuleReport>,
+    /// The rules as a file.
+    pub file: String,
+    /// The entries of the file that the request changes.
+    pub changes: Vec<PolicyEntryChange>,
+    /// Violations by existing topics, by topic; new ones first. Topics whose configuration the caller may not describe
+    /// are left out.
+    pub violations: Vec<ViolationReport>,
+    /// Their number, with those that are not listed.
+    pub violation_count: usize,
+    /// How many of them the request causes.
+    pub new_violation_count: usize,
+    /// The protected topics, by name. Topics that the caller may not describe are left out.
+    pub protected: Vec<ProtectedTopic>,
+    /// Their number, with those that are not listed.
+    pub protected_count: usize,
+    /// The topics that lose their protection by the request.
+    pub unprotected: Vec<String>,
+    /// Their number, with those that are not listed.
+    pub unprotected_count: usize,
+    /// Reasons why rules may not be enforced, one sentence each.
+    pub warnings: Vec<String>,
+}
+
+/// One rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RuleReport {
+    /// Its name.
+    pub name: String,
+    /// Whether it refuses requests, or only logs and counts them.
+    pub mode: PolicyMode,
+    /// Its fields and their values.
+    pub fields: BTreeMap<String, String>,
+    /// The number of existing topics that it applies to.
+    pub topic_count: usize,
+    /// The number of its violations.
+    pub violation_count: usize,
+}
+
+/// A changed entry of the file of rules.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PolicyEntryChange {
+    /// `RULE.FIELD`.
+    pub key: String,
+    /// The old value; null: the entry is new.
+    #[schema(required = true)]
+    pub before: Option<String>,
+    /// The new value; null: the entry is deleted.
+    #[schema(required = true)]
+    pub after: Option<String>,
+}
+
+/// A violation of a rule by an existing topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ViolationReport {
+    /// The topic; null for `total.partitions`.
+    #[schema(required = true)]
+    pub topic: Option<String>,
+    /// The name of the rule.
+    pub rule: String,
+    /// The mode of the rule.
+    pub mode: PolicyMode,
+    /// The field of the rule; for a configuration, its key.
+    pub field: String,
+    /// The rule, the value and what is allowed, as a sentence.
+    pub message: String,
+    /// Whether the request causes it.
+    pub is_new: bool,
+}
+
+/// A topic that cannot be deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProtectedTopic {
+    /// Its name.
+    pub topic: String,
+    /// Whether it is protected by name.
+    pub by_name: bool,
+    /// The rules that protect it.
+    pub rules: Vec<String>,
+}
+
+/// The part of the lists that a report has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyListing {
+    /// Only this topic.
+    pub topic: Option<String>,
+    /// The number of entries to skip in each list.
+    pub skip: usize,
+    /// Most entries in each list; at most [`LISTED_MAX`].
+    pub limit: usize,
+}
+
+impl PolicyReport {
+    /// The report of `after`, and its differences to `before`. The ACLs of `view` say what the caller sees.
+    pub fn of(
+        view: &ReadContext<'_>,
+        before: Option<&Image>,
+        after: &Image,
+        listing: &PolicyListing,
+    ) -> Self {
+        let compile = |image| TopicPolicy::of(&ReadContext { image, ..*view });
+        let (old, policy) = (before.map(compile), compile(after));
+        let mut lists = ReportLists::new(&policy, old.as_ref(), listing);
+        if listing.topic.is_none() {
+            let total = after.counts().partitions;
+            lists.add_violations(|policy, found| policy.total_violations("", total, found));
+        }
+        let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
+        let is_needed = super::is_in_use(after) || before.is_some_and(super::is_in_use);
+        let topics = after.topics_from(listing.topic.as_deref().unwrap_or_default());
+        let wanted = |it: &TopicView<'_>| {
+            is_needed && listing.topic.as_ref().is_none_or(|name| name == it.name())
+        };
+        for topic in topics.take_while(wanted) {
+            let may = |operation| authorizer.may_also(operation, AclResource::Topic(topic.name()));
+            if may(AclOperation::Describe) {
+                lists.add_topic(topic.name());
+                if may(AclOperation::DescribeConfigs) {
+                    lists.add_violations(|policy, found| compare(policy, after, topic, found));
+                }
+            }
+        }
+        let mut report = lists.into_report(after);
+        report.changes = before.map(|before| changes(before, after)).unwrap_or_default();
+        report.warnings = warnings(&ReadContext { image: after, ..*view }, &policy);
+        let is_missing = |topic: &&str| {
+            after.topic_by_name(topic).is_none()
+                && authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
+        };
+        let missing = protected_by_name(after).filter(is_missing).take(listing.limit);
+        report.warnings.extend(
+            missing.map(|it| format!("Topic {it} is protected by name, but does not exist.")),
+        );
+        report
+    }
+}
+
+/// Compares an existing topic with the rules. Of partitions with different numbers of replicas, the fewest and the most count.
+fn compare(
+    policy: &TopicPolicy,
+    image: &Image,
+    topic: TopicView<'_>,
+    found: &mut dyn FnMut(Violation<'_>),
+) {
+    let own = image.config(&ConfigResource::topic(topic.name()));
+    let configs = TopicValues::new(own.into_iter().flat_map(|it| it.iter()), &policy.defaults);
+    let sizes =
+        || topic.partitions().map(|it| it.replica_count().saturating_sub(it.removing().len()));
+    let (fewest, most) = (sizes().min(), sizes().max());
+    let shape = TopicShape {
+        partitions: Some(topic.partition_count()),
+        replication_factor: fewest,
+        configs: Some(&configs),
+        ..TopicShape::default()
+    };
+    policy.violations(topic.name(), None, Some(shape), found);
+    if most != fewest {
+        let shape =
+            |replication_factor| Some(TopicShape { replication_factor, ..TopicShape::default() });
+        policy.violations(topic.name(), shape(fewest), shape(most), found);
+    }
+}
+
+/// A report while the topics are read.
+struct ReportLists<'a> {
+    policy: &'a TopicPolicy,
+    old: Option<&'a TopicPolicy>,
+    listing: &'a PolicyListing,
+    report: PolicyReport,
+    new_violations: Vec<ViolationReport>,
+    /// For each compiled rule, its topics and its violations.
+    counts: Vec<(usize, usize)>,
+}
+
+impl<'a> ReportLists<'a> {
+    fn new(
+        policy: &'a TopicPolicy,
+        old: Option<&'a TopicPolicy>,
+        listing: &'a PolicyListing,
+    ) -> Self {
+        let counts = vec![(0, 0); policy.rules.len()];
+        Self {
+            policy,
+            old,
+            listing,
+            report: PolicyReport::default(),
+            new_violations: Vec::new(),
+            counts,
+        }
+    }
+
+    /// Whether the entry at this position of its list is shown.
+    fn is_listed(&self, position: usize) -> bool {
+        let PolicyListing { skip, limit, .. } = *self.listing;
+        position >= skip && position - skip < limit.min(LISTED_MAX)
+    }
+
+    fn add_topic(&mut self, topic: &str) {
+        let matches = self.policy.patterns.matches(topic.as_bytes());
+        for (rule, (topics, _)) in self.policy.rules.iter().zip(&mut self.counts) {
+            *topics += usize::from(rule.applies(&matches));
+        }
+        if self.policy.is_protected(topic) {
+            if self.is_listed(self.report.protected_count) {
+                self.report.protected.push(ProtectedTopic {
+                    topic: topic.to_owned(),
+                    by_name: self.policy.is_protected_by_name(topic),
+                    rules: self.policy.protecting_rules(topic).map(str::to_owned).collect(),
+                });
+            }
+            self.report.protected_count += 1;
+        } else if self.old.is_some_and(|old| old.is_protected(topic)) {
+            if self.is_listed(self.report.unprotected_count) {
+                self.report.unprotected.push(topic.to_owned());
+            }
+            self.report.unprotected_count += 1;
+        }
+    }
+
+    fn add_violations(&mut self, compare: impl Fn(&TopicPolicy, &mut dyn FnMut(Violation<'_>))) {
+        let mut known = BTreeSet::new();
+        if let Some(old) = self.old {
+            compare(old, &mut |it| _ = known.insert((it.rule_name(), it.field())));
+        }
+        compare(self.policy, &mut |violation| {
+            let (rule, field) = (violation.rule_name(), violation.field());
+            if let Ok(position) = self.policy.rules.binary_search_by(|it| it.name.cmp(&rule)) {
+                self.counts[position].1 += 1;
+            }
+            let key = (rule, field);
+            let is_new = self.old.is_some() && !known.contains(&key);
+            let PolicyReport { violation_count, new_violation_count, .. } = self.report;
+            let position =
+                if is_new { new_violation_count } else { violation_count - new_violation_count };
+            if self.is_listed(position) {
+                let list =
+                    if is_new { &mut self.new_violations } else { &mut self.report.violations };
+                list.push(ViolationReport {
+                    topic: Some(violation.topic.to_owned()).filter(|it| !it.is_empty()),
+                    rule: key.0.to_string(),
+                    mode: violation.mode(),
+                    field: field.to_owned(),
+                    message: violation.to_string(),
+                    is_new,
+                });
+            }
+            self.report.violation_count += 1;
+            self.report.new_violation_count += usize::from(is_new);
+        });
+    }
+
+    fn into_report(mut self, image: &Image) -> PolicyReport {
+        self.report.violations.splice(0..0, self.new_violations);
+        self.report.violations.truncate(self.listing.limit.min(LISTED_MAX));
+        let entries = stored_entries(image);
+        for (name, mode) in stored_modes(image) {
+            let prefix = format!("{name}.");
+            let own = entries.range(prefix.clone()..);
+            let own = own.map_while(|(key, value)| {
+                Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))
+            });
+            let position = self.policy.rules.binary_search_by(|it| (*it.name).cmp(name));
+            let (topic_count, violation_count) = position.map_or((0, 0), |it| self.counts[it]);
+            let (name, fields) = (name.to_owned(), own.collect());
+            self.report.rules.push(RuleReport { name, mode, fields, topic_count, violation_count });
+        }
+        PolicyReport { file: file::export(&entries), ..self.report }
+    }
+}
+
+fn changes(before: &Image, after: &Image) -> Vec<PolicyEntryChange> {
+    let (before, after) = (stored_entries(before), stored_entries(after));
+    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
+    let change = |key: &String| PolicyEntryChange {
+        key: key.clone(),
+        before: before.get(key).cloned(),
+        after: after.get(key).cloned(),
+    };
+    changed.map(change).collect()
+}
+
+fn warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> {
+    if !super::is_in_use(view.image) {
+        return Vec::new();
+    }
+    let releases = match outdated_voters(view) {
+        Some(voters) if voters.is_empty() => None,
+        Some(voters) => {
+            let is_leading = view.quorum.leader.is_some_and(|leader| voters.contains(&leader));
+            let state = if is_leading { ", as it does now" } else { "" };
+            Some(format!(
+                "Rules and protection are not enforced while a controller with an older release leads{state}. Upgrade \
+                 controller {}.",
+                listed(voters)
+            ))
+        }
+        None => (view.quorum.voters.len() > 1).then(|| {
+            "Rules and protection are not enforced while a controller with an older release leads. With a \
+             metadata.version below 3.7-IV0 the releases of the controllers are unknown."
+                .to_owned()
+        }),
+    };
+    let unreadable = policy.unreadable.iter();
+    let unreadable =
+        unreadable.map(|(key, reason)| format!("The entry {key} is not enforced: {reason}"));
+    releases.into_iter().chain(unreadable).collect()
+}

@@ -1,0 +1,262 @@
+//! A rule and its fields, compiled from entries `RULE.FIELD=VALUE`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use regex::bytes::{RegexBuilder, RegexSet, RegexSetBuilder, SetMatches};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::PolicyEntries;
+use super::values::{self, AllowedValues};
+use crate::rules::config_keys::TOPIC;
+use crate::settings::suggestions::closest_name;
+
+const TOPICS: &str = "topics";
+const EXCEPT: &str = "except";
+pub(super) const NAME: &str = "name";
+pub(super) const PARTITIONS: &str = "partitions";
+pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
+pub(super) const PROTECT: &str = "protect";
+pub(super) const TOTAL_PARTITIONS: &str = "total.partitions";
+pub(super) const MODE: &str = "mode";
+const CONFIG_PREFIX: &str = "config.";
+const FIELDS: [&str; 8] =
+    [TOPICS, EXCEPT, NAME, PARTITIONS, REPLICATION_FACTOR, PROTECT, TOTAL_PARTITIONS, MODE];
+
+/// Longest name of a rule.
+const NAME_BYTES_MAX: usize = 100;
+/// Most bytes of one compiled expression, and of all together.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+const PATTERNS_BYTES_MAX: usize = 8 << 20;
+
+/// What happens to a request that violates a rule.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum PolicyMode {
+    /// It is refused, logged and counted.
+    #[default]
+    Enforce,
+    /// It is logged and counted.
+    Warn,
+}
+
+impl PolicyMode {
+    /// As files, JSON and metrics name it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Enforce => "enforce",
+            Self::Warn => "warn",
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        [Self::Enforce, Self::Warn].into_iter().find(|it| it.name().eq_ignore_ascii_case(text))
+    }
+}
+
+/// What a range or a list of values applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LimitedField {
+    Partitions,
+    ReplicationFactor,
+    /// A position in [`TOPIC`], and whether the key is a retention.
+    Config(usize, bool),
+}
+
+impl LimitedField {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Partitions => PARTITIONS,
+            Self::ReplicationFactor => REPLICATION_FACTOR,
+            Self::Config(key, _) => TOPIC[key].name,
+        }
+    }
+}
+
+/// One rule. Expressions are positions in the set of all expressions.
+#[derive(Debug, Default)]
+pub(super) struct PolicyRule {
+    pub(super) name: Arc<str>,
+    pub(super) mode: PolicyMode,
+    topics: Option<usize>,
+    except: Option<usize>,
+    /// The expression for the names of new topics, and its text.
+    pub(super) naming: Option<(usize, String)>,
+    pub(super) limits: Vec<(LimitedField, AllowedValues)>,
+    pub(super) protects: bool,
+    pub(super) total_partitions_max: Option<usize>,
+}
+
+/// The rules of some entries.
+pub(super) struct CompiledRules {
+    pub(super) rules: Vec<PolicyRule>,
+    pub(super) patterns: RegexSet,
+    /// The keys of invalid entries, each with the reason.
+    pub(super) errors: Vec<(String, String)>,
+}
+
+/// Compiles the valid entries. A rule with an invalid `topics` or `except` is left out as a whole, because it would
+/// apply to other topics than it should.
+pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
+    let mut by_name: BTreeMap<&str, Vec<(&String, &str, &str)>> = BTreeMap::new();
+    let (mut rules, mut patterns, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (key, value) in entries {
+        match split_key(key) {
+            Ok((name, field)) => by_name.entry(name).or_default().push((key, field, value)),
+            Err(reason) => errors.push((key.clone(), reason)),
+        }
+    }
+    for (name, fields) in by_name {
+        let mut rule = PolicyRule { name: name.into(), ..PolicyRule::default() };
+        let has_scope = fields.iter().any(|(_, field, _)| [TOPICS, EXCEPT].contains(field));
+        let mut is_usable = true;
+        for (key, field, value) in &fields {
+            if let Err(reason) = rule.set(field, value, has_scope, &mut patterns) {
+                is_usable &= ![TOPICS, EXCEPT].contains(field);
+                errors.push(((*key).clone(), reason));
+            }
+        }
+        if fields.iter().all(|(_, field, _)| [TOPICS, EXCEPT, MODE].contains(field)) {
+            let reason =
+                format!("rule {name} requires nothing: add a field such as {name}.protect");
+            errors.push((fields[0].0.clone(), reason));
+        }
+        rules.extend(is_usable.then_some(rule));
+    }
+    let whole = patterns.iter().map(|(_, pattern)| format!(r"\A(?:{pattern})\z"));
+    match RegexSetBuilder::new(whole).unicode(false).size_limit(PATTERNS_BYTES_MAX).build() {
+        Ok(patterns) => CompiledRules { rules, patterns, errors },
+        Err(_) => {
+            let reason = "the regular expressions of all rules together are too large";
+            errors.extend(patterns.into_iter().map(|(key, _)| (key, reason.to_owned())));
+            rules.retain(|it| it.topics.or(it.except).is_none() && it.naming.is_none());
+            CompiledRules { rules, patterns: RegexSet::empty(), errors }
+        }
+    }
+}
+
+impl PolicyRule {
+    /// Whether the rule applies to a topic whose name has these matches.
+    pub(super) fn applies(&self, matches: &SetMatches) -> bool {
+        self.topics.is_none_or(|it| matches.matched(it))
+            && self.except.is_none_or(|it| !matches.matched(it))
+    }
+
+    /// Sets a field. `patterns` collects the distinct expressions, each with its first key.
+    fn set(
+        &mut self,
+        field: &str,
+        value: &str,
+        has_scope: bool,
+        patterns: &mut Vec<(String, String)>,
+    ) -> Result<(), String> {
+        if value.is_empty() {
+            return Err("the value is missing".to_owned());
+        }
+        let mut pattern = || {
+            // Rules often share an expression, and each match in the set takes time.
+            if let Some(known) = patterns.iter().position(|(_, known)| known == value) {
+                return Ok(known);
+            }
+            check_pattern(value)?;
+            patterns.push((format!("{}.{field}", self.name), value.to_owned()));
+            Ok::<_, String>(patterns.len() - 1)
+        };
+        match field {
+            TOPICS => self.topics = Some(pattern()?),
+            EXCEPT => self.except = Some(pattern()?),
+            NAME => self.naming = Some((pattern()?, value.to_owned())),
+            MODE => self.mode = PolicyMode::parse(value).ok_or("it must be enforce or warn")?,
+            PROTECT => {
+                let parsed = value.to_ascii_lowercase().parse();
+                self.protects = parsed.map_err(|_| "it must be true or false")?;
+            }
+            TOTAL_PARTITIONS if has_scope => {
+                return Err("it counts all topics, so its rule cannot have topics or except".into());
+            }
+            TOTAL_PARTITIONS => match AllowedValues::parse(field, value)? {
+                AllowedValues::Range(None, Some(most)) => {
+                    self.total_partitions_max = Some(most as usize);
+                }
+                _ => return Err("it must be a maximum, such as ..20000".to_owned()),
+            },
+            _ => {
+                let field = limited_field(field)?;
+                self.limits.push((field, AllowedValues::parse(field.name(), value)?));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn split_key(key: &str) -> Result<(&str, &str), String> {
+    let is_letter = |it: char| it.is_alphanumeric() || matches!(it, '-' | '_');
+    match key.split_once('.') {
+        _ if FIELDS.contains(&key)
+            || key.strip_prefix(CONFIG_PREFIX).and_then(values::position).is_some() =>
+        {
+            Err(format!("the name of a rule is missing, as in all.{key}"))
+        }
+        Some((name, field))
+            if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_letter) =>
+        {
+            Ok((name, field))
+        }
+        _ => Err(format!(
+            "a key must be RULE.FIELD, and the name of a rule has up to {NAME_BYTES_MAX} letters, digits, - and _"
+        )),
+    }
+}
+
+fn limited_field(field: &str) -> Result<LimitedField, String> {
+    let suggestion =
+        |name: Option<&str>| name.map_or_else(String::new, |it| format!(" Did you mean {it}?"));
+    match (field, field.strip_prefix(CONFIG_PREFIX)) {
+        (PARTITIONS, _) => Ok(LimitedField::Partitions),
+        (REPLICATION_FACTOR, _) => Ok(LimitedField::ReplicationFactor),
+        (_, Some(name)) if values::is_throttle(name) => {
+            Err("rules do not apply to throttles".into())
+        }
+        (_, Some(name)) => match values::position(name) {
+            Some(key) => Ok(LimitedField::Config(key, values::is_retention(name))),
+            None => {
+                let meant = suggestion(closest_name(name, TOPIC.iter().map(|key| key.name)));
+                Err(format!("{name} is not a topic configuration.{meant}"))
+            }
+        },
+        (_, None) => {
+            let config = values::position(field).map(|_| format!("{CONFIG_PREFIX}{field}"));
+            let meant = suggestion(config.as_deref().or_else(|| closest_name(field, FIELDS)));
+            Err(format!(
+                "{field} is not a field; the fields are {}, config.KEY.{meant}",
+                FIELDS.join(", ")
+            ))
+        }
+    }
+}
+
+/// Refuses invalid expressions, and valid ones with characters that no topic name has: `orders, payments` would protect
+/// neither topic.
+fn check_pattern(pattern: &str) -> Result<(), String> {
+    let mut is_in_count = false;
+    for letter in pattern.chars() {
+        is_in_count = letter == '{' || (is_in_count && letter != '}');
+        if !letter.is_ascii_graphic()
+            || "\"'#;/".contains(letter)
+            || (letter == ',' && !is_in_count)
+        {
+            return Err(format!(
+                "no topic name contains {letter:?}. Write one regular expression, such as orders|payments[.].*"
+            ));
+        }
+    }
+    let built = RegexBuilder::new(pattern).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+    built.map(drop).map_err(|error| {
+        let text = error.to_string();
+        let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ");
+        format!("it is not a valid regular expression: {reason}")
+    })
+}

@@ -1,0 +1,303 @@
+//! The values that rules compare: the effective configuration of a topic, ranges, lists of allowed values, and units.
+
+use std::fmt;
+
+use crate::rules::ReadContext;
+use crate::rules::config_keys::{self, BROKER, ConfigKey, ConfigType, TOPIC, UpdateMode};
+use crate::rules::configs::{ConfigLayers, Overrides, values};
+use crate::text_normalization::{list, trim};
+
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(super) const RETENTION_MS: &str = "retention.ms";
+pub(super) const RETENTION_BYTES: &str = "retention.bytes";
+/// The value of `local.retention.*` that stands for `retention.*`.
+const SAME_AS_RETENTION: f64 = -2.0;
+
+/// The units of keys that end in `.ms` and in `.bytes`, the largest first.
+const TIME_UNITS: &[(&str, f64)] =
+    &[("d", 86_400_000.0), ("h", 3_600_000.0), ("m", 60_000.0), ("s", 1_000.0), ("ms", 1.0)];
+const SIZE_UNITS: &[(&str, f64)] = &[
+    ("TiB", 1_099_511_627_776.0),
+    ("TB", 1e12),
+    ("GiB", 1_073_741_824.0),
+    ("GB", 1e9),
+    ("MiB", 1_048_576.0),
+    ("MB", 1e6),
+    ("KiB", 1_024.0),
+    ("kB", 1e3),
+    ("B", 1.0),
+];
+
+/// A count, or the value of a configuration. Whole numbers are exact up to 2^53: 285,000 years, or 9 PB.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum PolicyValue {
+    /// An unlimited retention is infinite.
+    Number(f64),
+    /// The sorted elements of a list; other types have one element.
+    Texts(Vec<String>),
+}
+
+impl PolicyValue {
+    /// The value of a topic key. Defaults are stored unchecked, so a number can be invalid; it then counts as text.
+    pub(super) fn of(key: &ConfigKey, text: &str) -> Self {
+        let text = values::canonical(key, text);
+        match text.parse::<f64>() {
+            Ok(number) if is_number(key) => Self::Number(with_unlimited(key.name, number)),
+            _ => {
+                let mut elements: Vec<String> = list(&text).map(str::to_owned).collect();
+                elements.sort_unstable();
+                Self::Texts(elements)
+            }
+        }
+    }
+
+    /// The value for a message, with the unit of the field.
+    pub(super) fn text(&self, field: &str) -> String {
+        match self {
+            Self::Number(number) => NumberText(*number, field).to_string(),
+            Self::Texts(elements) if elements.is_empty() => "empty".to_owned(),
+            Self::Texts(elements) => elements.join(","),
+        }
+    }
+}
+
+/// The value of each key of [`TOPIC`] for topics that do not set it.
+#[derive(Debug)]
+pub(super) struct TopicDefaultValues(Vec<Option<PolicyValue>>);
+
+impl TopicDefaultValues {
+    /// The defaults of a broker with these dynamic configurations. Brokers ignore dynamic values of read-only keys.
+    pub(super) fn of<'a>(
+        view: &ReadContext<'a>,
+        broker: &Overrides<'a>,
+        cluster: &Overrides<'a>,
+    ) -> Self {
+        let applied = |layer: &Overrides<'a>| {
+            let is_dynamic = |key: &ConfigKey| key.update != UpdateMode::ReadOnly;
+            let mut layer = layer.clone();
+            layer.retain(|name, _| config_keys::find(BROKER, name).is_some_and(is_dynamic));
+            layer
+        };
+        let layers = ConfigLayers {
+            node: applied(broker),
+            cluster: applied(cluster),
+            ..ConfigLayers::of(view)
+        };
+        let value = |key| Some(PolicyValue::of(key, &layers.resolve(key).value?));
+        Self(TOPIC.iter().map(value).collect())
+    }
+}
+
+/// The effective configuration of one topic. Keys are positions in [`TOPIC`].
+pub(super) struct TopicValues<'a> {
+    own: Vec<(usize, PolicyValue)>,
+    defaults: &'a TopicDefaultValues,
+}
+
+impl<'a> TopicValues<'a> {
+    pub(super) fn new<'k>(
+        own: impl IntoIterator<Item = (&'k str, &'k str)>,
+        defaults: &'a TopicDefaultValues,
+    ) -> Self {
+        let own = own.into_iter().filter(|(name, _)| !is_throttle(name));
+        let own = own.filter_map(|(name, text)| {
+            let key = position(name)?;
+            Some((key, PolicyValue::of(&TOPIC[key], text)))
+        });
+        Self { own: own.collect(), defaults }
+    }
+
+    /// Whether the topic does not set this key.
+    pub(super) fn is_default(&self, key: usize) -> bool {
+        self.own.iter().all(|(own, _)| *own != key)
+    }
+
+    pub(super) fn get(&self, key: usize) -> Option<&PolicyValue> {
+        let own = self.own.iter().find(|(own, _)| *own == key).map(|(_, value)| value);
+        let value = own.or(self.defaults.0[key].as_ref())?;
+        match TOPIC[key].name.strip_prefix("local.") {
+            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => self.named(name),
+            _ => Some(value),
+        }
+    }
+
+    pub(super) fn named(&self, name: &str) -> Option<&PolicyValue> {
+        self.get(position(name)?)
+    }
+
+    /// Whether `cleanup.policy` includes `delete`. Otherwise the retention has no effect.
+    pub(super) fn deletes(&self) -> bool {
+        let policy = self.named(CLEANUP_POLICY);
+        matches!(policy, Some(PolicyValue::Texts(it)) if it.iter().any(|it| it == "delete"))
+    }
+}
+
+/// What a field of a rule allows.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum AllowedValues {
+    /// Both ends are included.
+    Range(Option<f64>, Option<f64>),
+    Numbers(Vec<f64>),
+    Texts(Vec<String>),
+}
+
+impl AllowedValues {
+    /// Parses `A..B`, `A..`, `..B` or `A,B,C`. `field` is a topic key or the name of a count. The error continues a
+    /// sentence that begins with the entry.
+    pub(super) fn parse(field: &str, text: &str) -> Result<Self, String> {
+        let key = config_keys::find(TOPIC, field);
+        if let Some(key) = key.filter(|key| !is_number(key)) {
+            let element = |text: &str| match values::parse(key, trim(text)) {
+                Ok(value) if !trim(text).is_empty() => Ok(value.to_string()),
+                Ok(_) => Err("the list has an empty element".to_owned()),
+                Err(reason) => Err(reason),
+            };
+            return text.split(',').map(element).collect::<Result<_, _>>().map(Self::Texts);
+        }
+        let has_fraction = key.is_some_and(|key| key.kind == ConfigType::Double);
+        let number = |text: &str| {
+            let number = parse_number(field, trim(text), has_fraction)?;
+            match key.is_none() && number < 1.0 {
+                true => Err("a count must be at least 1".to_owned()),
+                false => Ok(number),
+            }
+        };
+        let Some((least, most)) = text.split_once("..") else {
+            return text.split(',').map(number).collect::<Result<_, _>>().map(Self::Numbers);
+        };
+        let end = |text: &str| (!trim(text).is_empty()).then(|| number(text)).transpose();
+        match (end(least)?, end(most)?) {
+            (None, None) => Err("a range needs at least one end, as in 3.. or ..200".to_owned()),
+            (Some(f64::INFINITY), _) => {
+                Err("-1 means unlimited, so it cannot be the lower end of a range".to_owned())
+            }
+            (Some(least), Some(most)) if least > most => {
+                Err("the lower end of the range is above the upper end".to_owned())
+            }
+            (least, most) => Ok(Self::Range(least, most)),
+        }
+    }
+
+    /// How far the value is from what is allowed; 0 if it is allowed. For a list, the number of other elements.
+    pub(super) fn distance(&self, value: &PolicyValue) -> f64 {
+        let between = |a: f64, b: f64| if a == b { 0.0 } else { (a - b).abs() };
+        match (self, value) {
+            (Self::Range(Some(least), _), PolicyValue::Number(it)) if it < least => least - it,
+            (Self::Range(_, Some(most)), PolicyValue::Number(it)) if it > most => it - most,
+            (Self::Range(..), PolicyValue::Number(_)) => 0.0,
+            (Self::Numbers(allowed), PolicyValue::Number(it)) => {
+                allowed.iter().map(|other| between(*it, *other)).fold(f64::INFINITY, f64::min)
+            }
+            (Self::Texts(allowed), PolicyValue::Texts(elements)) if !elements.is_empty() => {
+                elements.iter().filter(|it| !allowed.contains(it)).count() as f64
+            }
+            _ => f64::INFINITY,
+        }
+    }
+
+    /// What follows "must be" in a message.
+    pub(super) fn text(&self, field: &str) -> String {
+        let shown = |number: &f64| NumberText(*number, field);
+        let one_of = |texts: &[String]| match texts {
+            [only] => only.clone(),
+            _ => format!("one of {}", texts.join(", ")),
+        };
+        match self {
+            Self::Range(Some(least), Some(most)) => {
+                format!("between {} and {}", shown(least), shown(most))
+            }
+            Self::Range(Some(least), None) => format!("at least {}", shown(least)),
+            Self::Range(None, most) => format!("at most {}", shown(&most.unwrap_or(f64::INFINITY))),
+            Self::Numbers(numbers) => {
+                one_of(&numbers.iter().map(|it| shown(it).to_string()).collect::<Vec<_>>())
+            }
+            Self::Texts(texts) => one_of(texts),
+        }
+    }
+}
+
+/// The position of a key in [`TOPIC`].
+pub(super) fn position(name: &str) -> Option<usize> {
+    TOPIC.binary_search_by(|key| key.name.cmp(name)).ok()
+}
+
+/// Whether this key lists throttled replicas. Rules never refuse a throttle.
+pub(super) fn is_throttle(name: &str) -> bool {
+    name.ends_with(".replication.throttled.replicas")
+}
+
+/// Whether this key limits the age or the size of a log.
+pub(super) fn is_retention(name: &str) -> bool {
+    matches!(name.strip_prefix("local.").unwrap_or(name), RETENTION_MS | RETENTION_BYTES)
+}
+
+fn is_number(key: &ConfigKey) -> bool {
+    matches!(key.kind, ConfigType::Short | ConfigType::Int | ConfigType::Long | ConfigType::Double)
+}
+
+/// Brokers treat every negative retention as unlimited (`UnifiedLog.deleteRetentionSizeBreachedSegments`, 4.3.1).
+fn with_unlimited(field: &str, number: f64) -> f64 {
+    let is_inherited = number == SAME_AS_RETENTION && field.starts_with("local.");
+    if number < 0.0 && is_retention(field) && !is_inherited { f64::INFINITY } else { number }
+}
+
+fn units(field: &str) -> &'static [(&'static str, f64)] {
+    match field.rsplit_once('.') {
+        Some((_, "ms")) => TIME_UNITS,
+        Some((_, "bytes")) => SIZE_UNITS,
+        _ => &[],
+    }
+}
+
+fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, String> {
+    let end = text.find(|it: char| !matches!(it, '0'..='9' | '-' | '.')).unwrap_or(text.len());
+    let (digits, unit) = (&text[..end], trim(&text[end..]));
+    // M could mean minutes or months.
+    let known =
+        units(field).iter().find(|(name, _)| name.eq_ignore_ascii_case(unit) && unit != "M");
+    let factor = known.map(|(_, factor)| *factor).or_else(|| unit.is_empty().then_some(1.0));
+    // 1,000 and 1.000 would otherwise be read as the values 1 and 0, and as 1.
+    let (whole, fraction) = digits.split_once('.').unzip();
+    let whole = whole.unwrap_or(digits);
+    let is_plain = !whole.is_empty() && (whole.len() == 1 || !whole.starts_with('0'));
+    let may_be_fraction =
+        fraction.is_none_or(|it| has_fraction || (known.is_some() && it.len() < 3));
+    let number =
+        digits.parse::<f64>().ok().filter(|it| it.is_finite() && is_plain && may_be_fraction);
+    match number.zip(factor) {
+        Some((number, _)) if has_fraction => Ok(number),
+        Some((number, factor)) => Ok(with_unlimited(field, (number * factor).round())),
+        None => {
+            let names: Vec<_> = units(field).iter().rev().map(|(name, _)| *name).collect();
+            let units = match names.is_empty() {
+                true => String::new(),
+                false => format!("; the units are {}", names.join(", ")),
+            };
+            Err(format!(
+                "\"{text}\" is not a number. Write a range such as 3..12, 3.. or ..12, or values separated by commas, \
+                 without separators for thousands{units}"
+            ))
+        }
+    }
+}
+
+/// A number as Kafka's tools take it, and in the largest unit of its field that divides it: `604800000 (7d)`.
+struct NumberText<'a>(f64, &'a str);
+
+impl fmt::Display for NumberText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(number, field) = *self;
+        if number.is_infinite() {
+            return f.write_str("-1 (unlimited)");
+        }
+        // The largest long, a common default, is rounded up as a float.
+        if number >= i64::MAX as f64 {
+            return write!(f, "{}", i64::MAX);
+        }
+        let divides = |factor: f64| factor > 1.0 && number > 0.0 && number % factor == 0.0;
+        match units(field).iter().find(|(_, factor)| divides(*factor)) {
+            Some((unit, factor)) => write!(f, "{number} ({}{unit})", number / factor),
+            None => write!(f, "{number}"),
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Compares a topic, before and after a change, with the rules. Every API and every report uses
+//! [`TopicPolicy::violations`].
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::rule::{self, LimitedField, PolicyMode, PolicyRule};
+use super::values::{
+    self, AllowedValues, CLEANUP_POLICY, PolicyValue, RETENTION_BYTES, RETENTION_MS, TopicValues,
+};
+use super::{PROTECTED_BY_NAME, TopicPolicy};
+use crate::rules::topic_names;
+
+/// The keys with which a change can make brokers delete records of a protected topic.
+pub(super) const PROTECTED_KEYS: [&str; 4] =
+    [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, REMOTE_STORAGE];
+const REMOTE_STORAGE: &str = "remote.storage.enable";
+
+/// What rules see of a topic. A part that is `None` on both sides of a change is not compared.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TopicShape<'a> {
+    pub(super) partitions: Option<usize>,
+    pub(super) replication_factor: Option<usize>,
+    pub(super) configs: Option<&'a TopicValues<'a>>,
+    /// Whether the request left the partitions, and the replication factor, to their defaults.
+    pub(super) defaults: (bool, bool),
+}
+
+/// One violation. It becomes text only if it is shown.
+pub(super) struct Violation<'a> {
+    /// `None`: the topic is protected by name.
+    rule: Option<&'a PolicyRule>,
+    pub(super) topic: &'a str,
+    cause: ViolationCause<'a>,
+}
+
+enum ViolationCause<'a> {
+    Name(&'a str),
+    Value {
+        field: LimitedField,
+        value: &'a PolicyValue,
+        is_default: bool,
+        allowed: &'a AllowedValues,
+    },
+    Deletion,
+    ProtectedKey {
+        key: &'static str,
+        before: &'a PolicyValue,
+        after: &'a PolicyValue,
+    },
+    TotalPartitions {
+        total: usize,
+        most: usize,
+    },
+}
+
+impl TopicPolicy {
+    /// Reports each violation of a change. Without `before` the topic is new, or is checked as it is; without `after` it
+    /// is deleted. A value that violated a rule before may stay, or come nearer to what is allowed.
+    pub(super) fn violations(
+        &self,
+        topic: &str,
+        before: Option<TopicShape<'_>>,
+        after: Option<TopicShape<'_>>,
+        found: &mut dyn FnMut(Violation<'_>),
+    ) {
+        let matches = self.patterns.matches(topic.as_bytes());
+        let (old, new) = (before.map(ShapeValues::of), after.map(ShapeValues::of));
+        if before.is_some() && self.is_protected_by_name(topic) {
+            protection(before, after, &mut |cause| found(Violation { rule: None, topic, cause }));
+        }
+        let is_exempt = is_exempt(topic);
+        for rule in self.rules.iter().filter(|rule| rule.applies(&matches)) {
+            let mut found =
+                |cause: ViolationCause<'_>| found(Violation { rule: Some(rule), topic, cause });
+            if rule.protects {
+                protection(before, after, &mut found);
+            }
+            let Some(new) = new.as_ref().filter(|_| !is_exempt) else { continue };
+            if let Some((pattern, text)) = &rule.naming
+                && before.is_none()
+                && !matches.matched(*pattern)
+            {
+                found(ViolationCause::Name(text));
+            }
+            for (field, allowed) in &rule.limits {
+                let Some(value) = new.get(*field) else { continue };
+                let distance = allowed.distance(value);
+                let is_no_worse =
+                    |old: &PolicyValue| old == value || distance < allowed.distance(old);
+                if distance > 0.0
+                    && !old.as_ref().and_then(|it| it.get(*field)).is_some_and(is_no_worse)
+                {
+                    let is_default = new.is_default(*field);
+                    found(ViolationCause::Value { field: *field, value, is_default, allowed });
+                }
+            }
+        }
+    }
+
+    /// Reports the rules that forbid this number of partitions in the cluster. `topic` gets partitions; it is empty if the
+    /// cluster is checked as it is.
+    pub(super) fn total_violations(
+        &self,
+        topic: &str,
+        total: usize,
+        found: &mut dyn FnMut(Violation<'_>),
+    ) {
+        for rule in &self.rules {
+            if let Some(most) =
+                rule.total_partitions_max.filter(|most| total > *most && !is_exempt(topic))
+            {
+                let cause = ViolationCause::TotalPartitions { total, most };
+                found(Violation { rule: Some(rule), topic, cause });
+            }
+        }
+    }
+}
+
+/// Kafka's own topics, to which only `protect` applies.
+fn is_exempt(topic: &str) -> bool {
+    topic_names::is_internal(topic) || topic == "__remote_log_metadata"
+}
+
+/// Reports what a protected topic does not allow.
+fn protection(
+    before: Option<TopicShape<'_>>,
+    after: Option<TopicShape<'_>>,
+    found: &mut dyn FnMut(ViolationCause<'_>),
+) {
+    let Some(before) = before else { return };
+    let Some(after) = after else { return found(ViolationCause::Deletion) };
+    let Some((old, new)) = before.configs.zip(after.configs) else { return };
+    for key in PROTECTED_KEYS {
+        if let Some((before, after)) = old.named(key).zip(new.named(key))
+            && may_delete_records(key, before, after)
+        {
+            found(ViolationCause::ProtectedKey { key, before, after });
+        }
+    }
+}
+
+/// Whether this change of one of the [`PROTECTED_KEYS`] can make brokers delete records.
+pub(super) fn may_delete_records(key: &str, before: &PolicyValue, after: &PolicyValue) -> bool {
+    match (before, after) {
+        (PolicyValue::Number(before), PolicyValue::Number(after)) => after < before,
+        _ if key == REMOTE_STORAGE => before != after && after.text(key) == "false",
+        _ => before != after,
+    }
+}
+
+/// A shape in the form that rules compare.
+struct ShapeValues<'a> {
+    shape: TopicShape<'a>,
+    partitions: Option<PolicyValue>,
+    replication_factor: Option<PolicyValue>,
+    deletes: bool,
+}
+
+impl<'a> ShapeValues<'a> {
+    fn of(shape: TopicShape<'a>) -> Self {
+        let number = |count: usize| PolicyValue::Number(count as f64);
+        Self {
+            shape,
+            partitions: shape.partitions.map(number),
+            replication_factor: shape.replication_factor.map(number),
+            deletes: shape.configs.is_some_and(TopicValues::deletes),
+        }
+    }
+
+    fn get(&self, field: LimitedField) -> Option<&PolicyValue> {
+        match field {
+            LimitedField::Partitions => self.partitions.as_ref(),
+            LimitedField::ReplicationFactor => self.replication_factor.as_ref(),
+            LimitedField::Config(_, true) if !self.deletes => None,
+            LimitedField::Config(key, _) => self.shape.configs?.get(key),
+        }
+    }
+
+    fn is_default(&self, field: LimitedField) -> bool {
+        match field {
+            LimitedField::Partitions => self.shape.defaults.0,
+            LimitedField::ReplicationFactor => self.shape.defaults.1,
+            LimitedField::Config(key, _) => self.shape.configs.is_some_and(|it| it.is_default(key)),
+        }
+    }
+}
+
+impl Violation<'_> {
+    pub(super) fn rule_name(&self) -> Arc<str> {
+        self.rule.map_or_else(|| PROTECTED_BY_NAME.into(), |rule| Arc::clone(&rule.name))
+    }
+
+    pub(super) fn mode(&self) -> PolicyMode {
+        self.rule.map(|rule| rule.mode).unwrap_or_default()
+    }
+
+    /// The field of the rule; for a configuration, its key.
+    pub(super) fn field(&self) -> &'static str {
+        match self.cause {
+            ViolationCause::Name(_) => rule::NAME,
+            ViolationCause::Value { field, .. } => field.name(),
+            ViolationCause::Deletion | ViolationCause::ProtectedKey { .. } => rule::PROTECT,
+            ViolationCause::TotalPartitions { .. } => rule::TOTAL_PARTITIONS,
+        }
+    }
+
+    /// The key whose change the protection forbids.
+    pub(super) fn protected_key(&self) -> Option<&'static str> {
+        match self.cause {
+            ViolationCause::ProtectedKey { key, .. } => Some(key),
+            _ => None,
+        }
+    }
+
+    fn write_remedy(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.rule {
+            Some(rule) => {
+                write!(f, " To allow it, add the topic to {}.except with yakt policy.", rule.name)
+            }
+            None => write!(f, " To allow it, run yakt policy --unprotect {} --yes.", self.topic),
+        }
+    }
+}
+
+impl fmt::Display for Violation<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topic = self.topic;
+        match self.rule {
+            Some(rule) => write!(f, "Rule {}: ", rule.name)?,
+            None => f.write_str("Topic ")?,
+        }
+        match self.cause {
+            ViolationCause::Name(pattern) => write!(f, "the name {topic} must match {pattern}."),
+            ViolationCause::Value { field, value, is_default, allowed } => {
+                let (field, source) = (field.name(), if is_default { " by default" } else { "" });
+                let (value, allowed) = (value.text(field), allowed.text(field));
+                write!(f, "{field} of {topic} is {value}{source}, and must be {allowed}.")
+            }
+            ViolationCause::Deletion => {
+                write!(f, "{topic} is protected, and cannot be deleted.")?;
+                self.write_remedy(f)
+            }
+            ViolationCause::ProtectedKey { key, before, after } => {
+                let verb = if values::is_retention(key) { "lowered" } else { "changed" };
+                let (before, after) = (before.text(key), after.text(key));
+                write!(
+                    f,
+                    "{topic} is protected, and its {key} cannot be {verb} from {before} to {after}."
+                )?;
+                self.write_remedy(f)
+            }
+            ViolationCause::TotalPartitions { total, most } if topic.is_empty() => {
+                write!(f, "total.partitions of the cluster is {total}, and must be at most {most}.")
+            }
+            ViolationCause::TotalPartitions { total, most } => write!(
+                f,
+                "total.partitions of the cluster would be {total} with {topic}, and must be at most {most}."
+            ),
+        }
+    }
+}
