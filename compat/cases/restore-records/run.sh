@@ -2,5 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 1500
-# long: yes
 PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/restore-records/story.py"
