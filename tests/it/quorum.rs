@@ -43,13 +43,18 @@ pub(crate) fn alone(directory: &Path) -> Settings {
     }
 }
 
+/// The last epoch before those of a quorum that begins now: the seconds since the start of 2026.
+fn epoch_of_clock() -> i64 {
+    (SystemClock::new().now() - 1_767_225_600_000).max(0) / 1_000
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_leads_commits_and_remembers() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(alone(directory.path())).await;
     let (epoch, image) = node.leading().await;
     // No life of a cluster before this one can have had that epoch.
-    let since_2026 = (SystemClock::new().now() - 1_767_225_600_000).max(0) / 1_000;
+    let since_2026 = epoch_of_clock();
     assert!((since_2026 - 60..=since_2026 + 1).contains(&i64::from(epoch)), "{epoch}");
     assert_eq!(image.end_offset(), 0);
     assert!(node.published.borrow().quorum.active);

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use yakt::ids::BrokerId;
 
-use super::cluster::{Cluster, names, steady};
+use super::cluster::{Cluster, names, pause, steady};
+use super::epoch_of_clock;
 use super::node::Decider;
 
 /// Voters that may begin a log do so well within this time.
@@ -20,7 +21,14 @@ fn two_disks_lost(keep_ids: bool, is_formatted: bool) -> Cluster {
     let (leader, epoch, image) = cluster.leader_after(0);
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 10));
     cluster.agree_on(10);
+    let last_epoch =
+        (0..3).map(|at| cluster.node(at).1.published.borrow().quorum.epoch).max().unwrap();
     (0..3).for_each(|at| cluster.kill(at));
+    // Logs differ by their epochs, and a new one begins with the epoch of the clock. The first log is only a moment old,
+    // so its elections may have taken it past the clock.
+    while epoch_of_clock() <= i64::from(last_epoch) {
+        pause();
+    }
     for at in 0..2 {
         let id = cluster.seats[at].settings.directory_id;
         cluster.wipe(at);
