@@ -47,7 +47,7 @@ struct PolicyChoice {
     /// Print the rules as a file for --file.
     #[arg(long)]
     export: bool,
-    /// Protect these topics by name, at once: nobody can delete them or lower their retention.
+    /// Protect these topics by name, at once: their deletion and a lower retention are refused.
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
     protect: Vec<String>,
     /// End the protection by name of these topics.

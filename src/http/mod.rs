@@ -275,7 +275,7 @@ fn routes() -> Vec<Route> {
             .takes(v1::dry_run::DRY_RUN)
             .answers::<PolicyReport>(),
         Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::protection))
-            .describe("Protects a topic by name: nobody can delete it or lower its retention.")
+            .describe("Protects a topic by name: its deletion and a lower retention are refused.")
             .takes(v1::dry_run::DRY_RUN)
             .answers::<PolicyReport>(),
         Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::protection))

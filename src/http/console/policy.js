@@ -87,7 +87,7 @@ export function PolicyOfTopic({ name }) {
   return html`
     ${data.protected.map(
       (/** @type {any} */ it) => html`
-    <p key=${it.topic}><a href=${link("policy")}>Protected ${protectors(it)}</a>: nobody can delete this topic or lower its retention.</p>`,
+    <p key=${it.topic}><a href=${link("policy")}>Protected ${protectors(it)}</a>: its deletion and a lower retention are refused.</p>`,
     )}
     ${data.violations.map((/** @type {any} */ it) => html`<p class="band" key=${it.message}>${it.message}</p>`)}`;
 }
