@@ -19,9 +19,9 @@ pub struct LeaderEligibility<'a> {
     elr: bool,
     leaving: Option<BrokerId>,
     unfencing: Option<BrokerId>,
-    /// The configuration layers below the topics, read when a first partition needs them.
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
     ignores_plans: bool,
+    /// The configuration layers below the topics, read when a first partition needs them.
     layers: OnceCell<ConfigLayers<'a>>,
     /// The last topic, because consecutive partitions often belong to the same one.
     last_topic: Cell<Option<(TopicId, TopicElectionConfig)>>,
