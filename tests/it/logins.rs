@@ -62,7 +62,7 @@ fn controllers_without_authentication_elect_a_leader_and_give_no_rights_to_other
     assert!(logs.contains("Set super.users=User:admin;User:ANONYMOUS"), "{logs}");
 }
 
-/// As `docs/security.md` says it: the user's password is another one by now, and one node after the other gets it.
+/// As `docs/authentication.md` says it: the user's password is another one by now, and one node after the other gets it.
 #[test]
 fn controllers_get_another_password_one_by_one() {
     let mut quorum = Quorum::new();

@@ -16,7 +16,7 @@ MANUAL = REPOSITORY / "docs"
 # Pages that continue on the hosts of the page before.
 PAGES: list[tuple[str, ...]] = [
     ("install.md", "monitor.md", "recover.md", "history.md", "operate.md"),
-    ("security.md",),
+    ("secure-cluster.md",),
     ("migrate.md",),
     ("policy.md",),
 ]

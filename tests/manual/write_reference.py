@@ -113,7 +113,7 @@ def configuration() -> str:
         "## TLS and authentication",
         (
             "Write `listener.name.NAME.` in front of a key to set it for one listener, NAME in lower case; for the HTTPS listener, NAME is `https`. "
-            "[security.md](../security.md) shows whole files."
+            "[Secure a cluster](../secure-cluster.md) has complete files."
         ),
     ]
     keys = SECURITY_ROW.findall((SETTINGS / "security_keys.rs").read_text())
@@ -159,7 +159,7 @@ def commands(yakt: Path) -> str:
     text = [
         "# Commands",
         NOTE,
-        "Options of each command, as `yakt COMMAND --help` prints them. [security.md](../security.md#what-each-command-needs) has the rights that they need.",
+        "Options of each command, as `yakt COMMAND --help` prints them. [security.md](../security.md#what-each-command-needs) has the permissions that they need.",
         "HOST:PORT is the address of a controller listener. Instead of addresses, most commands take the properties file of a node.",
     ]
     for name in (it for it in names if it != "help"):
@@ -268,7 +268,7 @@ def http(node: Node) -> str:
         NOTE,
         (
             "Every controller answers at `yakt.http.listeners`, by default http://127.0.0.1:5012. `/openapi.json` describes the same routes for programs. "
-            "[security.md](../security.md#http) says who may call them."
+            "[Secure HTTP](../secure-http.md) says who may call them."
         ),
         (
             "- Every response has the headers `YAKt-Offset`, the end offset of the state that it shows, and `YAKt-Time`.\n"

@@ -1,4 +1,4 @@
-"""The three steps of docs/security.md by which a running cluster gets TLS and logins."""
+"""The three steps of docs/secure-cluster.md by which a running cluster gets TLS and logins."""
 
 import clients
 import ports
