@@ -14,13 +14,13 @@ pub(super) struct LetGoArgs {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
     /// Accept that the listed replicas become stray: the code printed below the list.
-    #[arg(long, value_name = "CODE")]
-    agree: Option<String>,
+    #[arg(long, alias = "agree", value_name = "CODE")]
+    confirm: Option<String>,
 }
 
 /// Shows the topics. The broker may register if it loses nothing, or if the operator agrees.
 pub(super) fn let_go(args: &LetGoArgs) -> anyhow::Result<()> {
-    let plan = wait_for(node::admit_diverged_broker(&args.config, args.agree.as_deref()))??;
+    let plan = wait_for(node::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
     print_line(&format_plan(&plan, &args.config.display().to_string()))
 }
 
@@ -45,7 +45,7 @@ fn format_plan(plan: &AdmissionPlan, file: &str) -> String {
         format!(
             "If it registers, these replicas become stray and offline: their directories are renamed to ...-stray. \
              Nothing has changed yet. To keep them, restore the controllers' newest disks. To accept the loss:\n  \
-             yakt let-go -c {file} --agree {}",
+             yakt let-go -c {file} --confirm {}",
             plan.code()
         )
     });

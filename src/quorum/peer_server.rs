@@ -223,7 +223,7 @@ impl PeerServer {
             }
             peer_messages::LEAVING => {
                 let from = address.from.node;
-                ensure!(shared.identities.member(from).is_some(), "node {from} is no member");
+                ensure!(shared.identities.member(from).is_some(), "node {from} is not a member");
                 let leaves = shared.leaving.on_shutdown_of(from);
                 Ok(self.fine(|out| peer_messages::put_leaving(out, leaves)))
             }

@@ -131,7 +131,8 @@ impl SaslClient {
             },
             SaslClientState::Refused => {
                 self.decode_response(answer)?;
-                Err("it refuses the token of this node but accepts the login".to_owned())
+                Err("it refuses the token of this node but reports successful authentication"
+                    .to_owned())
             }
             SaslClientState::Proving(proof) => {
                 let (token, _) = self.decode_response(answer)?;
@@ -144,7 +145,7 @@ impl SaslClient {
                 match expected.is(&token) {
                     true => Ok(next),
                     false => Err(format!(
-                        "it accepted the login with {mechanism} but does not know the password \
+                        "it accepted authentication with {mechanism} but does not know the password \
                          itself, so it may not be a controller of this cluster"
                     )),
                 }
@@ -156,10 +157,10 @@ impl SaslClient {
     /// The probable reason if the server closed the connection instead of a response.
     pub fn closed(&self) -> String {
         match self.stage {
-            SaslClientState::Choosing => "it closed the connection at the first request of the \
-             login; its listener may use TLS, or may not be a Kafka listener"
+            SaslClientState::Choosing => "it closed the connection at the first authentication \
+             request; its listener may use TLS, or may not be a Kafka listener"
                 .to_owned(),
-            _ => format!("it closed the connection during the login as {:?}", self.login),
+            _ => format!("it closed the connection during authentication as {:?}", self.login),
         }
     }
 
@@ -222,7 +223,7 @@ impl SaslClient {
                 ));
             }
             return Err(format!(
-                "it refuses the login as {:?} by {}: it does not have this user, or has another password ({})",
+                "it refuses authentication as {:?} by {}: it does not have this user, or has another password ({})",
                 self.login,
                 self.mechanism.name(),
                 bounded(&text)

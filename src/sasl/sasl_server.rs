@@ -138,7 +138,7 @@ impl SaslServer {
             && !matches!(self.state, SaslServerState::In)
         {
             self.state = SaslServerState::Ended;
-            return at_once(LoginFailure::Malformed, "its frame is too long for a login");
+            return at_once(LoginFailure::Malformed, "its frame is too long for authentication");
         }
         match mem::replace(&mut self.state, SaslServerState::Ended) {
             SaslServerState::Proving { proving, is_raw: true } => {
@@ -150,7 +150,7 @@ impl SaslServer {
                 "it re-authenticated with another mechanism".to_owned(),
             ),
             SaslServerState::Ended => {
-                at_once(LoginFailure::Malformed, "it continued after its login had failed")
+                at_once(LoginFailure::Malformed, "it continued after its authentication had failed")
             }
             state => self.take_request(state, frame, users, now),
         }
@@ -183,7 +183,7 @@ impl SaslServer {
                 self.authenticate(&head, body, proving, users, now)
             }
             (SaslServerState::Proving { .. }, api) => {
-                let why = format!("it sent {api:?} during its login");
+                let why = format!("it sent {api:?} during authentication");
                 self.later(self.out_of_turn(&head, api, body), LoginFailure::Malformed, why)
             }
             (SaslServerState::New, ApiKey::ApiVersions) => self.answer_api_versions(&head, body),
@@ -196,7 +196,7 @@ impl SaslServer {
                 answer: None,
                 reason: LoginFailure::NotTried,
                 why: format!(
-                    "it sent {api:?} without a login; its security.protocol must be SASL_SSL or \
+                    "it sent {api:?} without authentication; its security.protocol must be SASL_SSL or \
                      SASL_PLAINTEXT, as on this listener"
                 ),
             }),
@@ -306,7 +306,9 @@ impl SaslServer {
         match (answer(response), admitted) {
             (Some(answer), Some((identity, _))) => self.set_authenticated(answer, identity),
             (Some(answer), None) => SaslServerStep::Send(answer),
-            (None, _) => at_once(LoginFailure::Malformed, "its login cannot be answered"),
+            (None, _) => {
+                at_once(LoginFailure::Malformed, "its authentication request cannot be answered")
+            }
         }
     }
 

@@ -67,7 +67,7 @@ impl OwnToken {
     /// Reads the response of an identity provider.
     pub fn of_answer(answer: &[u8]) -> Result<Self, String> {
         let answer: Map<String, Value> = serde_json::from_slice(answer)
-            .map_err(|_| "its response is no JSON object".to_owned())?;
+            .map_err(|_| "its response is not a JSON object".to_owned())?;
         let token = ["access_token", "id_token"].iter().find_map(|it| answer.get(*it)?.as_str());
         Self::read(token.ok_or("its response has no access_token")?)
     }
@@ -76,7 +76,7 @@ impl OwnToken {
     pub fn read(token: &str) -> Result<Self, String> {
         let token = token.trim();
         // This decoder does not know the algorithm `none`.
-        jsonwebtoken::decode_header(token).map_err(|_| "its token is no signed JWT")?;
+        jsonwebtoken::decode_header(token).map_err(|_| "its token is not a signed JWT")?;
         let claims = token.split('.').nth(1).and_then(|it| URL_SAFE_NO_PAD.decode(it).ok());
         let claims = claims.and_then(|it| serde_json::from_slice::<Map<String, Value>>(&it).ok());
         let claims = claims.ok_or("the claims of its token are invalid")?;
@@ -174,8 +174,8 @@ mod tests {
             assert_eq!((read.token.0, read.lasts_ms), (good.clone().into_bytes(), 30_500));
         }
         for (token, expected) in [
-            (token(r#"{"alg":"none"}"#, r#"{"iat":1,"exp":2}"#), "no signed JWT"),
-            ("opaque".to_owned(), "no signed JWT"),
+            (token(r#"{"alg":"none"}"#, r#"{"iat":1,"exp":2}"#), "not a signed JWT"),
+            ("opaque".to_owned(), "not a signed JWT"),
             (token(signed, "{}"), "has no lifetime"),
             (token(signed, "?"), "are invalid"),
         ] {

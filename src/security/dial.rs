@@ -71,7 +71,7 @@ async fn authenticate(
         Some(tls) => {
             let name = ServerName::try_from(host.to_owned());
             let name =
-                name.with_context(|| format!("{host} is no valid host name for a certificate"))?;
+                name.with_context(|| format!("{host} is not a valid host name for a certificate"))?;
             let connected = TlsConnector::from(tls.client()).connect(name, socket).await;
             ConnectionStream::Tls(Box::new(
                 connected.map_err(|error| anyhow!(describe_tls_error(&error)))?.into(),
@@ -96,7 +96,7 @@ async fn authenticate(
 /// Sends one frame and returns the response, both without their length; `None` if the server closes the
 /// connection instead.
 async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<Option<Bytes>> {
-    let length = i32::try_from(frame.len()).context("the login is too long")?;
+    let length = i32::try_from(frame.len()).context("the authentication request is too long")?;
     let framed = [&length.to_be_bytes(), frame].concat();
     stream.write_all(&framed).await?;
     stream.flush().await?;
@@ -104,7 +104,7 @@ async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<O
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         length => usize::try_from(length?).unwrap_or(usize::MAX),
     };
-    ensure!(length <= ANSWER_BYTES_MAX, "its response to the login has {length} bytes");
+    ensure!(length <= ANSWER_BYTES_MAX, "its authentication response has {length} bytes");
     let mut answer = BytesMut::zeroed(length);
     stream.read_exact(&mut answer).await?;
     Ok(Some(answer.freeze()))

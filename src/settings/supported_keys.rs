@@ -317,7 +317,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text("yakt.http.metrics.listeners", |settings, value| put(&mut settings.yakt_http_metrics_listeners, listeners::parse_plain_http(value)),
         "where HTTP serves only /metrics, /healthz and /readyz, as http://host:port,...; for monitoring networks"),
     SupportedKey::flag("yakt.http.writes", |settings, value| settings.yakt_http_writes = value,
-        "whether HTTP accepts writes; unset: over https after a login, over http only if it listens on loopback only"),
+        "whether HTTP accepts writes; unset: over https with credentials, over http only if it listens on loopback only"),
     SupportedKey::flag("yakt.http.console", |settings, value| settings.yakt_http_console = value,
         "whether the web console is served at /"),
     SupportedKey::text("yakt.cluster.name", |settings, value| {

@@ -92,7 +92,7 @@ fn may_sign(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     }
     let subject_name = subject(certificate.subject());
     if !certificate.is_ca() {
-        return Err(refused(format!("its issuer {subject_name} is no authority (CA:TRUE)")));
+        return Err(refused(format!("its issuer {subject_name} is not an authority (CA:TRUE)")));
     }
     match certificate.key_usage() {
         Ok(usage) if usage.as_ref().is_none_or(|it| it.value.key_cert_sign()) => Ok(()),

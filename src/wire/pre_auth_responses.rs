@@ -54,7 +54,7 @@ impl PreAuthHandler for PreAuthApis {
         if decoded > DECODED_BYTES_MAX {
             return None;
         }
-        let why = format!("{:?} is not allowed during a login", row.key);
+        let why = format!("{:?} is not allowed during authentication", row.key);
         let refusal = Refusal::new(ResponseError::IllegalSaslState, why);
         let answer = match row.kind {
             api::ApiHandler::Write(decode) => decode(body, head.version).ok()?.refuse(&refusal),

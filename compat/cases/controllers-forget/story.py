@@ -142,7 +142,7 @@ def main() -> None:
         shown = cluster.yakt(*let_go)
         say("  it would lose: " + ", ".join(re.findall(r"(?m)^  (\S+)  id \S+  partitions \d+", shown)))
         say(f"  another plan is refused: {'the code does not match' in cluster.yakt(*let_go, '--agree', '0')}")
-        cluster.yakt(*let_go, "--agree", re.search(r"--agree (\S+)", shown)[1])
+        cluster.yakt(*let_go, "--confirm", re.search(r"--confirm (\S+)", shown)[1])
         say("somebody agrees")
         broker.start(wait=False)
         cluster.tell_well("kept")

@@ -26,11 +26,12 @@ const PARTITIONS_MAX: usize = 10_000;
 /// The parameters of `/v1/topics/{name}`.
 pub(crate) const PARTS: &[Parameter] = &[
     Parameter {
-        name: "unwell",
+        name: "unhealthy",
         about: "true: only partitions that have no leader, are under-replicated, or are being \
                 reassigned.",
         kind: "boolean",
     },
+    Parameter { name: "unwell", about: "Another name of unhealthy.", kind: "boolean" },
     Parameter {
         name: "from",
         about: "Start at this partition.",
@@ -45,6 +46,7 @@ pub(crate) const PARTS: &[Parameter] = &[
 
 #[derive(Deserialize)]
 pub(crate) struct PartitionsQuery {
+    unhealthy: Option<String>,
     unwell: Option<String>,
     from: Option<String>,
     limit: Option<String>,
@@ -72,7 +74,7 @@ pub(crate) async fn topic(
         }
         Some(part) => {
             let found = topic.partitions().filter(|it| it.index() >= part.from);
-            let mut found = found.filter(|it| !part.unwell || !is_healthy_partition(*it));
+            let mut found = found.filter(|it| !part.unhealthy || !is_healthy_partition(*it));
             let shown = found.by_ref().take(part.limit);
             details.partitions = shown.map(json_views::PartitionJson::from).collect();
             details.next = found.next().map(PartitionView::index);
@@ -86,7 +88,7 @@ pub(crate) async fn topic(
 
 /// The requested partitions.
 struct Part {
-    unwell: bool,
+    unhealthy: bool,
     from: i32,
     limit: usize,
 }
@@ -94,19 +96,20 @@ struct Part {
 impl PartitionsQuery {
     /// `None`: the whole topic.
     fn read(&self) -> Result<Option<Part>, HttpError> {
-        let Self { unwell, from, limit } = self;
-        if unwell.is_none() && from.is_none() && limit.is_none() {
+        let Self { unhealthy, unwell, from, limit } = self;
+        let unhealthy = unhealthy.as_deref().or(unwell.as_deref());
+        if unhealthy.is_none() && from.is_none() && limit.is_none() {
             return Ok(None);
         }
-        let unwell = match unwell.as_deref() {
+        let unhealthy = match unhealthy {
             None | Some("false") => false,
             Some("true") => true,
-            Some(_) => return Err(HttpError::bad("unwell must be true or false.")),
+            Some(_) => return Err(HttpError::bad("unhealthy must be true or false.")),
         };
         let from = from.as_deref().map_or(Ok(0), str::parse);
         let from = from.map_err(|_| HttpError::bad("from must be the number of a partition."))?;
         Ok(Some(Part {
-            unwell,
+            unhealthy,
             from,
             limit: describe_brokers_acls_users::limit(limit.as_deref(), PARTITIONS_MAX)?,
         }))

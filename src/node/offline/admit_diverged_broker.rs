@@ -43,7 +43,7 @@ pub async fn admit_diverged_broker(file: &Path, agreed: Option<&str>) -> Result<
     let mut plan = AdmissionPlan { disks, strays, is_agreed: false };
     ensure!(
         agreed.is_none_or(|code| code == plan.code()),
-        "--agree: the code does not match the current list of replicas; run the command without --agree to see it"
+        "--confirm: the code does not match the current list of replicas; run the command without --confirm to see it"
     );
     if agreed.is_some() || plan.strays.is_empty() {
         ask_leader(&controllers, &plan.disks, Some(plan.strays.clone())).await?;

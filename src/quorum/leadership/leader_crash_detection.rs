@@ -104,7 +104,7 @@ impl LeaderWatch {
     async fn connect(&self, leader: u64) -> Result<PeerConnection> {
         let identities = &self.identities;
         let member = identities.member(leader).filter(|_| identities.is_member());
-        let member = member.context("the leader or this node is no member")?;
+        let member = member.context("the leader or this node is not a member")?;
         let mut connection =
             connect::connect(identities, leader, member.clone(), hello::ANSWER_WITHIN).await?;
         let (_, accepted) =

@@ -190,7 +190,7 @@ async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> Wait
         }
     };
     let text = format!(
-        "this node is no member of a quorum yet. Add it with kafka-metadata-quorum.sh \
+        "this node is not a member of a quorum yet. Add it with kafka-metadata-quorum.sh \
          add-controller{failure_text}"
     );
     let answers = found.iter().map(|it| if it.is_ok() { 'y' } else { 'n' });

@@ -109,6 +109,7 @@ async fn long_lists_come_in_parts() {
     assert_eq!((&part["partition_count"], &part["unwell_count"]), (&json!(3), &json!(0)));
     let unwell = client.get("/v1/topics/a?unwell=true").await.json();
     assert_eq!((&unwell["partitions"], &unwell["next"]), (&json!([]), &json!(null)));
+    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unwell);
     assert_eq!(client.get("/v1/topics/a?unwell=yes").await.status, 400);
     let whole = client.get("/v1/topics/a").await.json();
     assert_eq!(whole["partitions"].as_array().map(Vec::len), Some(3));
