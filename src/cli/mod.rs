@@ -4,6 +4,8 @@
 //! change nothing. No other module prints.
 
 mod backup;
+mod command_groups;
+mod local_broker;
 mod remove_controller_role;
 mod startup_banner;
 mod diff;
@@ -35,7 +37,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::error::ErrorKind;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, FromArgMatches, Parser, Subcommand};
 
 use crate::client::read_kubernetes_secrets;
 use crate::format::{self, FormatOptions, InitialControllers};
@@ -51,8 +53,8 @@ use nonblocking_stderr::StderrLog;
 /// Written by `tests/it/licenses.rs`.
 const LICENSES: &str = include_str!("../../THIRD-PARTY-LICENSES");
 
-/// The Kafka control plane as one small binary. Without a command it starts one node with defaults:
-/// Kafka on 127.0.0.1:9093, HTTP on 127.0.0.1:5012, data in ./yakt-data.
+/// The Kafka control plane as one small binary. Without a command it starts one controller, with its data in
+/// ./yakt-data, and prints the commands that start a broker.
 #[derive(Debug, Parser)]
 #[command(name = "yakt", version)]
 struct CommandLine {
@@ -65,10 +67,9 @@ enum Command {
     /// Start a node, from an Apache controller.properties file if one is named.
     #[command(after_long_help = run::known_keys())]
     Run(run::RunArgs),
-    /// Show whether quorum, brokers and partitions are healthy. Exit status: 0 healthy, 2 problems, 1 no answer.
+    /// Show whether quorum, brokers and partitions are healthy. Exit status: 0 healthy, 2 problems, 1 no response.
     Status(status::StatusArgs),
-    /// Check a configuration with its directories, ports, host names, certificates and the other controllers, and
-    /// print errors.
+    /// Check a configuration: directories, ports, host names, certificates and the other controllers.
     Doctor {
         #[command(flatten)]
         node: NodeFile,
@@ -247,7 +248,8 @@ pub fn main() -> ExitCode {
     // Where the system enables transparent huge pages for all processes, an idle node would take more than
     // twice the memory. The allocator has no option against them. An old kernel may not know this call.
     rustix::thread::disable_transparent_huge_pages(true).ok();
-    let command_line = match CommandLine::try_parse() {
+    let matches = command_groups::grouped_command().try_get_matches();
+    let command_line = match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(command_line) => command_line,
         Err(error) => {
             let _ = error.print(); // help and version go to standard output
@@ -451,6 +453,8 @@ mod tests {
             "accept-loss a",
             "accept-loss -c a",
             "accept-loss",
+            "let-go -c a --confirm b",
+            "let-go -c a --agree b",
             "run",
         ] {
             let all = format!("yakt {args}");

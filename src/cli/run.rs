@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,11 +12,11 @@ use tokio::runtime::Runtime;
 use tracing_subscriber::EnvFilter;
 
 use super::nonblocking_stderr::StderrLog;
-use super::startup_banner::banner;
-use super::{format_options, load, print_line};
+use super::startup_banner::{banner, bootstrap_servers};
+use super::{format_options, load, local_broker, print_line};
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
-use crate::node::{ProcessHooks, ServiceManager};
+use crate::node::{ProcessHooks, ServiceManager, StartedNode};
 use crate::quorum::Quorum;
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::{Settings, describe_controller, supported_keys};
@@ -119,7 +119,21 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         manager: ServiceManager::of_environment(|name| std::env::var(name).ok()),
         reload: is_service.then_some(&reload),
     };
-    finish(runtime, node::run(settings, opened, process_hooks, |up| print_or_warn(&banner(up))))
+    let has_defaults = file.is_none() && args.mounted.is_none();
+    finish(runtime, node::run(settings, opened, process_hooks, |up| print_banner(up, has_defaults)))
+}
+
+/// Prints the banner. A node without a properties file first prepares the configuration of a broker.
+fn print_banner(up: &StartedNode<'_>, has_defaults: bool) {
+    let mut broker = None;
+    if has_defaults && up.voters.len() <= 1 && local_broker::is_suitable(up.settings) {
+        let folder = Path::new(local_broker::FOLDER);
+        match local_broker::prepare(folder, up.settings, &bootstrap_servers(up)) {
+            Ok(prepared) => broker = Some(prepared),
+            Err(error) => tracing::warn!("no broker configuration was written: {error:#}"),
+        }
+    }
+    print_or_warn(&banner(up, broker.as_ref()));
 }
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,

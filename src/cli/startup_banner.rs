@@ -1,13 +1,15 @@
 //! The text that a node prints at its start.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
+use super::local_broker::{self, LocalBroker};
 use crate::ids::Endpoint;
 use crate::node::StartedNode;
 use crate::settings::listeners::join;
 
-/// The addresses of the node, its cluster, and the settings for a first broker.
-pub(super) fn banner(up: &StartedNode<'_>) -> String {
+/// The addresses of the node, its cluster, and the commands for a first broker.
+pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> String {
     let list = |addresses: &[SocketAddr]| {
         let shown: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
         if shown.is_empty() { "off".to_owned() } else { shown.join(", ") }
@@ -19,23 +21,78 @@ pub(super) fn banner(up: &StartedNode<'_>) -> String {
         true => format!("$'{}'", cluster.escape_debug()),
         false => cluster.clone(),
     };
+    let servers = format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(up));
+    let commands = match broker {
+        Some(broker) => local_broker_commands(broker, &cluster, &servers),
+        None => format!(
+            "A first broker needs {servers} in its broker.properties \
+             (see \"Connect brokers\" in docs/install.md). Format it once:\n\
+             \x20 kafka-storage.sh format -t {cluster} -c broker.properties --no-initial-controllers"
+        ),
+    };
     format!(
         "YAKt node {node} of cluster {cluster} is up.\n\
-         \x20 Kafka  {}\n\
-         \x20 HTTP   {}\n\
-         \x20 Data   {}\n\
-         A first broker needs controller.quorum.bootstrap.servers={} and once\n\
-         \x20 kafka-storage.sh format -t {cluster} -c broker.properties --no-initial-controllers",
+         \x20 Kafka    {}\n\
+         \x20 HTTP     {}\n\
+         \x20 Console  {}\n\
+         \x20 Data     {}\n\
+         {commands}",
         list(up.kafka),
         list(up.http),
+        console_url(up).as_deref().unwrap_or("off"),
         up.settings.metadata_log_dir.display(),
-        bootstrap_servers(up),
     )
+}
+
+/// The commands that format and start the broker. They can be repeated after a restart.
+fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> String {
+    let file = quote_path(&broker.file);
+    let mut lines = Vec::new();
+    if let Some(data) = &broker.foreign_data {
+        lines.push(format!("{} belongs to another cluster: move it away first.", quote_path(data)));
+    }
+    let address = if broker.is_changed {
+        lines.push(format!("{file} differs from the default, and is kept. It needs {servers}."));
+        String::new()
+    } else {
+        format!(" at {}", local_broker::ADDRESS)
+    };
+    lines.push(format!(
+        "To start a broker{address}, run in another terminal, with Kafka's bin directory in PATH:\n\
+         \x20 kafka-storage.sh format -t {cluster} -c {file} --no-initial-controllers --ignore-formatted\n\
+         \x20 kafka-server-start.sh {file}"
+    ));
+    lines.join("\n")
+}
+
+fn quote_path(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    if path.chars().all(|char| char.is_ascii_alphanumeric() || "/._-".contains(char)) {
+        return path.into_owned();
+    }
+    format!("'{}'", path.replace('\'', r"'\''"))
+}
+
+/// The address of the console on the first HTTP listener; `None` if it is off.
+fn console_url(up: &StartedNode<'_>) -> Option<String> {
+    let settings = up.settings;
+    let listener = settings.yakt_http_listeners.first().filter(|_| settings.yakt_http_console)?;
+    let address = up.http.first()?;
+    let endpoint = settings.controller_endpoint();
+    let host = if !address.ip().is_unspecified() {
+        &listener.host
+    } else if endpoint.is_wildcard() {
+        "localhost"
+    } else {
+        &endpoint.host
+    };
+    let scheme = if listener.is_tls { "https" } else { "http" };
+    Some(format!("{scheme}://{}/", join(host, address.port())))
 }
 
 /// All known controllers. Brokers find the quorum through this list only, so a broker that knows a single
 /// controller loses the quorum with it.
-fn bootstrap_servers(up: &StartedNode<'_>) -> String {
+pub(super) fn bootstrap_servers(up: &StartedNode<'_>) -> String {
     let settings = up.settings;
     let at = |(host, port): &(String, u16)| join(host, *port);
     let given: Vec<_> = settings.controller_quorum_bootstrap_servers.iter().map(at).collect();
@@ -65,6 +122,7 @@ mod tests {
     use super::*;
     use crate::ids::{BrokerId, Uuid, Voter};
     use crate::settings::Settings;
+    use crate::settings::listeners::HttpListener;
 
     #[test]
     fn brokers_learn_of_all_controllers() {
@@ -93,30 +151,58 @@ mod tests {
         assert_eq!(told(&joins, &voters), "c1:9093,c2:9093");
     }
 
+    fn banner_of(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
+        let kafka = ["127.0.0.1:9093".parse().unwrap()];
+        let http = [http.parse().unwrap()];
+        banner(&StartedNode { settings, kafka: &kafka, http: &http, voters: &[] }, broker)
+    }
+
     #[test]
-    fn it_tells_what_a_first_broker_needs() {
+    fn configured_node_names_the_key_for_brokers() {
         let settings = Settings { cluster_id: "abc".to_owned(), ..Settings::default() };
-        let kafka = ["127.0.0.1:9093".parse().expect("an address")];
-        let http = ["127.0.0.1:5012".parse().expect("an address")];
         expect_test::expect![[r#"
             YAKt node 3000 of cluster abc is up.
-              Kafka  127.0.0.1:9093
-              HTTP   127.0.0.1:5012
-              Data   yakt-data
-            A first broker needs controller.quorum.bootstrap.servers=127.0.0.1:9093 and once
+              Kafka    127.0.0.1:9093
+              HTTP     127.0.0.1:5012
+              Console  http://127.0.0.1:5012/
+              Data     yakt-data
+            A first broker needs controller.quorum.bootstrap.servers=127.0.0.1:9093 in its broker.properties (see "Connect brokers" in docs/install.md). Format it once:
               kafka-storage.sh format -t abc -c broker.properties --no-initial-controllers"#]]
-        .assert_eq(&banner(&StartedNode {
-            settings: &settings,
-            kafka: &kafka,
-            http: &http,
-            voters: &[],
-        }));
+        .assert_eq(&banner_of(&settings, "127.0.0.1:5012", None));
         let settings = Settings { cluster_id: "abc\n".to_owned(), ..Settings::default() };
-        let told =
-            banner(&StartedNode { settings: &settings, kafka: &kafka, http: &http, voters: &[] });
+        let text = banner_of(&settings, "127.0.0.1:5012", None);
         assert!(
-            told.ends_with("format -t $'abc\\n' -c broker.properties --no-initial-controllers"),
-            "{told}"
+            text.ends_with("format -t $'abc\\n' -c broker.properties --no-initial-controllers"),
+            "{text}"
         );
+    }
+
+    #[test]
+    fn obstacles_precede_quoted_commands() {
+        let broker = LocalBroker {
+            file: "/a b/it's".into(),
+            is_changed: true,
+            foreign_data: Some("/data".into()),
+        };
+        expect_test::expect![[r#"
+            /data belongs to another cluster: move it away first.
+            '/a b/it'\''s' differs from the default, and is kept. It needs servers=c:1.
+            To start a broker, run in another terminal, with Kafka's bin directory in PATH:
+              kafka-storage.sh format -t abc -c '/a b/it'\''s' --no-initial-controllers --ignore-formatted
+              kafka-server-start.sh '/a b/it'\''s'"#]]
+        .assert_eq(&local_broker_commands(&broker, "abc", "servers=c:1"));
+    }
+
+    #[test]
+    fn console_url_follows_the_listener() {
+        let endpoint = Endpoint { name: "CONTROLLER".into(), host: "c1".into(), port: 9093 };
+        let mut settings = Settings {
+            yakt_http_listeners: vec![HttpListener { is_tls: true, host: String::new(), port: 0 }],
+            advertised_listeners: vec![endpoint],
+            ..Settings::default()
+        };
+        assert!(banner_of(&settings, "[::]:77", None).contains("Console  https://c1:77/\n"));
+        settings.yakt_http_console = false;
+        assert!(banner_of(&settings, "[::]:77", None).contains("Console  off\n"));
     }
 }

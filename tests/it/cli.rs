@@ -108,6 +108,23 @@ pub(super) fn properties(directory: &Path, more: &str) {
 }
 
 #[test]
+fn first_start_prepares_a_broker() {
+    let directory = directory();
+    let root = directory.path().canonicalize().unwrap();
+    let own = root.join("broker.properties");
+    std::fs::write(&own, "node.id=7").unwrap();
+    let args = "run --override listeners=CONTROLLER://127.0.0.1:0 \
+                --override yakt.http.listeners=http://127.0.0.1:0";
+    let node = Node::start(&root, &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(node.told("Console"), format!("http://{}/", node.told("HTTP")));
+    let file = root.join("yakt-broker/broker.properties");
+    assert!(node.told("kafka-storage.sh format").contains(&format!(" -c {} ", file.display())));
+    let servers = format!("\ncontroller.quorum.bootstrap.servers={}\n", node.told("Kafka"));
+    assert!(std::fs::read_to_string(file).unwrap().contains(&servers));
+    assert_eq!(std::fs::read_to_string(own).unwrap(), "node.id=7");
+}
+
+#[test]
 fn a_node_starts_tells_where_it_is_and_stops() {
     let directory = directory();
     properties(directory.path(), "");
@@ -117,6 +134,7 @@ fn a_node_starts_tells_where_it_is_and_stops() {
     assert!(node.told("A first broker needs").contains(&format!("bootstrap.servers={kafka}")));
     let cluster = node.told("YAKt node 1 of cluster").replace(" is up.", "");
     assert_eq!(cluster.len(), 22);
+    assert!(!directory.path().join("yakt-broker").exists());
 
     let second = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
     let said = String::from_utf8_lossy(&second.stderr);
