@@ -44,7 +44,7 @@ pub(crate) static GROWTHS: &[Growth] = &[
     at_partitions!("growth.record", "On disk for each record, bytes", 0, "record"),
     at_partitions!("growth.restart", "From exec after kill -9 to the first write, s", 3, "restart"),
     at_partitions!("growth.create", "Topics created per second, 64 connections", 0, "create"),
-    at_partitions!("growth.cpu", "Processor time for 10,000 topics, 64 connections, s", 3, "create.cpu"),
+    at_partitions!("growth.cpu", "CPU time for 10,000 topics, 64 connections, s", 3, "create.cpu"),
     Growth {
         key: "growth.fence",
         about: "From the end of a silent broker's session to the last new leader, ms",
@@ -54,7 +54,7 @@ pub(crate) static GROWTHS: &[Growth] = &[
     },
     Growth {
         key: "growth.beats",
-        about: "Processor that heartbeats cost, % of one core",
+        about: "CPU use of heartbeats, % of one core",
         of: "brokers",
         digits: 2,
         points: &[(10, "beats.10.cpu"), (100, "beats.100.cpu"), (1_000, "beats.1k.cpu")],

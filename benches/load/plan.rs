@@ -34,7 +34,7 @@ pub(crate) struct Plan {
     /// Also into docs/benchmarks.md and README.md. With --only, all stages of a section or none.
     #[arg(long, conflicts_with = "subject")]
     write: bool,
-    /// So many minutes of load with the times of a LAN, in which no election may happen.
+    /// So many minutes of load with LAN timeouts, in which no election may happen.
     #[arg(long, value_name = "MINUTES")]
     steady: Option<u64>,
     /// Apache Kafka's jars.
@@ -161,7 +161,7 @@ impl Plan {
         let mut is_complete = true;
         for (section, stages) in write_docs::by_section(stages) {
             let (text, sheet) = self.measure(&stages, runs, &site, &size).await?;
-            println!("{text}");
+            println!("{text}\n{}", report::targets(&sheet));
             if self.write {
                 write_docs::write(section, &text, &sheet)?;
             }

@@ -91,7 +91,6 @@ pub(crate) fn markdown(sheet: &Sheet, machine: &Machine, runs: u32, took: Durati
     );
     table(&mut text, sheet);
     growth::tables(&mut text, sheet, CHARTS);
-    verdicts(&mut text, sheet);
     for remark in &sheet.remarks {
         let _ = writeln!(text, "\n{remark}");
     }
@@ -112,7 +111,6 @@ fn table(text: &mut String, sheet: &Sheet) {
     head.extend(subjects.iter().map(|it| it.name().to_owned()));
     if compares {
         head.extend(others.iter().map(|it| format!("× {}", it.name())));
-        head.push("target".to_owned());
     }
     row(text, &head);
     row(text, &vec!["---".to_owned(); head.len()]);
@@ -125,23 +123,19 @@ fn table(text: &mut String, sheet: &Sheet) {
     }
 }
 
-/// How many targets are met, and which are not.
-fn verdicts(text: &mut String, sheet: &Sheet) {
-    let asked = TABLE.iter().filter(|figure| figure.target.is_some());
-    let measured = asked.map(|figure| (figure, sheet.median(Subject::Yakt, figure.key)));
-    let measured: Vec<_> = measured.filter(|(_, value)| value.is_finite()).collect();
-    let missed = measured.iter().filter(|(figure, value)| !figure.is_met(*value));
-    let missed: Vec<String> = missed
-        .map(|(figure, value)| format!("- {}: {}", figure.about, target(figure, *value)))
-        .collect();
-    let met = measured.len() - missed.len();
-    let _ = writeln!(text, "\nTargets: {met} of {} are met.", measured.len());
-    if !missed.is_empty() {
-        let _ = writeln!(text, "\n{}", missed.join("\n"));
+/// The project's targets for the measured figures. They are printed, and not written into the manual.
+pub(crate) fn targets(sheet: &Sheet) -> String {
+    let mut text = String::new();
+    for figure in TABLE.iter().filter(|figure| figure.target.is_some()) {
+        let value = sheet.median(Subject::Yakt, figure.key);
+        if value.is_finite() {
+            let _ = writeln!(text, "Target: {}: {}", figure.about, target(figure, value));
+        }
     }
+    text
 }
 
-/// The name of a figure, its values, and with `compares` its ratios and its target.
+/// The name of a figure, its values, and with `compares` its ratios.
 pub(crate) fn cells(
     sheet: &Sheet,
     figure: &Figure,
@@ -176,7 +170,6 @@ pub(crate) fn cells(
         let shown = ratio.is_finite() && mine > 0.0 && theirs > 0.0;
         cells.push(if shown { format!("{ratio:.1}") } else { String::new() });
     }
-    cells.push(target(figure, mine));
     cells
 }
 
@@ -186,9 +179,6 @@ fn target(figure: &Figure, mine: f64) -> String {
         return String::new();
     };
     let sign = if figure.better == Better::More { "≥" } else { "≤" };
-    if !mine.is_finite() {
-        return format!("{sign} {target}");
-    }
     if figure.is_met(mine) {
         return format!("{sign} {target}: met");
     }

@@ -58,7 +58,7 @@ pub(super) async fn measure(
     Ok(())
 }
 
-/// YAKt with the times of a LAN.
+/// YAKt with LAN timeouts.
 pub(super) async fn measure_lan(site: &Site, size: &Size, sheet: &mut Sheet) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, fleet) = Cluster::with_fleet(site, subject, NODES, LAN, BROKERS).await?;

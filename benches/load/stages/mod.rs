@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 pub(crate) enum Stage {
     /// From exec to the first answers
     Start,
-    /// Resident memory and processor time of a fresh, empty controller
+    /// Resident memory and CPU time of a fresh, empty controller
     Idle,
     /// The image alone, from decoded records
     Image,

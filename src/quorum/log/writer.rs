@@ -11,6 +11,10 @@
 //! linger time. A group is one batch, and is always synced before the next one is written. So a power loss can
 //! leave only the last batch of the journal incomplete (`journal_repair.rs`). A failed write is not repeated, because
 //! the content of the disk is unknown after it: all waiting and later callbacks get the error, and the process ends.
+//!
+//! Writing in the raft task instead gains nothing for single writes, and costs a quarter to half of the throughput at
+//! 64 connections. Waiting actively doubles the CPU time of one node without lowering its latency. Neither blocks that
+//! were written in advance nor `O_DIRECT` make the sync of a new journal faster.
 
 use std::io;
 use std::sync::mpsc::{
