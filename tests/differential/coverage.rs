@@ -107,7 +107,7 @@ impl Coverage {
         missing.chain(beyond).collect()
     }
 
-    /// The table of `docs/differential.md`: what every run of ten seeds sees, and what none can.
+    /// The table of `tests/differential/README.md`: what every run of ten seeds sees, and what none can.
     pub(crate) fn table(&self) -> String {
         let mut table =
             "| request | answers seen | out of reach |\n| --- | --- | --- |\n".to_owned();

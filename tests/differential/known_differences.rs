@@ -52,7 +52,7 @@ impl Known {
         gone.map(|it| format!("the known difference was not seen: {it}")).collect()
     }
 
-    /// The table of `docs/differential.md`.
+    /// The table of `tests/differential/README.md`.
     pub(crate) fn table(&self) -> String {
         let mut table =
             "| request | where | YAKt | Kafka | why |\n| --- | --- | --- | --- | --- |\n"

@@ -34,7 +34,7 @@ pub(crate) struct Plan {
     /// Most requests come from users who may do some things and not others.
     #[arg(long, conflicts_with_all = ["all", "epilogue"])]
     pub(crate) rights: bool,
-    /// Sends no requests: writes what is listed into the tables of docs/differential.md.
+    /// Sends no requests: writes what is listed into the tables of tests/differential/README.md.
     #[arg(long)]
     write: bool,
     /// YAKt alone: shows what it answers, compares nothing, needs neither Java nor jars.

@@ -1,8 +1,8 @@
-//! Generates the tables of `docs/differential.md` from `coverage.txt` and `known.txt`.
+//! Generates the tables of `tests/differential/README.md` from `coverage.txt` and `known.txt`.
 
 use anyhow::{Context, Result, bail};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/differential.md");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/differential/README.md");
 const END: &str = "<!-- end -->";
 
 /// Writes these tables, or makes sure that they stand there.

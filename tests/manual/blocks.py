@@ -11,6 +11,8 @@ A mark is a comment in the line above a block:
 A mark without a block of its own does something that the page describes in words:
 
     <!-- then: c1: COMMAND -->          runs a command of the shell, again until it succeeds
+    <!-- run printed: c1: WORD -->      runs the command that begins with WORD in the output of the host's first server
+    <!-- start printed: c1: WORD -->    the same for a server
     <!-- stop: c1 -->                   stops the servers of the host, the last one first
 """
 
@@ -18,8 +20,9 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-MARK = re.compile(r"^\s*<!-- (run|start|file|append|not run|then|stop): (.*) -->$")
-WITHOUT_BLOCK = ("then", "stop")
+MARK = re.compile(r"^\s*<!-- (run|start|file|append|not run|then|stop|run printed|start printed): (.*) -->$")
+PRINTED = ("run printed", "start printed")
+WITHOUT_BLOCK = ("then", "stop", *PRINTED)
 HOST = re.compile(r"[a-z]+[0-9]+")
 
 
@@ -121,7 +124,7 @@ def dedented(lines: list[str]) -> list[str]:
 def block(page: Path, line: int, kind: str, rest: str, text: list[str]) -> Block:
     if kind == "not run":
         return Block(page, line, kind, [], rest, text)
-    if kind == "then":
+    if kind in ("then", *PRINTED):
         host, command = rest.split(": ", 1)
         return Block(page, line, kind, [host], command, text)
     words = rest.split()

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import blocks
-from hosts import Network, Server, wait_until
+from hosts import Host, Network, Server, wait_until
 
 REPOSITORY = Path(__file__).parents[2]
 MANUAL = REPOSITORY / "docs"
@@ -18,7 +18,7 @@ PAGES: list[tuple[str, ...]] = [
     ("install.md", "monitor.md", "recover.md", "history.md", "operate.md"),
     ("secure-cluster.md",),
     ("migrate.md",),
-    ("policy.md",),
+    ("README.md", "policy.md"),
 ]
 
 TOOLS = {
@@ -137,6 +137,8 @@ class Examples:
                 )
             except TimeoutError as error:
                 raise SystemExit(f"{error}\n{done[-1].stdout}") from None
+        elif block.kind in blocks.PRINTED:
+            self.run_printed(block, hosts[0])
         elif block.kind == "stop":
             for host in hosts:
                 host.stop()
@@ -153,6 +155,17 @@ class Examples:
             for command in block.commands():
                 for host in hosts:
                     self.compare(block, command, host.shell(command.text))
+
+    def run_printed(self, block: blocks.Block, host: Host) -> None:
+        """Runs a command exactly as the first server of the host has printed it."""
+        lines = [line.strip() for line in host.servers[0].output().splitlines()]
+        command = next((line for line in lines if line.startswith(block.argument)), None)
+        if command is None:
+            raise SystemExit(f"{block.argument} is not printed")
+        if block.kind == "start printed":
+            host.start(command)
+        else:
+            self.compare(block, blocks.Command(command, [ELLIPSIS]), host.shell(command))
 
     def compare(self, block: blocks.Block, command: blocks.Command, done: subprocess.CompletedProcess[str]) -> None:
         found = re.search(r"status ([\d,]+)", block.argument)
@@ -198,10 +211,14 @@ def tools(folder: Path) -> Path:
     return place
 
 
+def path_of(page: str) -> Path:
+    return REPOSITORY / page if page == "README.md" else MANUAL / page
+
+
 def unmarked() -> list[str]:
     """Blocks of commands that nobody has decided about."""
     pages = [page for page in sorted(MANUAL.glob("**/*.md")) if page.parent.name != "reference"]
-    found = [block for page in pages for block in blocks.read(page) if block.kind == "unmarked"]
+    found = [block for page in [*pages, path_of("README.md")] for block in blocks.read(page) if block.kind == "unmarked"]
     return [f"{block.place}: {block.text[0]}: a mark is missing (tests/manual/blocks.py)" for block in found]
 
 
@@ -223,7 +240,7 @@ def main() -> None:
         if ARGUMENTS.page and not set(ARGUMENTS.page) & set(pages):
             continue
         examples = Examples(
-            ARGUMENTS.folder.resolve() / str(number), [MANUAL / page for page in pages], ARGUMENTS.verbose
+            ARGUMENTS.folder.resolve() / str(number), [path_of(page) for page in pages], ARGUMENTS.verbose
         )
         examples.run()
         passed += examples.passed

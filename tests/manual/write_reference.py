@@ -155,14 +155,14 @@ def commands(yakt: Path) -> str:
         )
         return done.stdout.split("\nA FILE that describes a controller")[0].strip()
 
-    names = re.findall(r"^  ([a-z-]+) ", help_of().split("Commands:\n")[1].split("\nOptions:")[0], re.MULTILINE)
+    names = re.findall(r"^  ([a-z-]+) ", help_of().split("\nOptions:")[0], re.MULTILINE)
     text = [
         "# Commands",
         NOTE,
         "Options of each command, as `yakt COMMAND --help` prints them. [security.md](../security.md#what-each-command-needs) has the permissions that they need.",
         "HOST:PORT is the address of a controller listener. Instead of addresses, most commands take the properties file of a node.",
     ]
-    for name in (it for it in names if it != "help"):
+    for name in names:
         lines = "\n".join(f"    {line}".rstrip() for line in help_of(name).splitlines())
         text += [f"## yakt {name}", lines]
     return page(text)
@@ -261,6 +261,31 @@ LINES_MAX = 24
 SECONDS_OF_STREAM = 1
 
 
+SECTIONS = [
+    "## Version 1",
+    "## Health and metrics",
+    (
+        "## Original API\n\nThese routes read and write single records. A broker that is registered with them sends no heartbeats. "
+        "New programs should use `/v1` and Kafka's protocol."
+    ),
+]
+
+
+def section_of(path: str) -> int:
+    if path.startswith("/v1/"):
+        return 0
+    return 1 if path in ("/healthz", "/readyz", "/metrics", "/openapi.json") else 2
+
+
+def meaning(parameter: Json) -> str:
+    """The description of a parameter, with its values if it has a fixed set."""
+    description: str = parameter.get("description", "")
+    values = parameter.get("schema", {}).get("enum", [])
+    if all(re.search(rf"\b{re.escape(str(value))}\b", description) for value in values):
+        return description
+    return f"{description} Values: {', '.join(f'`{value}`' for value in values)}."
+
+
 def http(node: Node) -> str:
     document = json.loads(node.ask("GET", "/openapi.json")[1])
     text = [
@@ -277,17 +302,19 @@ def http(node: Node) -> str:
         ),
     ]
     calls = Calls(node)
-    for path, operations in sorted(document["paths"].items(), key=lambda it: (not it[0].startswith("/v1/"), it[0])):
+    sections = set()
+    for path, operations in sorted(document["paths"].items(), key=lambda it: (section_of(it[0]), it[0])):
+        if section_of(path) not in sections:
+            sections.add(section_of(path))
+            text.append(SECTIONS[section_of(path)])
         for method, operation in sorted(operations.items()):
-            text.append(f"## {method.upper()} {path}")
+            text.append(f"### {method.upper()} {path}")
             text.append(operation["summary"])
             if needs := operation.get("description"):
                 text.append(needs)
             own = [it for it in operation["parameters"] if it["name"] != "consistent"]
             if own:
-                rows = [
-                    f"| `{it['name']}` | {it['in']} | {it.get('description', '')} |".replace("||", "|") for it in own
-                ]
+                rows = [f"| `{it['name']}` | {it['in']} | {meaning(it)} |" for it in own]
                 text.append("\n".join(["| parameter | in | meaning |", "| --- | --- | --- |", *rows]))
             if shown := calls.example(method.upper(), path, operation):
                 text.append(shown)
@@ -325,7 +352,7 @@ class Calls:
         if method == "PUT":
             return ""
         body, query = self.arguments(method, path, operation)
-        url = path.replace("{name}", "orders").replace("{id}/decommission", "2/decommission") + query
+        url = path.replace("{name}", "orders").replace("/brokers/{id}/", "/brokers/2/") + query
         status, answer = self.node.ask(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")
         option = "" if method == "GET" else f"-X {method} "
@@ -342,8 +369,8 @@ class Calls:
             lines = answer.splitlines()
         if len(lines) > LINES_MAX:
             lines = [*lines[:LINES_MAX], "…"]
-        if status != 200:
-            lines.insert(0, f"{status}")
+        if not 200 <= status < 300:
+            raise SystemExit(f"the example {method} {url} fails with {status}: {answer}")
         command = f"$ curl -s {option}'http://127.0.0.1:5012{url}'{data}"
         return "\n".join(f"    {it}" for it in [command, *lines])
 

@@ -1,4 +1,4 @@
-"""Differences that have a reason: the lines of known.txt, which docs/differential.md shows."""
+"""Differences that have a reason: the lines of known.txt, which tests/differential/README.md shows."""
 
 import fnmatch
 import os
@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-DOCUMENTATION = os.path.join(HERE, "..", "..", "..", "docs", "differential.md")
+DOCUMENTATION = os.path.join(HERE, "..", "README.md")
 TABLE = re.compile(r"(<!-- rows: authentication -->\n).*?(<!-- end -->)", re.DOTALL)
 
 

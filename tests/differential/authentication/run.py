@@ -191,7 +191,7 @@ def main() -> None:
     run.known.report()
     print(", ".join(f"{count} {what}" for what, count in run.counts.items()))
     if not run.known.document(write=False):
-        raise SystemExit("docs/differential.md does not say what is listed: scripts/authentication --write")
+        raise SystemExit("tests/differential/README.md does not say what is listed: scripts/authentication --write")
     if run.counts["unknown differences"]:
         raise SystemExit(1)
 
