@@ -218,7 +218,9 @@ def path_of(page: str) -> Path:
 def unmarked() -> list[str]:
     """Blocks of commands that nobody has decided about."""
     pages = [page for page in sorted(MANUAL.glob("**/*.md")) if page.parent.name != "reference"]
-    found = [block for page in [*pages, path_of("README.md")] for block in blocks.read(page) if block.kind == "unmarked"]
+    found = [
+        block for page in [*pages, path_of("README.md")] for block in blocks.read(page) if block.kind == "unmarked"
+    ]
     return [f"{block.place}: {block.text[0]}: a mark is missing (tests/manual/blocks.py)" for block in found]
 
 
