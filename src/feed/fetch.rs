@@ -24,7 +24,7 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::PublishedState;
-use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader};
+use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader, observes_successor};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
 use super::stale_state_guard;
@@ -163,6 +163,11 @@ pub fn decide(
         LeaderCheck::OutOfContact => return FetchDecision::Close,
         LeaderCheck::BeforeBarrier => {
             return FetchDecision::Hold(answer.nothing(), wait_ms.min(HOLD_MS));
+        }
+        LeaderCheck::Refuses { error: ResponseError::NotLeaderOrFollower, hold_ms }
+            if observes_successor(published, asker) =>
+        {
+            return FetchDecision::Hold(answer.nothing(), wait_ms.min(hold_ms));
         }
         LeaderCheck::Refuses { error, hold_ms: 0 } => {
             return FetchDecision::Answer(answer.error(error));

@@ -83,6 +83,18 @@ pub(super) fn check_leader(
     }
 }
 
+/// Whether this replica is an observer of the controllers that the quorum was transferred to. It gets an empty
+/// response that names their leader, instead of NOT_LEADER_OR_FOLLOWER.
+///
+/// After its fetch timeout, an observer of Kafka 3.9 to 4.1 fetches only from the addresses in its configuration, until
+/// a fetch succeeds or the epoch changes (KAFKA-19354). These may all be nodes of this quorum, so after one pause a
+/// broker would get no more metadata. The empty response restarts the timeout, and the broker returns to the leader.
+/// Voters keep the error: their timeout has to expire if the leader fails.
+pub(super) fn observes_successor(published: &PublishedState, replica: BrokerId) -> bool {
+    let successor = published.successor.as_ref().filter(|_| replica.0 >= 0);
+    successor.is_some_and(|it| it.voters.iter().all(|voter| voter.id != replica))
+}
+
 /// The newest epoch that responses may contain. A leader is named only after its first record, because the
 /// log before it may contain the migration to Kafka's controllers, and then the epoch belongs to one of
 /// those.

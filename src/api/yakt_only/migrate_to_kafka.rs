@@ -19,6 +19,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
+use crate::features::gate;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
 use crate::rules::{Decision, DecisionContext, moves, policy};
@@ -155,6 +156,13 @@ impl<'a> ControllerCandidate<'a> {
         if follower.directory_id.is_nil() {
             return Err("does not report its directory id: it needs Kafka 3.9 or newer".to_owned());
         }
+        if ctx.image.features().metadata_version() < Some(gate::CONTROLLER_REGISTRATION) {
+            return Err(
+                "cannot register its listeners below metadata.version 3.7-IV0: raise the level \
+                        (kafka-features.sh upgrade)"
+                    .to_owned(),
+            );
+        }
         let Some(registration) = self.registration else {
             return Err("has not registered its listeners yet: wait".to_owned());
         };
@@ -274,5 +282,7 @@ mod tests {
             fixture.live.broker_logs.followers[0].directory_id = Uuid::nil()
         };
         check(&[41], without_directory, "Kafka 3.9");
+        let at_3_6 = |fixture: &mut TestCluster| fixture.image = TestCluster::at(14).image;
+        check(&[41], at_3_6, "below metadata.version 3.7-IV0");
     }
 }

@@ -187,7 +187,14 @@ fn a_quorum_that_was_given_away_ends_as_it_was_and_then_shows_the_way() {
         published.successor = Some(SuccessorQuorum { epoch: 6, leader: BrokerId(42), voters });
         published.show_transferred_leader();
         check(&published, AT_END, "answer, error 74 hw -1 leader 42@6");
-        check(&published, Ask { epoch: 6, ..AT_END }, "hold 50, error 6 hw -1 leader 42@6");
+        // Only a response without an error makes a broker of Kafka 3.9 to 4.1 return to the leader.
+        check(&published, Ask { epoch: 6, ..AT_END }, "hold 50, error 0 hw -1 leader 42@6");
+        successor.topics[0].partitions[0].current_leader_epoch = 6;
+        for voter_or_consumer in [41, -1] {
+            successor.replica_state.replica_id = BrokerId(voter_or_consumer);
+            let decision = line(&decide(&successor, &published, &fetch_context()));
+            assert_eq!(decision, "hold 50, error 6 hw -1 leader 42@6");
+        }
     }
 }
 
