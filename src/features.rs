@@ -74,8 +74,12 @@ pub mod gate {
     pub const CONTROLLER_REGISTRATION: i16 = 15;
     /// Log directory ids in broker and partition records (JBOD, `isDirectoryAssignmentSupported`).
     pub const DIRECTORIES: i16 = 17;
+    /// The highest level of Kafka 3.9, the last release with ZooKeeper mode.
+    pub const KAFKA_3_9: i16 = 21;
     /// Eligible leader replicas in partition records, ClearElr records (`isElrSupported`).
     pub const ELR: i16 = 23;
+    /// The first level that needs brokers of Kafka 4.1.
+    pub const KAFKA_4_1: i16 = 26;
     /// Cordoned log directories in broker records (`isCordonedLogDirsSupported`).
     pub const CORDONED_DIRECTORIES: i16 = 30;
     /// Access control entries with CIDR ranges as hosts (`isCidrAclSupported`): older brokers would take a

@@ -25,9 +25,7 @@ use crate::ids::{ApiKey, BrokerId, ConfigKind, ConfigResource};
 use crate::refusal::{self, Refusal};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, RequestAuthorizer};
-use crate::rules::config_keys::{
-    self, BROKER, CLIENT_METRICS, ConfigKey, GROUP, TOPIC, UpdateMode,
-};
+use crate::rules::config_keys::{self, BROKER, CLIENT_METRICS, ConfigKey, GROUP, UpdateMode};
 use crate::rules::configs::created_topic_configs::put_length;
 use crate::rules::configs::values::{canonical, parse};
 use crate::rules::configs::{ConfigLayers, ConfigSource, Overrides, overrides};
@@ -182,7 +180,9 @@ fn describe<'a>(
                 // Kafka returns no message here (`ConfigHelper.describeConfigs`, 4.3.1).
                 return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, ""));
             }
-            Ok(entries(TOPIC, &set, ConfigSource::Topic, |key| below_topic(layers, key)))
+            Ok(entries(layers.topic_keys(), &set, ConfigSource::Topic, |key| {
+                below_topic(layers, key)
+            }))
         }
         ConfigKind::Broker if name.is_empty() => {
             Ok(cluster_default(&applied_by_brokers(set, true)))
@@ -236,7 +236,13 @@ fn below_topic(
 ) -> (Option<String>, Vec<DescribedSynonym>) {
     let value = layers.resolve(key).value.map(|text| canonical(key, &text));
     let synonyms = key.behind.first().map(|synonym| synonyms_with_values(layers, synonym.name));
-    (value, synonyms.unwrap_or_default())
+    let mut synonyms = synonyms.unwrap_or_default();
+    // The table of broker keys has the defaults of the newest release only.
+    if let (true, [_], Some(default)) = (layers.is_kafka_3_9, key.behind, key.default) {
+        let defaults = synonyms.iter_mut().filter(|it| it.source == ConfigSource::Default);
+        defaults.for_each(|synonym| default.clone_into(&mut synonym.value));
+    }
+    (value, synonyms)
 }
 
 fn below_group(
@@ -281,11 +287,11 @@ fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
 
 /// The configuration layers of this node, without dynamic configurations that brokers ignore.
 pub(crate) fn effective_layers<'a>(view: &ReadContext<'a>) -> ConfigLayers<'a> {
-    let ConfigLayers { node, cluster, given } = ConfigLayers::of(view);
+    let layers = ConfigLayers::of(view);
     ConfigLayers {
-        node: applied_by_brokers(node, false),
-        cluster: applied_by_brokers(cluster, true),
-        given,
+        node: applied_by_brokers(layers.node, false),
+        cluster: applied_by_brokers(layers.cluster, true),
+        ..layers
     }
 }
 
@@ -322,7 +328,7 @@ fn broker(
     let given: Overrides<'_> = facts.iter().map(|(key, text)| (&**key, &**text)).collect();
     let node = applied_by_brokers(node, false);
     let cluster = applied_by_brokers(overrides(view.image, &ConfigResource::cluster()), true);
-    let layers = ConfigLayers { node, cluster, given };
+    let layers = ConfigLayers { node, cluster, given, ..ConfigLayers::default() };
     let public = BROKER.iter().filter(|key| !key.internal).map(|key| key.name);
     let set = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
     let names: BTreeSet<&str> = public.chain(set).collect();

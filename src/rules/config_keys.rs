@@ -5,8 +5,10 @@
 //! broker that forwards the request has validated them.
 
 mod broker;
+mod topic_3_9;
 
 pub use broker::BROKER;
+pub use topic_3_9::{TOPIC_3_9, is_message_format};
 
 use crate::ids::{ConfigKind, ConfigResource};
 
@@ -49,6 +51,10 @@ pub enum ConfigValidator {
     OneOf(&'static [&'static str]),
     /// A list of these texts, without duplicates.
     EachOf(&'static [&'static str]),
+    /// A list of these texts, in which they may be repeated.
+    AnyOf(&'static [&'static str]),
+    /// A version of Kafka up to 3.9.
+    MessageFormat,
     /// A list without empty or repeated elements.
     Distinct,
     /// `*`, or a list of `partition:broker`.
@@ -333,7 +339,7 @@ mod tests {
 
     #[test]
     fn tables_are_in_order_so_that_search_works() {
-        for table in [TOPIC, BROKER, GROUP, CLIENT_METRICS] {
+        for table in [TOPIC, TOPIC_3_9.as_slice(), BROKER, GROUP, CLIENT_METRICS] {
             assert!(table.is_sorted_by(|one, next| one.name < next.name));
             for row in table {
                 assert_eq!(find(table, row.name), Some(row));

@@ -18,8 +18,8 @@ pub mod values;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::ReadContext;
-use super::config_keys::{self, ConfigKey, ConfigSynonym, TOPIC};
+use super::config_keys::{self, ConfigKey, ConfigSynonym, TOPIC, TOPIC_3_9};
+use super::{ReadContext, kafka_3_9};
 use crate::ids::ConfigResource;
 use crate::image::Image;
 
@@ -76,6 +76,8 @@ pub struct ConfigLayers<'a> {
     pub cluster: Overrides<'a>,
     /// This node's configuration file.
     pub given: Overrides<'a>,
+    /// Whether all brokers run Kafka 3.9, so that topics have the keys and defaults of that release.
+    pub is_kafka_3_9: bool,
 }
 
 impl<'a> ConfigLayers<'a> {
@@ -85,7 +87,13 @@ impl<'a> ConfigLayers<'a> {
             node: overrides(view.image, &ConfigResource::broker(view.settings.node_id)),
             cluster: cluster_defaults(view.image),
             given: view.settings.given.iter().map(|(key, text)| (&**key, &**text)).collect(),
+            is_kafka_3_9: kafka_3_9::is_every_broker(view.image),
         }
+    }
+
+    /// The keys of topics in the release of the brokers.
+    pub fn topic_keys(&self) -> &'static [ConfigKey] {
+        if self.is_kafka_3_9 { TOPIC_3_9.as_slice() } else { TOPIC }
     }
 
     /// The layers with their sources, in descending precedence.
@@ -106,7 +114,14 @@ impl<'a> ConfigLayers<'a> {
                 }
             }
         }
-        ResolvedConfig { value: key.default.map(Cow::Borrowed), source: ConfigSource::Default }
+        let value = self.default_of(key).map(Cow::Borrowed);
+        ResolvedConfig { value, source: ConfigSource::Default }
+    }
+
+    /// The default of a key in the release of the brokers.
+    pub fn default_of(&self, key: &ConfigKey) -> Option<&'static str> {
+        let old = self.is_kafka_3_9.then(|| config_keys::find(self.topic_keys(), key.name));
+        old.flatten().map_or(key.default, |old| old.default)
     }
 
     /// The value of a broker key.
@@ -173,6 +188,7 @@ mod tests {
                 ("log.roll.jitter.hours", "many"),
             ]
             .into(),
+            is_kafka_3_9: false,
         }
     }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ApiKey, BrokerId, DivergedBroker, Millis, ReplicaState, Voter};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::kafka_3_9;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
 use partition_problems::PartitionProblems;
@@ -64,7 +65,7 @@ pub struct HealthProblem {
     pub summary: String,
     /// What to do, in one or two sentences.
     pub hint: Cow<'static, str>,
-    /// What the objects are: `partition`, `broker`, `controller` or `rule`.
+    /// What the objects are: `partition`, `topic`, `broker`, `controller` or `rule`.
     pub object_type: Cow<'static, str>,
     /// The first few of them: `topic-0` for a partition, else an id or a name.
     pub objects: Vec<String>,
@@ -260,6 +261,13 @@ const KINDS: &[ProblemKind] = {
             "`yakt policy` shows the reason. Store a valid file with `yakt policy --file`.",
         ),
         kind(
+            "topics_block_upgrade",
+            Warning,
+            "topic",
+            "{n} configured with a segment.bytes that keeps brokers of Kafka 4.1 and later from starting",
+            "Before you upgrade a broker, set segment.bytes of these topics to 1048576 or more, or delete the key.",
+        ),
+        kind(
             "migrated_to_kafka",
             Warning,
             "controller",
@@ -339,6 +347,9 @@ impl ClusterHealth {
         for problem in self.problems.iter_mut().filter(|it| it.object_type == "partition") {
             problem.objects.retain(|object| object.rsplit_once('-').is_some_and(|it| may(it.0)));
         }
+        for problem in self.problems.iter_mut().filter(|it| it.object_type == "topic") {
+            problem.objects.retain(|topic| may(topic));
+        }
     }
 
     /// What follows from the numbers that controllers of older releases report. `leader` is `None` if there is none.
@@ -376,6 +387,7 @@ fn problems(cluster: &ClusterCondition<'_>) -> Vec<HealthProblem> {
     let diverged = cluster.diverged_brokers.iter().map(|it| it.broker);
     let partitions = PartitionProblems::of(view);
     let is_migrated = image.features().handed_over_by().is_some();
+    let old = if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
     let no_leader = view.quorum.leader.is_none() && !is_migrated;
     let found = [
         HealthProblem::new("no_leader", usize::from(no_leader), []),
@@ -406,6 +418,7 @@ fn problems(cluster: &ClusterCondition<'_>) -> Vec<HealthProblem> {
                     && node.certificate_ends_ms - cluster.now < CERTIFICATE_LEFT_MS
             }),
         ),
+        HealthProblem::new("topics_block_upgrade", old.len(), old.into_iter().map(str::to_owned)),
         HealthProblem::new("migrated_to_kafka", usize::from(is_migrated), []),
     ];
     found.into_iter().flatten().collect()

@@ -16,6 +16,7 @@
 //! | [`periodic_tasks`] [`activation_records`] | the controller's own work, and the first records of a leader |
 //! | [`moves`] | decommissions and rebalances |
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
+//! | [`kafka_3_9`] | brokers of the oldest supported release, and their upgrade |
 //! | [`policy`] | rules for topics, and protection against deletion |
 //! | [`authorize`] | authorization |
 //! | [`acls`] [`derive_scram_keys`] [`delegation_tokens`] | stored security data |
@@ -43,6 +44,7 @@ pub mod client_endpoints;
 pub mod placement;
 pub mod epoch_jump;
 pub mod health;
+pub mod kafka_3_9;
 pub mod moves;
 pub mod policy;
 pub mod reassignment;

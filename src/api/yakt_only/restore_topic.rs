@@ -22,6 +22,7 @@ use crate::ids::{
 };
 use crate::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::refusal::{self, Refusal};
+use crate::rules::config_keys;
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, Overrides, UNCLEAN_LEADER_ELECTION_ENABLE, overrides};
 use crate::rules::leader_eligibility::is_active;
@@ -130,9 +131,12 @@ impl RestoreTopic {
         }
         create_topics::check_name(ctx.image, &name)?;
         let resource = ConfigResource::topic(&name);
-        let configs = self.configs.iter().map(|(key, value)| (&**key, Some(value.clone())));
-        let changes = ConfigChanges { named: configs.collect(), unnamed: Vec::new() };
         let layers = ConfigLayers::of(ctx);
+        // A topic from ZooKeeper or an older release can have keys that these brokers ignore.
+        let is_known = |key: &str| config_keys::find(layers.topic_keys(), key).is_some();
+        let configs = self.configs.iter().filter(|(key, _)| is_known(key));
+        let configs = configs.map(|(key, value)| (&**key, Some(value.clone())));
+        let changes = ConfigChanges { named: configs.collect(), unnamed: Vec::new() };
         let configs = alter::records(ctx, &resource, &Overrides::new(), &changes, &layers, true)?;
         let mut records = vec![TopicRecord { name, topic_id }.into()];
         let elr = alter::clear_elr(ctx, &configs);
@@ -220,6 +224,17 @@ mod tests {
     fn back(name: &str, partitions: Vec<RestoredPartition>) -> RestoreTopic {
         let configs = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
         RestoreTopic { name: name.to_owned(), topic_id: topic_id("old"), configs, partitions }
+    }
+
+    #[test]
+    fn keys_that_kafka_has_removed_do_not_prevent_a_restore() {
+        let mut fixture = TestCluster::new().brokers(1);
+        let mut topic = back("old", vec![partition(0, &[1], &[])]);
+        topic.configs.insert("message.format.version".to_owned(), "0.10.2".to_owned());
+        let decision = topic.decide(&fixture.ctx(0)).expect("the topic is restored");
+        fixture.apply(decision);
+        let config = fixture.image.config(&ConfigResource::topic("old")).expect("it has one key");
+        assert_eq!(config.iter().collect::<Vec<_>>(), [("retention.ms", "5")]);
     }
 
     /// Leader, ISR and both epochs of a partition.

@@ -21,6 +21,7 @@ use crate::http::history::state_at::RequestedState;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, BrokerId, ConfigKind};
 use crate::rules::authorize::{AclOperation, AclResource};
+use crate::rules::configs::ConfigLayers;
 use crate::rules::{Caller, ReadContext, config_keys};
 
 /// The version of DescribeConfigs that is asked.
@@ -122,7 +123,10 @@ fn describe(
             why.map_or_else(|| format!("{error:?}."), |why| why.to_string()),
         ));
     }
-    let table = config_keys::of(kind);
+    let table = match kind {
+        ConfigKind::Topic => ConfigLayers::of(&view).topic_keys(),
+        kind => config_keys::of(kind),
+    };
     let configs = result.configs.into_iter().map(|it| EffectiveConfigJson {
         default: config_keys::find(table, &it.name).and_then(|key| key.default),
         name: it.name.to_string(),

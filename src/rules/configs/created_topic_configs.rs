@@ -6,8 +6,8 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use super::{ConfigLayers, Overrides, ResolvedConfig};
 use crate::ids::{ConfigResource, Stamp, varint};
-use crate::rules::ReadContext;
-use crate::rules::config_keys::{ConfigKey, TOPIC};
+use crate::rules::config_keys::ConfigKey;
+use crate::rules::{ReadContext, kafka_3_9};
 
 /// Responses contain them from this version on, always in the same encoding.
 pub const CONFIGS_SINCE_VERSION: i16 = 5;
@@ -25,7 +25,7 @@ pub struct TopicDefaults {
 impl TopicDefaults {
     /// The values in these layers.
     pub fn of(layers: &ConfigLayers<'_>) -> Self {
-        let shown = TOPIC.iter().filter(|key| !key.internal);
+        let shown = layers.topic_keys().iter().filter(|key| !key.internal);
         let list: Vec<_> = shown.map(|key| entry(key, layers.resolve(key))).collect();
         let mut encoded = BytesMut::new();
         put_length(&mut encoded, list.len());
@@ -47,7 +47,8 @@ pub fn of_topic(
     layers: &ConfigLayers<'_>,
     overrides: &Overrides<'_>,
 ) -> Vec<CreatableTopicConfigs> {
-    let shown = TOPIC.iter().filter(|key| !key.internal || overrides.contains_key(key.name));
+    let shown =
+        layers.topic_keys().iter().filter(|key| !key.internal || overrides.contains_key(key.name));
     shown.map(|key| entry(key, layers.topic(key, overrides))).collect()
 }
 
@@ -63,11 +64,12 @@ fn entry(key: &ConfigKey, resolved: ResolvedConfig<'_>) -> CreatableTopicConfigs
         .with_config_source(resolved.source as i8)
 }
 
-/// The last changes of the dynamic configuration layers.
+/// The last changes of the dynamic configuration layers, and the release of the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerMarks {
     node: Option<Stamp>,
     cluster: Option<Stamp>,
+    is_kafka_3_9: bool,
 }
 
 impl LayerMarks {
@@ -77,6 +79,7 @@ impl LayerMarks {
         Self {
             node: changed(ConfigResource::broker(view.settings.node_id)),
             cluster: changed(ConfigResource::cluster()),
+            is_kafka_3_9: kafka_3_9::is_every_broker(view.image),
         }
     }
 }

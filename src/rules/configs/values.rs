@@ -1,7 +1,9 @@
 //! Parses a configuration value by the type and the validator of its key, as Kafka does
 //! (`ConfigDef.parseType` and its validators, 4.3.1), and formats it as Kafka does.
 
-use crate::rules::config_keys::{ConfigKey, ConfigType, ConfigValidator};
+use std::cmp::Ordering;
+
+use crate::rules::config_keys::{ConfigKey, ConfigType, ConfigValidator, is_message_format};
 
 /// A parsed value.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,7 +104,12 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
         (ConfigValidator::Between(least, most), ConfigValue::Double(number))
             if !(least as f64..=most as f64).contains(number) =>
         {
-            Err(fault(key, text, &format!("Value must be between {least} and {most}")))
+            let wanted = match number.partial_cmp(&(least as f64)) {
+                Some(Ordering::Less) => format!("at least {least}"),
+                Some(_) => format!("no more than {most}"),
+                None => format!("between {least} and {most}"),
+            };
+            Err(fault(key, text, &format!("Value must be {wanted}")))
         }
         (ConfigValidator::GzipLevel, ConfigValue::Number(number))
             if *number != -1 && !(1..=9).contains(number) =>
@@ -116,13 +123,14 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
         }
         (ConfigValidator::EachOf(allowed), ConfigValue::List(chosen)) => {
             distinct(key, chosen)?;
-            match chosen.iter().find(|one| !allowed.contains(&one.as_str())) {
-                Some(unknown) => {
-                    let wanted = format!("String must be one of: {}", allowed.join(", "));
-                    Err(fault(key, unknown, &wanted))
-                }
-                None => Ok(()),
-            }
+            any_of(key, allowed, chosen)
+        }
+        (ConfigValidator::AnyOf(allowed), ConfigValue::List(chosen)) => {
+            any_of(key, allowed, chosen)
+        }
+        // Brokers read this value without trimming it.
+        (ConfigValidator::MessageFormat, _) if !is_message_format(text) => {
+            Err(fault(key, text, &format!("Version {text} is not a valid version")))
         }
         (ConfigValidator::Distinct, ConfigValue::List(chosen)) => distinct(key, chosen),
         (ConfigValidator::Replicas, ConfigValue::List(chosen)) if !is_replicas(chosen) => {
@@ -145,6 +153,15 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
             ))
         }
         _ => Ok(()),
+    }
+}
+
+fn any_of(key: &ConfigKey, allowed: &[&str], chosen: &[String]) -> Result<(), String> {
+    match chosen.iter().find(|one| !allowed.contains(&one.as_str())) {
+        Some(unknown) => {
+            Err(fault(key, unknown, &format!("String must be one of: {}", allowed.join(", "))))
+        }
+        None => Ok(()),
     }
 }
 
@@ -326,7 +343,8 @@ mod tests {
             ("segment.bytes", "1048575", "Value must be at least 1048576"),
             ("min.insync.replicas", "0", "Value must be at least 1"),
             ("preallocate", "yes", "Expected value to be either true or false"),
-            ("min.cleanable.dirty.ratio", "1.1", "between 0 and 1"),
+            ("min.cleanable.dirty.ratio", "1.1", "Value must be no more than 1"),
+            ("min.cleanable.dirty.ratio", "-0.1", "Value must be at least 0"),
             ("min.cleanable.dirty.ratio", "NaN", "between 0 and 1"),
             ("min.cleanable.dirty.ratio", "nan", "Not a number of type DOUBLE"),
             ("min.cleanable.dirty.ratio", "0x1", "Not a number of type DOUBLE"),

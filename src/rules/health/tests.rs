@@ -200,6 +200,20 @@ fn what_a_node_sees_alone() {
 }
 
 #[test]
+fn topics_that_block_an_upgrade_are_named_to_those_who_may_describe_them() {
+    let mut cluster = kafka_3_9::tests::cluster_of(&[21]).config(
+        ConfigResource::topic("t"),
+        "segment.bytes",
+        "14",
+    );
+    let mut health = ClusterHealth { problems: check(&cluster, |_| {}), ..Default::default() };
+    assert_eq!(short(&health.problems), ["topics_block_upgrade 1: t"]);
+    cluster.settings.authorizer_is_set = true;
+    health.hide_topics(&cluster.ctx(0).view);
+    assert_eq!(short(&health.problems), ["topics_block_upgrade 1: "]);
+}
+
+#[test]
 fn diverged_logs() {
     let diverged = DivergedBroker {
         broker: BrokerId(2),

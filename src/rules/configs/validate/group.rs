@@ -22,12 +22,14 @@ pub(super) fn check(
         between(key, resulting, layers)?;
     }
     for (key, bound) in AT_MOST.iter().filter(|(key, _)| resulting.contains_key(key)) {
-        if number_of(GROUP, key, resulting, layers) > broker_number(bound, layers) {
+        let bound = broker_number(bound, layers);
+        if number_of(GROUP, key, resulting, layers) > bound {
             return Err(invalid_config(format!("{key} must be less than or equal to {bound}")));
         }
     }
     for (key, bound) in AT_LEAST.iter().filter(|(key, _)| resulting.contains_key(key)) {
-        if number_of(GROUP, key, resulting, layers) < broker_number(bound, layers) {
+        let bound = broker_number(bound, layers);
+        if number_of(GROUP, key, resulting, layers) < bound {
             return Err(invalid_config(format!("{key} must be greater than or equal to {bound}")));
         }
     }

@@ -1,4 +1,7 @@
 //! Checks topics: each value, and those that depend on each other (`LogConfig.validate`, 4.4.0).
+//!
+//! Kafka checks all values at every change. YAKt checks only what the change affects: ZooKeeper or an older release may
+//! have stored a value that is invalid now, and it must not prevent a throttle or a shorter retention.
 
 use super::{each_value, is_true, number_of};
 use crate::refusal::{Refusal, invalid_config, invalid_request};
@@ -17,35 +20,51 @@ pub(super) fn check(
         return Err(invalid_request("Default topic resources are not allowed."));
     }
     check_topic_name(name)?;
-    each_value(TOPIC, resulting, |name| {
+    let mut changed = resulting.clone();
+    changed.retain(|key, value| existing.get(key).copied() != Some(*value));
+    each_value(layers.topic_keys(), &changed, |name| {
         invalid_config(format!("Unknown topic config name: {name}"))
     })?;
     let number = |name: &str| number_of(TOPIC, name, resulting, layers);
     let least = number("min.compaction.lag.ms");
     let most = number("max.compaction.lag.ms");
-    if least > most {
+    let lags = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
+    if least > most && is_affected(&lags, existing, resulting) {
         return Err(invalid_config(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > \
              max.compaction.lag.ms ({most})"
         )));
     }
     if is_set("remote.storage.enable", resulting) {
-        tiered(resulting, layers)
+        tiered(existing, resulting, layers)
     } else {
         no_longer_tiered(existing, resulting)
     }
 }
 
+/// Whether a check of these keys applies: to a topic without configurations, and if one of the keys changes.
+fn is_affected(keys: &[&str], existing: &Overrides<'_>, resulting: &Overrides<'_>) -> bool {
+    existing.is_empty() || keys.iter().any(|key| existing.get(key) != resulting.get(key))
+}
+
 /// Checks a topic with tiered storage: the brokers must support it, and the local retention must not exceed
 /// the total retention.
-fn tiered(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Refusal> {
-    if !layers.broker("remote.log.storage.system.enable").is_some_and(|text| is_true(&text)) {
+fn tiered(
+    existing: &Overrides<'_>,
+    resulting: &Overrides<'_>,
+    layers: &ConfigLayers<'_>,
+) -> Result<(), Refusal> {
+    let is_enabled_now = !is_set("remote.storage.enable", existing);
+    let applies = |keys: &[&str]| is_enabled_now || is_affected(keys, existing, resulting);
+    let system = layers.broker("remote.log.storage.system.enable");
+    if is_enabled_now && !system.is_some_and(|text| is_true(&text)) {
         return Err(invalid_config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",
         ));
     }
-    if !matches!(text_of("cleanup.policy", resulting, layers).trim(), "" | "delete") {
+    let policy = text_of("cleanup.policy", resulting, layers);
+    if applies(&["cleanup.policy"]) && !matches!(policy.trim(), "" | "delete") {
         return Err(invalid_config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
              being an empty list.",
@@ -55,7 +74,7 @@ fn tiered(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Re
     for (local_name, whole_name) in RETENTIONS {
         let (local, whole) = (number(local_name), number(whole_name));
         // -2: the same as the total retention; -1: unlimited.
-        if local == -2 {
+        if local == -2 || !applies(&[local_name, whole_name]) {
             continue;
         }
         if whole > -1 && local == -1 {
@@ -76,7 +95,11 @@ fn tiered(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Re
     {
         let (lag, local) = (number(lag_name), number(local_name));
         let effective = if local == -2 { number(whole_name) } else { local };
-        if lag > 0 && effective >= 0 && lag > effective {
+        if lag > 0
+            && effective >= 0
+            && lag > effective
+            && applies(&[lag_name, local_name, whole_name])
+        {
             return Err(invalid_config(format!(
                 "Invalid value {lag} for configuration {lag_name}: Value must not exceed {local_name} \
                  (effective value: {effective})"
@@ -88,7 +111,8 @@ fn tiered(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Re
     }
     for (local_name, whole_name) in RETENTIONS {
         let (local, whole) = (number(local_name), number(whole_name));
-        if local != -2 && local != whole {
+        let keys = ["remote.log.copy.disable", local_name, whole_name];
+        if local != -2 && local != whole && applies(&keys) {
             return Err(invalid_config(format!(
                 "When `remote.log.copy.disable` is set to true, the `{local_name}` and \
                  `{whole_name}` must be set to the identical value because there will be no more \

@@ -1,0 +1,66 @@
+//! The topic keys of Kafka 3.9, as differences from those of 4.4 (`LogConfig`, 3.9.2).
+
+use std::sync::LazyLock;
+
+use super::{ConfigKey, ConfigValidator, LONG_MAX, TOPIC, boolean, int, list, long, same, string};
+use crate::features::METADATA_VERSIONS;
+use crate::features::gate::KAFKA_3_9;
+
+/// Keys of topics in Kafka 3.9, by name.
+pub static TOPIC_3_9: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| {
+    let is_same = |key: &&ConfigKey| {
+        !ADDED_LATER.contains(&key.name) && DIFFERENT.iter().all(|other| other.name != key.name)
+    };
+    let mut keys: Vec<_> = TOPIC.iter().filter(is_same).chain(DIFFERENT).copied().collect();
+    keys.sort_unstable_by_key(|key| key.name);
+    keys
+});
+
+const ADDED_LATER: &[&str] = &[
+    "errors.deadletterqueue.group.enable",
+    "internal.segment.bytes",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+];
+
+/// Keys that later releases have removed or changed.
+const DIFFERENT: &[ConfigKey] = &[
+    list("cleanup.policy", "delete")
+        .check(ConfigValidator::AnyOf(&["compact", "delete"]))
+        .behind(&[same("log.cleanup.policy")]),
+    boolean("message.downconversion.enable", "true")
+        .behind(&[same("log.message.downconversion.enable")]),
+    string("message.format.version", "3.0-IV1")
+        .check(ConfigValidator::MessageFormat)
+        .behind(&[same("log.message.format.version")]),
+    long("message.timestamp.after.max.ms", LONG_MAX)
+        .at_least(0)
+        .behind(&[same("log.message.timestamp.after.max.ms")]),
+    long("message.timestamp.difference.max.ms", LONG_MAX)
+        .at_least(0)
+        .behind(&[same("log.message.timestamp.difference.max.ms")]),
+    int("segment.bytes", "1073741824").at_least(14).behind(&[same("log.segment.bytes")]),
+];
+
+/// The releases up to the first supported `metadata.version`, each with its number of `-IVn` versions.
+#[rustfmt::skip]
+const EARLY_RELEASES: &[(&str, u8)] = &[
+    ("0.8.0", 0), ("0.8.1", 0), ("0.8.2", 0), ("0.9.0", 0), ("0.10.0", 2), ("0.10.1", 3), ("0.10.2", 1), ("0.11.0", 3),
+    ("1.0", 1), ("1.1", 1), ("2.0", 2), ("2.1", 3), ("2.2", 2), ("2.3", 2), ("2.4", 2), ("2.5", 1), ("2.6", 1),
+    ("2.7", 3), ("2.8", 2), ("3.0", 2), ("3.1", 1), ("3.2", 1), ("3.3", 3),
+];
+
+/// Whether Kafka 3.9 reads this text as a `message.format.version`: a release, with a patch number or with `-IVn`
+/// (`MetadataVersion.fromVersionString`, 3.9.2). A broker does not start with any other text.
+pub fn is_message_format(text: &str) -> bool {
+    let parts = if text.starts_with("0.") { 3 } else { 2 };
+    let patch = text.trim_end_matches('.').match_indices('.').nth(parts - 1);
+    let name = patch.map_or(text, |(at, _)| &text[..at]);
+    let is_named = |release: &str, iv: u8| name == release || name == format!("{release}-IV{iv}");
+    let mut later = METADATA_VERSIONS.iter().filter(|it| it.level <= KAFKA_3_9);
+    later.any(|it| is_named(it.release, it.iv))
+        || EARLY_RELEASES
+            .iter()
+            .any(|(release, ivs)| name == *release || (0..*ivs).any(|iv| is_named(release, iv)))
+}
