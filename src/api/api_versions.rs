@@ -10,7 +10,7 @@ use kafka_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
-use crate::api::{ReadRequest, SupportedApi, TABLE, find};
+use crate::api::{ReadRequest, RemovedVersion, SupportedApi, TABLE, find};
 use crate::features::{FEATURES, KRAFT_VERSION};
 use crate::ids::ApiKey;
 use crate::image::Image;
@@ -36,8 +36,13 @@ impl ReadRequest for ApiVersionsRequest {
                     .with_min_version(feature.min)
                     .with_max_version(feature.max)
             });
+        let serves_removed = RemovedVersion::are_served(view.image);
+        let apis = TABLE.iter().map(|row| match RemovedVersion::find(row.key, 0) {
+            Some(_) if serves_removed => advertised(row).with_min_version(0),
+            _ => advertised(row),
+        });
         ApiVersionsResponse::default()
-            .with_api_keys(TABLE.iter().map(advertised).collect())
+            .with_api_keys(apis.collect())
             .with_supported_features(supported.collect())
             .with_finalized_features(finalized(view.image))
             .with_finalized_features_epoch(view.image.features().epoch().unwrap_or(-1))

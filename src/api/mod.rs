@@ -44,6 +44,7 @@ mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
 mod newer_versions;
+mod removed_versions;
 mod broker_only;
 pub mod yakt_only;
 mod renew_and_expire_delegation_token;
@@ -61,6 +62,7 @@ mod testing;
 
 pub use api_versions::unsupported_api_versions;
 pub use error_responses::RefusableRequest;
+pub use removed_versions::RemovedVersion;
 pub use supported_apis::{
     ApiAccess, ApiFlag, ApiHandler, SupportedApi, TABLE, check_request, find,
 };

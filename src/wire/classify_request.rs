@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::api;
-use crate::api::{ApiHandler, SupportedApi, message_schemas};
+use crate::api::{ApiHandler, RemovedVersion, SupportedApi, message_schemas};
 use crate::controller::forwarded_request_codec;
 use crate::controller::leader_router::KafkaRequest;
 use crate::ids::ApiKey;
@@ -113,7 +113,9 @@ fn open_request(
 ) -> Result<ParsedRequest, CloseReason> {
     let api = ApiKey::try_from(head.key).map_err(|()| CloseReason::UnknownApi)?;
     let to = ResponseFrameHeader::request(head, api);
-    let (row, decoded) = match api::check_request(api, head.version, &body) {
+    let converted = ConvertedRequest::of(context, api, head.version, body);
+    let ConvertedRequest { removed, version, body } = converted.ok_or(CloseReason::Malformed)?;
+    let (row, decoded) = match api::check_request(api, version, &body) {
         // Clients begin with their newest version. The response tells them the supported versions.
         Err(CloseReason::UnsupportedVersion) if api == ApiKey::ApiVersions => {
             let answer = Box::new(api::unsupported_api_versions());
@@ -122,7 +124,7 @@ fn open_request(
         checked => checked?,
     };
     let caller = session.caller(head.client_id.as_ref());
-    let call = KafkaRequest { api, version: head.version, body, caller };
+    let call = KafkaRequest { api, version, body, caller };
     let broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
     if (broker || matches!(row.kind, ApiHandler::Feed))
         && authorization::check(context, row, &call, |_| true).is_ok()
@@ -132,35 +134,60 @@ fn open_request(
     if api == ApiKey::Envelope {
         // A client that may send an Envelope can act as any principal.
         let may_send = authorization::check(context, row, &call, |_| true);
-        let opened = may_send.and_then(|()| open_envelope(to, &call, decoded));
+        let opened = may_send.and_then(|()| open_envelope(context, to, &call, decoded));
         return Ok(opened.unwrap_or_else(|refusal| {
             let answer = Box::new(envelope::refused(refusal.code));
             answered(to, RequestOutcome::Refused(refusal, answer))
         }));
     }
     Ok(ParsedRequest {
-        form: ResponseFormat::plain(to, head.version),
+        form: ResponseFormat { removed, ..ResponseFormat::plain(to, version) },
         start: RequestTarget::Row(row, call),
         decoded,
     })
 }
 
+/// A request body in a version of the API table, if it came in one that Kafka 4.0 removed. Any other is unchanged.
+struct ConvertedRequest {
+    removed: Option<&'static RemovedVersion>,
+    version: i16,
+    body: Bytes,
+}
+
+impl ConvertedRequest {
+    /// `None` if the body is malformed.
+    fn of(context: &WireContext, api: ApiKey, version: i16, body: Bytes) -> Option<Self> {
+        let removed = RemovedVersion::find(api, version)
+            .filter(|_| RemovedVersion::are_served(&context.published.borrow().image));
+        let (version, body) = match removed {
+            Some(removed) => (removed.converted_version(), removed.convert_request(&body)?),
+            None => (version, body),
+        };
+        Some(Self { removed, version, body })
+    }
+}
+
 fn open_envelope(
+    context: &WireContext,
     to: ResponseFrameHeader,
     call: &KafkaRequest,
     outer: usize,
 ) -> Result<ParsedRequest, Refusal> {
     let inner = envelope::open(call)?;
-    let EmbeddedRequest { api, version, .. } = inner;
+    let EmbeddedRequest { api, version, reply_to, .. } = inner;
+    let call = inner.into_call();
+    let ConvertedRequest { removed, version, body } =
+        ConvertedRequest::of(context, api, version, call.body).ok_or_else(|| {
+            unreadable_inner_request(format!("{api:?} of version {version} ends too early"))
+        })?;
     let row = api::find(api as i16).filter(|row| row.versions.contains(&version));
     let row =
         row.ok_or_else(|| unreadable_inner_request(format!("{api:?} has no version {version}")))?;
-    let decoded = message_schemas::check_body(api, version, &inner.body);
+    let decoded = message_schemas::check_body(api, version, &body);
     let decoded = decoded
         .map_err(|why| unreadable_inner_request(format!("{api:?} of version {version}, {why}")))?;
-    let wrap = ResponseWrapper::Envelope(inner.reply_to);
-    let form = ResponseFormat { wrap, ..ResponseFormat::plain(to, inner.version) };
-    let start = RequestTarget::Row(row, inner.into_call());
+    let form = ResponseFormat { to, version, removed, wrap: ResponseWrapper::Envelope(reply_to) };
+    let start = RequestTarget::Row(row, KafkaRequest { version, body, ..call });
     Ok(ParsedRequest { form, start, decoded: decoded.saturating_add(outer) })
 }
 

@@ -22,6 +22,7 @@ use crate::rules::Caller;
 
 use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 use super::outcome::RequestOutcome;
+use super::pending_request::ResponseFormat;
 
 /// Longest principal: two of Kafka's longest strings and the encoding around them. Unknown tagged fields
 /// could fill a longer one, and would need many times that memory when decoded.
@@ -126,10 +127,10 @@ pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
 }
 
 /// Appends the envelope's response with the embedded one.
-pub fn put(
+pub(super) fn put(
     inner: ResponseFrameHeader,
     outcome: &RequestOutcome,
-    version: i16,
+    format: &ResponseFormat,
     out: &mut BytesMut,
 ) -> anyhow::Result<()> {
     let code = match outcome {
@@ -143,6 +144,6 @@ pub fn put(
     }
     let mut response = BytesMut::new();
     inner.put(&mut response);
-    outcome.put(version, &mut response)?;
+    format.put_body(outcome, &mut response)?;
     EnvelopeResponse::default().with_response_data(Some(response.freeze())).encode(out, 0)
 }

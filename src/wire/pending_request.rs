@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use futures::FutureExt;
 use tokio::sync::oneshot;
 
-use crate::api::{self, AnyReadRequest, ApiFlag};
+use crate::api::{self, AnyReadRequest, ApiFlag, RemovedVersion};
 use crate::controller::BoxedFuture;
 use crate::controller::leader_router::{AsyncApiHandler, KafkaRequest, WriteReply};
 use crate::controller::quorum_controller::{RequestResult, RequestTimes};
@@ -83,6 +83,8 @@ pub(super) struct ResponseFormat {
     pub(super) to: ResponseFrameHeader,
     /// The version of the body.
     pub(super) version: i16,
+    /// The version that the body is converted to afterwards, if the request had a removed one.
+    pub(super) removed: Option<&'static RemovedVersion>,
     pub(super) wrap: ResponseWrapper,
 }
 
@@ -203,7 +205,7 @@ impl PendingRequest {
         let before = out.len();
         let written = catch_unwind(AssertUnwindSafe(|| self.put(outcome, out)));
         if let Ok(Ok(())) = written {
-            return Ok(self.throttle_time(out.get(before..).unwrap_or_default()));
+            return Ok(self.throttle_time(outcome, out.get(before..).unwrap_or_default()));
         }
         out.truncate(before);
         if let RequestOutcome::Close(why) = outcome {
@@ -217,22 +219,29 @@ impl PendingRequest {
     /// The throttle time for the client's mutation quota in this response. If a broker forwarded the request,
     /// the broker throttles its client (`RequestHandlerHelper.sendResponseMaybeThrottleWithControllerQuota`,
     /// 4.3.1).
-    fn throttle_time(&self, frame: &[u8]) -> Duration {
+    fn throttle_time(&self, outcome: &RequestOutcome, frame: &[u8]) -> Duration {
         let is_direct = matches!(self.form.wrap, ResponseWrapper::Plain);
         if !is_direct || !api::find(self.api).is_some_and(|row| row.is(ApiFlag::Throttled)) {
             return Duration::ZERO;
         }
-        let wait_ms = self.form.to.body_of(frame).try_get_i32();
+        let wait_ms = match self.form.removed {
+            None => self.form.to.body_of(frame).try_get_i32().ok(),
+            // The removed versions have no such field, but their clients are throttled as well.
+            Some(_) => {
+                let mut body = BytesMut::new();
+                outcome.put(self.form.version, &mut body).ok().and(body.try_get_i32().ok())
+            }
+        };
         Duration::from_millis(wait_ms.map_or(0, |it| it.max(0) as u64))
     }
 
     fn put(&self, outcome: &RequestOutcome, out: &mut BytesMut) -> anyhow::Result<()> {
-        let ResponseFormat { to, version, wrap } = &self.form;
+        let ResponseFormat { to, version, wrap, .. } = &self.form;
         put_frame(out, |out| {
             to.put(out);
             match wrap {
-                ResponseWrapper::Plain => outcome.put(*version, out),
-                ResponseWrapper::Envelope(inner) => envelope::put(*inner, outcome, *version, out),
+                ResponseWrapper::Plain => self.form.put_body(outcome, out),
+                ResponseWrapper::Envelope(inner) => envelope::put(*inner, outcome, &self.form, out),
                 ResponseWrapper::Forwarded => {
                     out.put_i64(self.offset);
                     match outcome {
@@ -262,6 +271,18 @@ impl From<WriteReply> for RequestStage {
 impl ResponseFormat {
     /// A format without anything around the body.
     pub(super) fn plain(to: ResponseFrameHeader, version: i16) -> Self {
-        Self { to, version, wrap: ResponseWrapper::Plain }
+        Self { to, version, removed: None, wrap: ResponseWrapper::Plain }
+    }
+
+    /// Appends the body in the version of the request.
+    pub(super) fn put_body(
+        &self,
+        outcome: &RequestOutcome,
+        out: &mut BytesMut,
+    ) -> anyhow::Result<()> {
+        let Some(removed) = self.removed else { return outcome.put(self.version, out) };
+        let mut body = BytesMut::new();
+        outcome.put(self.version, &mut body)?;
+        removed.put_response(&body, out)
     }
 }

@@ -1,0 +1,218 @@
+//! Request versions that Kafka 4.0 removed, and that brokers of 3.9 forward for their clients.
+//!
+//! kafka-protocol does not have them. So the bytes of such a request are converted to the oldest version of the API
+//! table, and those of the response are converted back. As in Kafka, the versions are advertised and served only in a
+//! cluster with a broker of 3.9: such a broker offers its clients no version that the controller does not advertise.
+
+use anyhow::Context;
+use bytes::{Buf, Bytes, BytesMut};
+
+use crate::ids::ApiKey;
+use crate::image::Image;
+use crate::rules::kafka_3_9;
+use BodyPart::{Array, Dropped, Fixed, Inserted, Rest, Text};
+
+/// A removed version, and how it differs from the oldest version of the API table.
+pub struct RemovedVersion {
+    api: ApiKey,
+    version: i16,
+    request: &'static [BodyPart],
+    response: &'static [BodyPart],
+}
+
+/// A part of a body without tagged fields, and what the conversion does with it.
+enum BodyPart {
+    /// This many bytes are copied.
+    Fixed(usize),
+    /// A string or null is copied.
+    Text,
+    /// The count is copied, and each element is converted.
+    Array(&'static [BodyPart]),
+    /// All remaining bytes are copied.
+    Rest,
+    /// The input lacks this field of one byte; it gets this value.
+    Inserted(u8),
+    /// The output lacks this field.
+    Dropped(&'static BodyPart),
+}
+
+const THROTTLE_TIME: BodyPart = Dropped(&Fixed(4));
+/// The only pattern type of ACLs in version 0.
+const LITERAL: BodyPart = Inserted(3);
+/// Name, partitions and replication factor, assignments, configurations.
+const TOPICS: BodyPart =
+    Array(&[Text, Fixed(6), Array(&[Fixed(4), Array(&[Fixed(4)])]), Array(&[Text, Text])]);
+/// Resource type and name, principal, host, operation and permission: of an ACL, and of a filter.
+const ACLS: BodyPart = Array(&[Fixed(1), Text, LITERAL, Text, Text, Fixed(2)]);
+/// The error, and an ACL.
+const DELETED_ACLS: BodyPart =
+    Array(&[Fixed(2), Text, Fixed(1), Text, Dropped(&Fixed(1)), Text, Text, Fixed(2)]);
+
+/// From the schemas of Kafka 3.9.2.
+#[rustfmt::skip]
+const REMOVED: &[RemovedVersion] = &[
+    // Without validate_only, and without error messages.
+    row(ApiKey::CreateTopics, 0, &[TOPICS, Fixed(4), Inserted(0)], &[THROTTLE_TIME, Array(&[Text, Fixed(2), Dropped(&Text)])]),
+    row(ApiKey::CreateTopics, 1, &[Rest], &[THROTTLE_TIME, Rest]),
+    row(ApiKey::DeleteTopics, 0, &[Rest], &[THROTTLE_TIME, Rest]),
+    row(ApiKey::CreateAcls, 0, &[ACLS], &[Rest]),
+    row(ApiKey::DeleteAcls, 0, &[ACLS], &[Fixed(4), Array(&[Fixed(2), Text, DELETED_ACLS])]),
+    row(ApiKey::CreateDelegationToken, 0, &[Rest], &[Rest]),
+    row(ApiKey::RenewDelegationToken, 0, &[Rest], &[Rest]),
+    row(ApiKey::ExpireDelegationToken, 0, &[Rest], &[Rest]),
+];
+
+const fn row(
+    api: ApiKey,
+    version: i16,
+    request: &'static [BodyPart],
+    response: &'static [BodyPart],
+) -> RemovedVersion {
+    RemovedVersion { api, version, request, response }
+}
+
+impl RemovedVersion {
+    /// This version of this API, if it is a removed one.
+    pub fn find(api: ApiKey, version: i16) -> Option<&'static Self> {
+        REMOVED.iter().find(|it| it.api == api && it.version == version)
+    }
+
+    /// Whether this cluster serves the removed versions.
+    pub fn are_served(image: &Image) -> bool {
+        kafka_3_9::is_any_broker(image)
+    }
+
+    /// The version that requests are converted to.
+    pub fn converted_version(&self) -> i16 {
+        *super::find(self.api as i16).expect("only supported APIs have a row").versions.start()
+    }
+
+    /// The request in that version, not checked against its schema yet. `None` if the body ends too early.
+    pub fn convert_request(&self, mut body: &[u8]) -> Option<Bytes> {
+        let mut out = BytesMut::with_capacity(body.len());
+        convert(self.request, &mut body, &mut out)?;
+        Some(out.freeze())
+    }
+
+    /// Appends a response of that version in the removed one.
+    pub fn put_response(&self, mut body: &[u8], out: &mut BytesMut) -> anyhow::Result<()> {
+        convert(self.response, &mut body, out).context("the response ends too early")
+    }
+}
+
+/// Every element of an array takes input, so the length of the input bounds the work and the output. Negative lengths
+/// are copied; the check of the schema refuses them.
+fn convert(parts: &[BodyPart], input: &mut &[u8], out: &mut BytesMut) -> Option<()> {
+    for part in parts {
+        match part {
+            Fixed(length) => copy(*length, input, out).map(drop)?,
+            Text => {
+                let length = copy(2, input, out)?.get_i16();
+                copy(usize::try_from(length).unwrap_or(0), input, out)?;
+            }
+            Array(element) => {
+                let count = copy(4, input, out)?.get_i32();
+                (0..count).try_for_each(|_| convert(element, input, out))?;
+            }
+            Rest => copy(input.len(), input, out).map(drop)?,
+            Inserted(value) => out.extend_from_slice(&[*value]),
+            Dropped(field) => {
+                let before = out.len();
+                convert(std::slice::from_ref(*field), input, out)?;
+                out.truncate(before);
+            }
+        }
+    }
+    Some(())
+}
+
+fn copy<'a>(length: usize, input: &mut &'a [u8], out: &mut BytesMut) -> Option<&'a [u8]> {
+    let (taken, rest) = input.split_at_checked(length)?;
+    *input = rest;
+    out.extend_from_slice(taken);
+    Some(taken)
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::{
+        ApiVersionsRequest, CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest,
+        DeleteTopicsRequest,
+    };
+
+    use super::*;
+    use crate::api::{AnyResponse, ReadRequest, WriteRequest, check_request, decode};
+    use crate::rules::kafka_3_9::tests::cluster_of;
+    use crate::rules::test_cluster::TestCluster;
+
+    /// Topic `n` with partition 0 on broker 1 and `flush.ms=5`, and the timeout.
+    const CREATE: &[u8] =
+        b"\0\0\0\x01\0\x01n\xff\xff\xff\xff\xff\xff\0\0\0\x01\0\0\0\0\0\0\0\x01\0\0\0\x01\
+                            \0\0\0\x01\0\x08flush.ms\0\x015\0\0\x10\0";
+    /// `User:a` may read topic `t` from any host.
+    const ACL: &[u8] = b"\x02\0\x01t\0\x06User:a\0\x01*\x03\x03";
+    const ONE: &[u8] = b"\0\0\0\x01";
+
+    /// The response to a request of a removed version.
+    fn send<R: WriteRequest>(cluster: &mut TestCluster, version: i16, body: &[u8]) -> Vec<u8> {
+        let api = ApiKey::try_from(R::KEY).unwrap();
+        let removed = RemovedVersion::find(api, version).unwrap();
+        let (version, body) = (removed.converted_version(), removed.convert_request(body).unwrap());
+        assert!(check_request(api, version, &body).is_ok());
+        let response = cluster.send(&decode::<R>(body, version).unwrap(), version);
+        let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
+        response.append_to(&mut encoded, version).unwrap();
+        removed.put_response(&encoded, &mut out).unwrap();
+        out.to_vec()
+    }
+
+    #[test]
+    fn topics_are_created_and_deleted() {
+        let mut cluster = cluster_of(&[21]);
+        // In version 1 this byte is validate_only. In version 0 it is beyond the last field.
+        let body = [CREATE, b"\x01"].concat();
+        let validated = send::<CreateTopicsRequest>(&mut cluster, 1, &body);
+        assert_eq!(validated, b"\0\0\0\x01\0\x01n\0\0\xff\xff");
+        assert!(cluster.image.topic_by_name("n").is_none());
+        assert_eq!(send::<CreateTopicsRequest>(&mut cluster, 0, &body), b"\0\0\0\x01\0\x01n\0\0");
+        let exists = send::<CreateTopicsRequest>(&mut cluster, 0, CREATE);
+        assert_eq!(exists, b"\0\0\0\x01\0\x01n\0\x24");
+        let deleted = send::<DeleteTopicsRequest>(&mut cluster, 0, b"\0\0\0\x01\0\x01n\0\0\x10\0");
+        assert_eq!(deleted, b"\0\0\0\x01\0\x01n\0\0");
+        assert!(cluster.image.topic_by_name("n").is_none());
+    }
+
+    #[test]
+    fn acls_are_literal() {
+        let mut cluster = cluster_of(&[21]);
+        cluster.settings.authorizer_is_set = true;
+        let request = [ONE, ACL].concat();
+        send::<CreateAclsRequest>(&mut cluster, 0, &request);
+        let types: Vec<_> = cluster.image.acls().map(|acl| acl.pattern_type).collect();
+        assert_eq!(types, [3]);
+        let deleted = send::<DeleteAclsRequest>(&mut cluster, 0, &request);
+        assert!(deleted.ends_with(ACL), "{deleted:?}");
+        assert_eq!(cluster.image.acl_count(), 0);
+    }
+
+    #[test]
+    fn a_body_that_ends_early_is_refused() {
+        let removed = RemovedVersion::find(ApiKey::CreateTopics, 0).unwrap();
+        assert!((0..CREATE.len()).all(|end| removed.convert_request(&CREATE[..end]).is_none()));
+        assert_eq!(removed.convert_request(b"\x7f\xff\xff\xff"), None);
+    }
+
+    #[test]
+    fn removed_versions_are_advertised_while_a_broker_runs_3_9() {
+        for (levels, is_served) in [([21, 33], true), ([25, 33], false)] {
+            let response = ApiVersionsRequest::default().answer(&cluster_of(&levels).ctx(0).view);
+            for removed in REMOVED {
+                let api = response.api_keys.iter().find(|it| it.api_key == removed.api as i16);
+                let oldest = if is_served { 0 } else { removed.converted_version() };
+                assert_eq!(api.unwrap().min_version, oldest);
+                let mut between = 0..removed.converted_version();
+                assert!(between.all(|it| RemovedVersion::find(removed.api, it).is_some()));
+            }
+        }
+    }
+}
