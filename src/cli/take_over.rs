@@ -9,7 +9,7 @@ use clap::Args;
 use super::{NodeFile, load, print_line, run_to_end};
 use crate::features;
 use crate::node;
-use crate::rules::policy;
+use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_servers;
@@ -99,7 +99,8 @@ fn migration_findings(
 ) -> anyhow::Result<MigrationFindings> {
     print_line(&format_copies(found))?;
     let findings_of_check = check_migration(found, settings);
-    for warning in warnings.iter().chain(&findings_of_check.warnings) {
+    let upgrade = kafka_3_9::upgrade_warning(&found.image);
+    for warning in warnings.iter().chain(&findings_of_check.warnings).chain(&upgrade) {
         print_line(&format!("Warning: {warning}."))?;
     }
     ensure!(findings_of_check.obstacles.is_empty(), "{}", findings_of_check.obstacles.join("; "));

@@ -98,6 +98,12 @@ impl KafkaLog {
         self.beginning.map(load).transpose()
     }
 
+    /// The batches of the snapshot with that state. They also hold the records that an image does not keep.
+    pub fn first_state_batches(&self) -> Result<impl Iterator<Item = Result<Batch>>> {
+        let read = |id: SnapshotId| snapshot_file::read(&self.folder.join(id.file_name()));
+        Ok(self.beginning.map(read).transpose()?.into_iter().flatten())
+    }
+
     /// The batches after that state, verified. They end with the first error.
     pub fn batches(&self) -> KafkaLogBatches<'_> {
         let from = self.beginning.unwrap_or_default();

@@ -18,6 +18,7 @@ use super::super::client::log_fetcher;
 use super::super::client::quorum_description::{HostAndPort, QuorumDescription, address, find};
 use super::super::client::single_controller_connection::ControllerConnection;
 use super::log_copy_writer::{FetchProgress, LogCopyWriter};
+use super::supported_clusters::old_controller;
 use crate::ids::{BrokerId, Voter};
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -52,7 +53,10 @@ impl<'a> LogFollower<'a> {
         followed: LogCopyWriter,
         tell: &'a dyn Fn(&str),
     ) -> Result<Self> {
-        let quorum = find(security, servers).await?;
+        let quorum = match find(security, servers).await {
+            Ok(quorum) => quorum,
+            Err(error) => return Err(old_controller(security, servers).await.unwrap_or(error)),
+        };
         let silent = quorum.silent.iter().copied().collect();
         let seen = BTreeSet::new();
         let follower = Self { security, servers, followed, quorum, seen, silent, tell };

@@ -1,6 +1,6 @@
 //! Checks before a migration from Apache's controllers: what prevents it, and what the operator should know.
 
-use super::KafkaQuorumCopies;
+use super::{KafkaQuorumCopies, supported_clusters};
 use crate::settings::Settings;
 use crate::sockets::is_this_machine;
 
@@ -15,7 +15,7 @@ pub struct MigrationFindings {
     pub warnings: Vec<String>,
 }
 
-/// Compares the copies that were found with the settings of the new node.
+/// Compares the copies that were found with the settings of the new node. Blocks.
 pub fn check_migration(found: &KafkaQuorumCopies, settings: &Settings) -> MigrationFindings {
     let running = found.copies.iter().filter(|it| it.unused.is_none() && !found.is_brokers(it));
     let running = running
@@ -25,6 +25,7 @@ pub fn check_migration(found: &KafkaQuorumCopies, settings: &Settings) -> Migrat
         obstacles: [too_few(found), has_brokers_id(found, settings), listener(found, settings)]
             .into_iter()
             .flatten()
+            .chain(supported_clusters::obstacles(found))
             .collect(),
         warnings: [addresses(found, settings), rights(found, settings), tokens(found, settings)]
             .into_iter()

@@ -14,6 +14,7 @@
 //! | `log_follower`, `log_copy_writer` | the same from a running quorum, over the network |
 //! | `in_place` | how all voters agree on a migration in their own directories |
 //! | `migration_checks` | what prevents a migration, and warnings |
+//! | `supported_clusters` | brokers before Kafka 3.9, and unfinished migrations from ZooKeeper |
 //! | `detect_returned_controller` | whether a replaced controller is active again |
 //! | `end_quorum_epoch` | requests to controllers that the quorum was transferred to |
 //!
@@ -29,6 +30,7 @@ pub mod end_quorum_epoch;
 pub mod migration_checks;
 pub mod kafka_log;
 pub mod kafka_quorum_state;
+mod supported_clusters;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

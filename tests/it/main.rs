@@ -35,6 +35,7 @@ mod storage;
 mod story;
 mod strays;
 mod takeover;
+mod takeover_from_kafka_3;
 mod tidy;
 mod partition_transitions;
 mod handwritten_input;

@@ -26,7 +26,7 @@ use crate::format::{check_owner, kafka_start_guard};
 use crate::ids::{BrokerId, Uuid, listed};
 use crate::image::Image;
 use crate::quorum::{self, Quorum};
-use crate::rules::policy;
+use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
@@ -175,14 +175,16 @@ impl Migration<'_> {
         let found = KafkaQuorumCopies::read(slice::from_ref(&self.directory.path))?;
         // It is used only if no voter has a newer one.
         let found = KafkaQuorumCopies { is_complete: true, ..found };
-        if found.image.features().metadata_version().is_none() {
+        if found.image.features().metadata_version().is_none() && found.image.brokers().len() == 0 {
             return Ok(None);
         }
         self.check_voters(&found.image, found.voters())?;
         let findings = check_migration(&found, &self.settings);
         let obstacles = [findings.running, findings.obstacles].concat();
         ensure!(obstacles.is_empty(), "{}", obstacles.join("; "));
-        findings.warnings.iter().for_each(|warning| (self.tell)(&format!("Warning: {warning}.")));
+        for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&found.image)) {
+            (self.tell)(&format!("Warning: {warning}."));
+        }
         let (log_dirs, metadata_log_dir) = (vec![new.to_owned()], new.to_owned());
         let settings = Settings { log_dirs, metadata_log_dir, ..(*self.settings).clone() };
         Box::pin(migrate_from_kafka(settings, &found)).await?;

@@ -1,0 +1,120 @@
+//! Migrations from the recorded directories of Kafka 3.x: which are refused, and what the others keep.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use crate::cli::{directory, printed, yakt};
+
+const LOG: &str = "__cluster_metadata-0";
+const SEGMENT: &str = "00000000000000000000.log";
+const TAKE_OVER: [&str; 5] = ["take-over", "-c", "node.properties", "--from", "kafka"];
+const OLD_BROKER: &str =
+    "these brokers are older than Kafka 3.9, and could not restart with YAKt: 1.";
+const UNFINISHED: &str = "the migration from ZooKeeper is not finalized";
+
+/// Copies a recorded directory to `kafka`. YAKt's files are `node.properties` for a new directory, and
+/// `in-place.properties` for this one. Returns the cluster id.
+fn prepare(root: &Path, name: &str) -> String {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/3.x").join(name);
+    fs::create_dir_all(root.join("kafka").join(LOG)).unwrap();
+    for file in files(&recorded) {
+        fs::copy(&file, root.join("kafka").join(file.strip_prefix(&recorded).unwrap())).unwrap();
+    }
+    // No other test uses this address, so its port stays free.
+    let address = TcpListener::bind("127.0.45.1:0").unwrap().local_addr().unwrap();
+    let lines = format!(
+        "process.roles=controller\nnode.id=3001\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
+         controller.quorum.voters=3001@{address}\n"
+    );
+    fs::write(root.join("node.properties"), format!("{lines}log.dirs=data\n")).unwrap();
+    fs::write(root.join("in-place.properties"), format!("{lines}log.dirs=kafka\n")).unwrap();
+    let meta = fs::read_to_string(recorded.join("meta.properties")).unwrap();
+    meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap().to_owned()
+}
+
+/// The files below a folder, without lock files.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let found = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
+    let mut found: Vec<_> = found.filter(|path| !path.ends_with(".lock")).collect();
+    found.sort();
+    found
+}
+
+#[track_caller]
+fn assert_refused(root: &Path, args: &[&str], reason: &str) {
+    let contents = || files(root).into_iter().map(|path| (fs::read(&path).unwrap(), path));
+    let before: Vec<_> = contents().collect();
+    let output = yakt(root, args).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && error.contains(reason), "{args:?}: {output:?}");
+    assert!(contents().eq(before), "{args:?} has changed files: {:?}", files(root));
+}
+
+#[test]
+fn old_brokers_and_unfinished_zookeeper_migrations_are_refused_before_anything_changes() {
+    for (name, reason) in [
+        ("kraft-3.7", OLD_BROKER),
+        ("kraft-3.8", OLD_BROKER),
+        ("zk-pre-migration", UNFINISHED),
+        ("zk-dual-write", UNFINISHED),
+    ] {
+        let root = directory();
+        let (root, id) = (root.path(), prepare(root.path(), name));
+        assert_refused(root, &[&TAKE_OVER[..], &["--check"]].concat(), reason);
+        assert_refused(root, &TAKE_OVER, reason);
+        let in_place =
+            ["migrate-in-place", "in-place.properties", "--cluster-id", &id, "--to", "yakt"];
+        assert_refused(root, &in_place, reason);
+    }
+}
+
+#[test]
+fn the_state_of_the_zookeeper_migration_is_read_from_a_snapshot() {
+    let root = directory();
+    prepare(root.path(), "zk-dual-write");
+    fs::remove_file(root.path().join("kafka").join(LOG).join(SEGMENT)).unwrap();
+    assert_refused(root.path(), &TAKE_OVER, UNFINISHED);
+}
+
+#[test]
+fn a_finalized_zookeeper_cluster_migrates_with_a_warning_about_its_upgrade() {
+    let root = directory();
+    let root = root.path();
+    prepare(root, "zk-finalized");
+    let checked = printed(yakt(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap());
+    assert!(checked.contains("raise or delete it for: small_segments.\n"), "{checked}");
+    assert!(checked.ends_with("No obstacles found.\n"), "{checked}");
+    let done = printed(yakt(root, &TAKE_OVER).output().unwrap());
+    assert!(done.contains("topics 8, partitions 12, brokers 2, ACLs 7"), "{done}");
+    assert!(done.contains("now has all metadata for node 3001"), "{done}");
+}
+
+#[test]
+fn a_controller_before_3_9_is_named_when_it_is_followed() {
+    let root = directory();
+    prepare(root.path(), "kraft-3.8");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    // Like Kafka 3.8, it closes the connection after DescribeQuorum 2, and advertises versions 0 and 1.
+    let controller = thread::spawn(move || {
+        for stream in listener.incoming() {
+            let (mut stream, mut length) = (stream.unwrap(), [0; 4]);
+            stream.read_exact(&mut length).unwrap();
+            let mut request = vec![0; u32::from_be_bytes(length) as usize];
+            stream.read_exact(&mut request).unwrap();
+            if request[..4] == [0, 18, 0, 0] {
+                let apis = [0, 0, 0, 0, 0, 1, 0, 55, 0, 0, 0, 1];
+                let response = [&[0, 0, 0, 16], &request[4..8], &apis].concat();
+                return stream.write_all(&response).unwrap();
+            }
+        }
+    });
+    let follow = ["take-over", "-c", "node.properties", "--follow", &address];
+    let reason = format!("the controller at {address} is older than Kafka 3.9");
+    assert_refused(root.path(), &follow, &reason);
+    controller.join().unwrap();
+}
