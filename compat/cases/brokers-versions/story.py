@@ -11,7 +11,8 @@ from metadata import Metadata
 from stock import COMPAT, NEWEST, Cluster, say, until
 
 with open(os.path.join(COMPAT, "older-brokers.txt")) as file:
-    OLDER = file.read().split()
+    # Kafka 3.9 has cases of its own.
+    OLDER = [version for version in file.read().split() if not version.startswith("3.")]
 # Broker id to version; None is the version of everything else.
 VERSIONS = dict(enumerate([*OLDER, None], start=1))
 # The broker that is told of the controllers by controller.quorum.voters.

@@ -156,11 +156,11 @@ class Moving(Cluster):
         assert follower.process.wait(PATIENCE_SECONDS) == 0
         say("all is there when the last one has stopped")
 
-    def hand_back(self) -> None:
+    def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003)) -> None:
         """Back again while all runs: Apache's controllers follow and get the quorum. Brokers only know YAKt's address."""
         (old,) = self.controller_addresses
         at_old = self.controller_addresses[old]
-        addresses = {id: f"127.0.0.1:{ports.take()}" for id in (4001, 4002, 4003)}
+        addresses = {id: f"127.0.0.1:{ports.take()}" for id in ids}
         heirs = ",".join(map(str, addresses))
         self.signpost = self.controllers.pop(old)
         self.controller_addresses = addresses
@@ -173,7 +173,7 @@ class Moving(Cluster):
             # One of them asks to be let in as soon as it is there.
             wish = {"controller.quorum.auto.join.enable": str(id == 4001).lower()}
             path = self.write(f"heir-{id}", self.of_controller(id, "heir") | servers | wish)
-            format_apaches(path, self.id, "--no-initial-controllers")
+            format_apaches(path, self.id, "--no-initial-controllers", version=self.version)
             self.controllers[id] = self.apaches_controller(f"heir-{id}", path)
             self.controllers[id].start(wait=False)
         words = [YAKT, "hand-back", at_old, "--to", heirs]
