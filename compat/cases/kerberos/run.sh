@@ -1,0 +1,6 @@
+# A Kerberos cluster moves its controllers to a second listener as docs/authentication.md says, and migrates to YAKt.
+# subjects: mixed
+# stages: offline
+# seconds: 1800
+# long: yes
+PYTHONPATH=$COMPAT:$COMPAT/kafka-tests:$COMPAT/../tests/manual exec "$PYTHON" "$COMPAT/cases/kerberos/story.py"
