@@ -14,7 +14,9 @@
 //! result, then the response body of that API and version. The body is missing where the leader would have
 //! closed the client's connection.
 //!
-//! A [`YaktRequest`] ([`CHANGE_KEY`]) and its [`YaktResponse`] are JSON.
+//! A [`YaktRequest`] ([`CHANGE_KEY`]) and its [`YaktResponse`] are JSON. In version 0 a controller sends it for the caller
+//! that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection. Older
+//! releases ignore the version, and accept both from controllers and principals with ClusterAction only.
 
 use std::sync::Arc;
 
@@ -34,6 +36,8 @@ use crate::text_normalization;
 pub const CALL_KEY: i16 = 20_100;
 /// The private API that carries changes from HTTP and from commands.
 pub const CHANGE_KEY: i16 = 20_101;
+/// The version of [`CHANGE_KEY`] in which commands send their own requests.
+pub const COMMAND_VERSION: i16 = 1;
 /// The message of every release for a [`YaktRequest`] that it does not know.
 pub const UNKNOWN_REQUEST: &str =
     "The leader does not know this request: it runs an older version.";

@@ -210,12 +210,20 @@ impl LeaderRouter {
 
     /// Decides a [`YaktRequest`] that a follower forwarded. `None` if it is for another cluster.
     pub async fn answer_follower(&self, body: &[u8]) -> Option<Bytes> {
+        self.decide_encoded(body, None).await
+    }
+
+    /// Decides a [`YaktRequest`] for `sender`, or without one for the caller that the request names. `None` if it is for
+    /// another cluster.
+    pub async fn decide_encoded(&self, body: &[u8], sender: Option<Caller>) -> Option<Bytes> {
         let (done, offset) =
             match forwarded_request_codec::take_change(body, &self.settings.cluster_id)? {
-                Ok((change, caller)) => match self.change_here(change, caller).await {
-                    Some(replied) => (YaktResponse::of(replied.result), replied.offset),
-                    None => (Err(refusal::outcome_unknown()), 0),
-                },
+                Ok((change, named)) => {
+                    match self.change_here(change, sender.unwrap_or(named)).await {
+                        Some(replied) => (YaktResponse::of(replied.result), replied.offset),
+                        None => (Err(refusal::outcome_unknown()), 0),
+                    }
+                }
                 Err(refusal) => (Err(refusal), 0),
             };
         forwarded_request_codec::put_done(done, offset)

@@ -125,10 +125,10 @@ pub fn find(table: &'static [ConfigKey], name: &str) -> Option<&'static ConfigKe
     Some(&table[place])
 }
 
-/// Whether the value of a key is secret. Unknown broker keys count as secret, except those of topic policies.
+/// Whether the value of a key is secret. Unknown broker keys count as secret, except YAKt's own.
 pub fn is_secret(kind: ConfigKind, key: &str) -> bool {
     kind == ConfigKind::Broker
-        && !POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        && !key.starts_with("yakt.")
         && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
 }
 

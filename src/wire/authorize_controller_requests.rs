@@ -14,6 +14,9 @@
 //! Without the third rule a quorum with `User:ANONYMOUS` could not elect a leader until each node has it in
 //! `super.users`, and a password could not be changed node by node. The rule does not apply to Kafka's own
 //! requests: for these `rules/authorize.rs` uses only the principal.
+//!
+//! Commands like `yakt rebalance` send a private request, too. Every client may send it, since it is authorized for the
+//! user of the connection.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,9 +29,12 @@ use tokio::time::timeout;
 
 use crate::api;
 use crate::controller::leader_router::KafkaRequest;
-use crate::ids::ApiKey;
+use crate::controller::read_context;
+use crate::ids::{ApiKey, COMMAND_CLIENT_ID};
 use crate::locks::lock;
 use crate::metrics::CloseReason;
+use crate::rules::Caller;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::sasl::LoginRole;
 use crate::time_and_random::Ticks;
 
@@ -72,37 +78,11 @@ impl ControllerAccess {
         rejection_logger: &RejectionLog,
         session: &mut ClientSession,
     ) -> Result<(), CloseReason> {
-        if session.is_controller() || !context.settings.authorizer_is_set {
-            return Ok(());
-        }
-        let is_proven = session.login_role() != Some(LoginRole::ControllerOnly);
-        if is_proven && context.settings.super_users.contains(&*session.who().principal) {
-            return Ok(());
-        }
-        let has_no_better_proof = match session.login_role() {
-            Some(role) => [LoginRole::SameUser, LoginRole::ControllerOnly].contains(&role),
-            None => !session.who().authenticated && !context.settings.authenticates(),
-        };
-        if has_no_better_proof {
-            match self.origin(context, session) {
-                Origin::Voter => {
-                    session.set_voter_address();
-                    return Ok(());
-                }
-                // The peer tries again at once.
-                Origin::Unknown => return Err(CloseReason::NotNow),
-                Origin::Other => {}
-            }
-        }
-        if !is_proven {
-            let who = &session.who().principal;
-            let why = format!(
-                "it sends requests of a controller, but is not on the host of another voter, and \
-                 its password for {who} is not in the metadata log. Set it with kafka-configs, \
-                 and add {who} to super.users"
-            );
-            rejection_logger.log_failed_authentication(session, &why);
-            return Err(CloseReason::Peer);
+        match self.origin_of_session(context, session) {
+            Origin::Voter => return Ok(()),
+            // The peer tries again at once.
+            Origin::Unknown => return Err(CloseReason::NotNow),
+            Origin::Other => check_login(rejection_logger, session)?,
         }
         let api = ApiKey::Envelope;
         let call =
@@ -118,6 +98,45 @@ impl ControllerAccess {
         } else {
             CloseReason::NotNow
         })
+    }
+
+    /// The caller of a command: the user of the connection. One that may send the requests of controllers could act for
+    /// any client, and so needs no further permission. An error closes the connection.
+    pub(super) fn command_caller(
+        &self,
+        context: &WireContext,
+        rejection_logger: &RejectionLog,
+        session: &mut ClientSession,
+    ) -> Result<Caller, CloseReason> {
+        let caller = Caller::clone(&session.caller(Some(&COMMAND_CLIENT_ID.into())));
+        let is_trusted = self.origin_of_session(context, session) == Origin::Voter || {
+            check_login(rejection_logger, session)?;
+            let published = Arc::clone(&context.published.borrow());
+            let view = read_context::view(&published, &context.settings, &caller, 0);
+            RequestAuthorizer::of(&view, ApiKey::Envelope)
+                .may_also(AclOperation::ClusterAction, AclResource::Cluster)
+        };
+        Ok(if is_trusted { Caller { listener: Caller::HTTP.to_owned(), ..caller } } else { caller })
+    }
+
+    /// [`Origin::Voter`] if the client may send the requests of controllers without an ACL.
+    fn origin_of_session(&self, context: &WireContext, session: &mut ClientSession) -> Origin {
+        let settings = &context.settings;
+        let is_super_user = !session.is_controller_only()
+            && settings.super_users.contains(&*session.who().principal);
+        if session.is_controller() || !settings.authorizer_is_set || is_super_user {
+            return Origin::Voter;
+        }
+        let has_no_better_proof = match session.login_role() {
+            Some(role) => [LoginRole::SameUser, LoginRole::ControllerOnly].contains(&role),
+            None => !session.who().authenticated && !settings.authenticates(),
+        };
+        let origin =
+            if has_no_better_proof { self.origin(context, session) } else { Origin::Other };
+        if origin == Origin::Voter {
+            session.set_voter_address();
+        }
+        origin
     }
 
     fn origin(&self, context: &WireContext, session: &ClientSession) -> Origin {
@@ -161,4 +180,22 @@ impl ControllerAccess {
         known.resolved = Some(clock.ticks());
         known.is_resolving = false;
     }
+}
+
+/// Refuses a password that is only valid between controllers, on a connection from another host.
+fn check_login(
+    rejection_logger: &RejectionLog,
+    session: &ClientSession,
+) -> Result<(), CloseReason> {
+    if !session.is_controller_only() {
+        return Ok(());
+    }
+    let principal = &session.who().principal;
+    let reason = format!(
+        "it sends requests of a controller, but is not on the host of another voter, and its \
+         password for {principal} is not in the metadata log. Set it with kafka-configs, and add \
+         {principal} to super.users"
+    );
+    rejection_logger.log_failed_authentication(session, &reason);
+    Err(CloseReason::Peer)
 }

@@ -5,11 +5,12 @@ use bytes::Bytes;
 
 use crate::api;
 use crate::api::{ApiHandler, RemovedVersion, SupportedApi, message_schemas};
-use crate::controller::forwarded_request_codec;
+use crate::controller::forwarded_request_codec::{self, CHANGE_KEY, COMMAND_VERSION};
 use crate::controller::leader_router::KafkaRequest;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
 use crate::refusal::{Refusal, unreadable_inner_request};
+use crate::rules::Caller;
 
 use super::authorization;
 use super::authorize_controller_requests::ControllerAccess;
@@ -21,6 +22,9 @@ use super::outcome::RequestOutcome;
 use super::pending_request::{ResponseFormat, ResponseWrapper};
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
+
+/// A command's JSON can take this many times its length when it is decoded.
+const COMMAND_DECODED_FACTOR: usize = 32;
 
 /// A parsed frame.
 pub(super) struct ParsedRequest {
@@ -36,6 +40,8 @@ pub(super) enum RequestTarget {
     Row(&'static SupportedApi, KafkaRequest),
     /// Pass it to the handler for other YAKt nodes.
     Peer(PeerRequest),
+    /// Decide the request of a command for this caller.
+    Command(Bytes, Caller),
     /// Send this response.
     Answered(RequestOutcome),
 }
@@ -60,6 +66,14 @@ pub(super) fn open(
         }
         rejection_logger.log_foreign_controller(session, head.key);
         return open_request(context, session, head, body);
+    }
+    if (head.key, head.version) == (CHANGE_KEY, COMMAND_VERSION) {
+        let caller = access.command_caller(context, rejection_logger, session)?;
+        return Ok(ParsedRequest {
+            form: ResponseFormat::plain(peers_reply(head), head.version),
+            decoded: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
+            start: RequestTarget::Command(body, caller),
+        });
     }
     // A controller that adds this node to its quorum sends Raft requests only.
     if !(session.may_invite() && head.key < forwarded_request_codec::CALL_KEY) {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::api::{AnyWriteRequest, ApiFlag, ApiHandler, SupportedApi};
+use crate::controller::BoxedFuture;
 use crate::controller::leader_router::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
@@ -127,11 +128,12 @@ impl Dispatcher {
         let (row, call) = match start {
             RequestTarget::Row(row, call) => (row, call),
             RequestTarget::Peer(call) => {
-                let answer = self.context.peers.answer(call).map(|body| match body {
-                    Some(body) => RequestOutcome::Body(body),
-                    None => RequestOutcome::Close(CloseReason::Peer),
-                });
-                return Ok(RequestStage::Slow(Box::pin(answer), ShutdownPolicy::GiveUp));
+                return Ok(private_request(self.context.peers.answer(call)));
+            }
+            RequestTarget::Command(body, caller) => {
+                let leader = self.context.leader.clone();
+                let response = async move { leader.decide_encoded(&body, Some(caller)).await };
+                return Ok(private_request(Box::pin(response)));
             }
             RequestTarget::Answered(outcome) => return Ok(RequestStage::Done(outcome)),
         };
@@ -205,4 +207,12 @@ impl Dispatcher {
         let now = self.context.clock.ticks();
         published.quorum.active && !published.leads_with_quorum(now, fetch_timeout_ms)
     }
+}
+
+/// A request of one of YAKt's private APIs. Without a response body the connection closes.
+fn private_request(response: BoxedFuture<Option<Bytes>>) -> RequestStage {
+    let outcome = |body: Option<Bytes>| {
+        body.map_or(RequestOutcome::Close(CloseReason::Peer), RequestOutcome::Body)
+    };
+    RequestStage::Slow(Box::pin(response.map(outcome)), ShutdownPolicy::GiveUp)
 }

@@ -7,7 +7,9 @@ use kafka_protocol::error::ResponseError;
 
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::client::kafka_client::BootstrapControllers;
-use crate::controller::forwarded_request_codec::{CHANGE_KEY, put_change, take_done};
+use crate::controller::forwarded_request_codec::{
+    CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
+};
 use crate::quorum;
 use crate::rules::Caller;
 use crate::sockets::host_name;
@@ -34,16 +36,18 @@ pub(crate) async fn send_to_leader(
     cluster_id: &str,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    // The leader trusts this caller like a plain HTTP request on the loopback address of a follower.
+    // Only leaders of older releases read this caller. Newer ones use the user of the connection.
     let listener = Caller::HTTP.to_owned();
     let caller = Caller { host: host_name().to_owned(), listener, ..Caller::internal() };
     let request = put_change(cluster_id, &caller, change)?;
+    let security = &controllers.security;
     let mut why = anyhow!("no controller address was given");
     for _ in 0..ROUNDS_MAX {
         let mut has_follower = false;
         for server in &controllers.servers {
             let (host, port) = server;
-            let answer = quorum::ask_at(&controllers.security, server, CHANGE_KEY, &request).await;
+            let answer =
+                quorum::send_request(security, server, CHANGE_KEY, COMMAND_VERSION, &request).await;
             match answer.and_then(take_done).map(|(_, answered)| YaktResponse::of(answered)) {
                 Ok(Ok(done)) => return Ok(done),
                 Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {

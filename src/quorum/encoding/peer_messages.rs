@@ -429,11 +429,16 @@ pub(crate) fn take_leaving(input: &mut ByteReader) -> Result<bool> {
 }
 
 /// A whole request frame, length included.
-pub(crate) fn request(key: i16, correlation: i32, body: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+pub(crate) fn request(
+    key: i16,
+    version: i16,
+    correlation: i32,
+    body: impl FnOnce(&mut Vec<u8>),
+) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     out.put_i32(0);
     out.put_i16(key);
-    out.put_i16(version_of(key));
+    out.put_i16(version);
     out.put_i32(correlation);
     out.put_i16(-1);
     body(&mut out);

@@ -98,8 +98,18 @@ impl PeerConnection {
 
     /// Sends a request and returns the correlation id of its response.
     pub(crate) async fn send(&mut self, key: i16, body: impl FnOnce(&mut Vec<u8>)) -> Result<i32> {
+        self.send_version(key, peer_messages::version_of(key), body).await
+    }
+
+    /// The same in another version than controllers use.
+    pub(crate) async fn send_version(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<i32> {
         self.correlation = self.correlation.wrapping_add(1);
-        let frame = peer_messages::request(key, self.correlation, body);
+        let frame = peer_messages::request(key, version, self.correlation, body);
         self.write(&frame).await?;
         self.counted.requests.inc();
         self.counted.outgoing_bytes.add(frame.len() as u64);

@@ -125,8 +125,8 @@ fn answers_are_these_bytes_for_ever() {
 
 #[test]
 fn a_request_is_framed_as_kafka_frames_them() {
-    let frame = request(HELLO, 5, |out| out.put_u8(9));
+    let frame = request(HELLO, version_of(HELLO), 5, |out| out.put_u8(9));
     assert_eq!(hex(&frame), "0000000b4e2500000000".to_owned() + "0005ffff09");
-    let frame = request(FORMATS, 5, |_| {});
+    let frame = request(FORMATS, version_of(FORMATS), 5, |_| {});
     assert_eq!(hex(&frame), "0000000a4e2700010000".to_owned() + "0005ffff");
 }

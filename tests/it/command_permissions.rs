@@ -1,0 +1,107 @@
+//! Commands that write act with the permissions and the name of their user.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::process::{Node, YAKT};
+use crate::requests;
+
+const CLUSTER: (i8, &str) = (4, "kafka-cluster");
+const ALLOW: i8 = 3;
+const ALTER: i8 = 7;
+const DESCRIBE: i8 = 8;
+const CLUSTER_ACTION: i8 = 9;
+const ALTER_CONFIGS: i8 = 11;
+
+/// Each user with its operations on the cluster.
+const USERS: [(&str, &[i8]); 5] = [
+    ("guest", &[]),
+    ("viewer", &[DESCRIBE]),
+    ("alter", &[ALTER]),
+    ("operator", &[ALTER, ALTER_CONFIGS]),
+    ("broker", &[CLUSTER_ACTION, DESCRIBE]),
+];
+
+fn login(user: &str) -> String {
+    format!(
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"test\""
+    )
+}
+
+/// A controller on which the test is a super user, and the address of its listener for [`USERS`].
+fn start(directory: &Path) -> (Node, String) {
+    let [voter, address] = [(); 2].map(|()| format!("127.0.0.1:{}", crate::ports::take()));
+    let passwords = USERS.map(|(user, _)| format!(" user_{user}=\"test\"")).concat();
+    let keys = format!(
+        "listeners=CONTROLLER://{voter},ADMIN://{address}\ncontroller.quorum.voters=3000@{voter}\n\
+         controller.listener.names=CONTROLLER,ADMIN\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,ADMIN:SASL_PLAINTEXT\n\
+         sasl.enabled.mechanisms=PLAIN\n\
+         listener.name.admin.plain.sasl.jaas.config={}{passwords};\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         super.users=User:ANONYMOUS",
+        login("controller")
+    );
+    let node = Node::start(directory, "info", &keys);
+    for (user, operations) in USERS {
+        let file = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={};\n",
+            login(user)
+        );
+        std::fs::write(directory.join(user), file).unwrap();
+        for operation in operations {
+            let request = requests::create_acl(CLUSTER, &format!("User:{user}"), *operation, ALLOW);
+            assert_eq!(node.ask(&request, 3).results[0].error_code, 0);
+        }
+    }
+    (node, address)
+}
+
+/// The operation that the refusal names; `None` if the command was authorized.
+fn missing_operation(directory: &Path, address: &str, user: &str, command: &str) -> Option<String> {
+    let output = Command::new(YAKT)
+        .args(command.split(' '))
+        .args([address, "--command-config", user])
+        .current_dir(directory)
+        .env_clear()
+        .output()
+        .unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    let Some((_, rest)) = error.split_once(&format!("allows User:{user} the operation ")) else {
+        assert!(output.status.success(), "{user}: {command}: {error}");
+        return None;
+    };
+    assert!(!output.status.success());
+    Some(rest.split(' ').next().unwrap().to_owned())
+}
+
+#[test]
+fn commands_need_the_permissions_of_kafkas_requests() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, address) = start(directory.path());
+    let to_look = [Some("Describe"), None, None, None, None];
+    let to_change = [Some("Alter"), Some("Alter"), Some("AlterConfigs"), None, None];
+    for (command, expected) in [
+        ("moves", to_look),
+        ("policy", to_look),
+        ("rebalance --yes", to_change),
+        ("moves --throttle 1000000", to_change),
+    ] {
+        let missing =
+            USERS.map(|(user, _)| missing_operation(directory.path(), &address, user, command));
+        assert_eq!(missing.each_ref().map(Option::as_deref), expected, "{command}");
+    }
+}
+
+#[test]
+fn audit_trail_names_the_user_of_a_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, address) = start(directory.path());
+    for user in ["operator", "broker"] {
+        let command = format!("moves --throttle 100000{}", user.len());
+        assert_eq!(missing_operation(directory.path(), &address, user, &command), None);
+        let entries = node.json(&format!("/v1/audit?principal=User:{user}")).to_string();
+        assert!(entries.contains("\"host\":\"127.0.0.1\""), "{entries}");
+        assert!(entries.contains(&format!("100000{}", user.len())), "{entries}");
+    }
+}
