@@ -42,11 +42,11 @@ pub struct BoundPort {
 
 impl BoundPort {
     /// Binds the port on the first address of the host that is available, or on all interfaces if the host is
-    /// empty. `name` is what errors call the listener.
+    /// empty or `0.0.0.0`, which includes IPv6 in a JVM. `name` is what errors call the listener.
     pub async fn take(name: String, host: &str, port: u16) -> anyhow::Result<Self> {
         let taken = async {
             let addresses: Vec<SocketAddr> = match host {
-                "" => EVERYWHERE.map(|address| SocketAddr::new(address, port)).into(),
+                "" | "0.0.0.0" => EVERYWHERE.map(|address| SocketAddr::new(address, port)).into(),
                 _ => lookup_host((host, port)).await?.collect(),
             };
             let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -147,13 +147,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_host_a_port_is_open_to_both_families() {
-        let port = BoundPort::take("X".to_owned(), "", 0).await.unwrap();
-        let listener = port.listen().unwrap();
-        let port = listener.local_addr().unwrap().port();
-        // A machine without IPv6 has no ::1.
-        for host in ["127.0.0.1", "::1"].into_iter().filter(|host| is_this_machine(host)) {
-            TcpStream::connect((host, port)).expect(host);
+    async fn wildcard_accepts_ipv4_and_ipv6() {
+        for wildcard in ["", "0.0.0.0"] {
+            let port = BoundPort::take("X".to_owned(), wildcard, 0).await.unwrap();
+            let listener = port.listen().unwrap();
+            let port = listener.local_addr().unwrap().port();
+            // A machine without IPv6 has no ::1.
+            for host in ["127.0.0.1", "::1"].into_iter().filter(|host| is_this_machine(host)) {
+                TcpStream::connect((host, port)).expect(host);
+            }
         }
     }
 

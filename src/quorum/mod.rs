@@ -135,10 +135,23 @@ pub async fn ask_at(
     key: i16,
     body: &[u8],
 ) -> Result<Bytes> {
+    send_request(security, server, key, encoding::peer_messages::version_of(key), body).await
+}
+
+/// The same in this version.
+pub(crate) async fn send_request(
+    security: &ConnectionSecurity,
+    server: &(String, u16),
+    key: i16,
+    version: i16,
+    body: &[u8],
+) -> Result<Bytes> {
     let server = openraft_types::Member::at(&server.0, server.1);
     let mut connection =
         peers::peer_connection::PeerConnection::open(security, &server, CONNECTED_WITHIN).await?;
-    connection.request(key, |out| out.extend_from_slice(body)).await
+    let correlation =
+        connection.send_version(key, version, |out| out.extend_from_slice(body)).await?;
+    connection.receive(correlation).await
 }
 
 /// Whether a file or folder of this name in a metadata directory belongs to the log.
@@ -168,7 +181,7 @@ impl Quorum {
             settings,
             known.map(openraft_types::Member::from).as_ref(),
         );
-        own.map_or_else(Vec::new, |own| own.endpoints)
+        own.map_or_else(Vec::new, |own| peers::configured_addresses::all_endpoints(settings, own))
     }
 
     /// Publishes the leader of the controllers that the cluster was migrated to.

@@ -236,6 +236,16 @@ pub fn host_alone(text: &str) -> Result<String, String> {
     ))
 }
 
+/// Parses `max.connections.per.ip.overrides`: `host:count,...`. The error says what is allowed.
+pub fn parse_connection_overrides(text: &str) -> Result<Vec<(&str, usize)>, String> {
+    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+    let entries = entries.map(|entry| {
+        let (host, count) = entry.rsplit_once(':')?;
+        Some((host.trim().trim_matches(['[', ']']), count.trim().parse().ok()?))
+    });
+    entries.collect::<Option<_>>().ok_or_else(|| "it must be host:count,host:count,...".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

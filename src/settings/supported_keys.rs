@@ -160,6 +160,15 @@ fn no_policy(class: &str) -> Result<(), String> {
     }
 }
 
+fn no_quota_callback(class: &str) -> Result<(), String> {
+    match class {
+        // Strimzi writes its plug-in to the files of controllers, too. It limits only requests to brokers.
+        "" | "io.strimzi.kafka.quotas.StaticQuotaCallback" => Ok(()),
+        _ => Err("it must be empty, since YAKt cannot run Java classes. Brokers can keep it. Without it, controllers \
+                  apply the controller_mutation_rate that kafka-configs has set".to_owned()),
+    }
+}
+
 fn put<T>(place: &mut T, read: Result<T, String>) -> Result<(), String> {
     *place = read?;
     Ok(())
@@ -294,6 +303,8 @@ pub static TABLE: &[SupportedKey] = &[
         "must be empty: YAKt cannot run a Java class that decides which topics are created; use yakt policy"),
     SupportedKey::text("alter.config.policy.class.name", |_, value| no_policy(value),
         "must be empty: YAKt cannot run a Java class that decides which configurations are altered; use yakt policy"),
+    SupportedKey::text("client.quota.callback.class", |_, value| no_quota_callback(value),
+        "must be empty, or Strimzi's StaticQuotaCallback, which concerns only brokers: YAKt cannot run Java classes"),
     SupportedKey::text("delegation.token.secret.key", |settings, value| {
         settings.delegation_token_secret_key = Some(value.as_bytes().to_vec().into());
         if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(()) }
@@ -310,7 +321,14 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number("connections.max.idle.ms", -1..=LONG_MAX, |settings, value| settings.connections_max_idle_ms = value,
         "a connection is closed after being idle for this long; -1: never"),
     SupportedKey::number("max.connections", 0..=INT_MAX, |settings, value| settings.max_connections = value as i32,
-        "maximum number of connections to the Kafka listener"),
+        "maximum number of connections to the Kafka listeners; a dynamic value limits those of clients"),
+    // The listeners read these three keys together with their dynamic values.
+    SupportedKey::number("max.connections.per.ip", 0..=INT_MAX, |_, _| (),
+        "maximum number of client connections from one address"),
+    SupportedKey::text("max.connections.per.ip.overrides", |_, value| listeners::parse_connection_overrides(value).map(drop),
+        "other limits for single hosts, as host:count,..."),
+    SupportedKey::number("max.connection.creation.rate", 0..=INT_MAX, |_, _| (),
+        "maximum number of new connections per second on each Kafka listener"),
 
     SupportedKey::text("yakt.http.listeners", |settings, value| put(&mut settings.yakt_http_listeners, listeners::parse_http(value)),
         "where HTTP binds, as http://host:port or https://host:port,...; empty: no HTTP"),

@@ -7,8 +7,9 @@
 //! so a client that slowly sends an endless request counts as idle.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Context;
 
 use futures::task::AtomicWaker;
@@ -115,8 +116,15 @@ pub enum ConnectionCommand {
     Close(CloseReason),
 }
 
+/// Where a connection comes from.
+pub(super) struct ConnectionOrigin {
+    pub(super) listener: Arc<str>,
+    pub(super) address: IpAddr,
+}
+
 /// The state that the registry and a connection share.
 struct ConnectionEntry {
+    origin: OnceLock<ConnectionOrigin>,
     class: AtomicU8,
     /// When the last complete request arrived, in ticks.
     heard: AtomicI64,
@@ -166,6 +174,7 @@ impl ConnectionRegistry {
     /// unauthenticated ones first. `proven`: this one needs no authentication. `None` if the node stops.
     pub fn admit(self: &Arc<Self>, proven: bool) -> Option<ConnectionPermit> {
         let entry = Arc::new(ConnectionEntry {
+            origin: OnceLock::new(),
             class: AtomicU8::new(ConnectionClass::Client as u8),
             heard: AtomicI64::new(self.clock.ticks().0),
             waiting: AtomicBool::new(false),
@@ -189,7 +198,25 @@ impl ConnectionRegistry {
 
     /// Closes the longest idle client, because another resource than connections ran out.
     pub fn evict_one(&self) {
-        self.lock().evict(ConnectionClass::Client);
+        self.lock().evict(ConnectionClass::Client, |_| true);
+    }
+
+    /// The number of clients from these origins.
+    pub(super) fn count_clients(&self, is_counted: impl Fn(&ConnectionOrigin) -> bool) -> usize {
+        let is_client =
+            |it: &&Arc<ConnectionEntry>| it.class() == ConnectionClass::Client && !it.is_leaving();
+        let connections = self.lock();
+        connections
+            .all
+            .values()
+            .filter(is_client)
+            .filter(|it| it.origin.get().is_some_and(&is_counted))
+            .count()
+    }
+
+    /// Closes the longest idle client from these origins.
+    pub(super) fn evict_client(&self, is_candidate: impl Fn(&ConnectionOrigin) -> bool) {
+        self.lock().evict(ConnectionClass::Client, |it| it.origin.get().is_some_and(&is_candidate));
     }
 
     /// Closes connections that have been idle for this time (below 0: none), and those that exceed the time
@@ -253,12 +280,12 @@ impl ConnectionRegistry {
 impl ConnectionTable {
     fn make_room(&mut self, class: ConnectionClass, class_limits: &ConnectionLimits) {
         if self.count.get(class as usize).is_some_and(|count| *count >= class_limits.of(class)) {
-            self.evict(class);
+            self.evict(class, |_| true);
         }
     }
 
     /// The evicted connection stops counting at once, although its socket closes a moment later.
-    fn evict(&mut self, class: ConnectionClass) {
+    fn evict(&mut self, class: ConnectionClass, is_candidate: impl Fn(&ConnectionEntry) -> bool) {
         let same_kind =
             |entry: &&Arc<ConnectionEntry>| entry.class() == class && !entry.is_leaving();
         // If more than half of the connections are unauthenticated, those are closed first. If they are few,
@@ -269,7 +296,9 @@ impl ConnectionTable {
         let silent = |entry: &&Arc<ConnectionEntry>| {
             (are_many && is_proven(entry), entry.heard.load(Ordering::Relaxed))
         };
-        if let Some(entry) = self.all.values().filter(same_kind).min_by_key(silent) {
+        if let Some(entry) =
+            self.all.values().filter(|it| same_kind(it) && is_candidate(it)).min_by_key(silent)
+        {
             entry.request_close(CloseReason::Evicted);
             entry.counted.store(false, Ordering::Relaxed);
             self.change(class, -1);
@@ -291,6 +320,11 @@ pub struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
+    /// Notes where the connection comes from.
+    pub(super) fn set_origin(&self, origin: ConnectionOrigin) {
+        self.entry.origin.get_or_init(|| origin);
+    }
+
     /// Notes that a complete request has arrived.
     pub fn note_request(&self, now: Ticks) {
         self.entry.heard.store(now.0, Ordering::Relaxed);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::ids::Endpoint;
@@ -14,7 +15,10 @@ use crate::sockets::{self, BoundPort};
 
 use super::authentication::ConnectionAuthenticator;
 use super::connection::ConnectionTask;
-use super::connection_limits::{ConnectionClass, ConnectionLimits, ConnectionRegistry};
+use super::connection_limits::{
+    ConnectionClass, ConnectionLimits, ConnectionOrigin, ConnectionRegistry,
+};
+use super::connection_quotas::{self, ConnectionQuotas, CreationRateLimiter};
 use super::dispatch::Dispatcher;
 use super::memory_budget::MemoryReservation;
 use super::session::ClientSession;
@@ -43,7 +47,7 @@ impl BoundListener {
 
 /// One listening socket.
 struct Listener {
-    name: String,
+    name: Arc<str>,
     socket: TcpListener,
 }
 
@@ -51,7 +55,7 @@ struct Listener {
 pub struct KafkaListeners {
     registry: Arc<ConnectionRegistry>,
     addresses: Vec<SocketAddr>,
-    /// The tasks that accept connections and close idle ones.
+    /// The tasks that accept connections, close idle ones and refresh the quotas.
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -62,7 +66,9 @@ impl KafkaListeners {
         class_limits: ConnectionLimits,
         dispatcher: Dispatcher,
     ) -> anyhow::Result<Self> {
-        let listen = |BoundListener { name, port }| Ok(Listener { name, socket: port.listen()? });
+        let listen = |BoundListener { name, port }| {
+            Ok(Listener { name: name.into(), socket: port.listen()? })
+        };
         let listeners: Vec<Listener> =
             bound.into_iter().map(listen).collect::<anyhow::Result<_>>()?;
         let addresses: io::Result<_> =
@@ -70,10 +76,12 @@ impl KafkaListeners {
         let registry = ConnectionRegistry::new(class_limits, Arc::clone(&dispatcher.context.clock));
         let idle_ms = dispatcher.context.settings.connections_max_idle_ms;
         let mut tasks = vec![tokio::spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
+        let (sender, quotas) = watch::channel(ConnectionQuotas::default());
+        tasks.push(tokio::spawn(connection_quotas::refresh(dispatcher.context.clone(), sender)));
         let dispatcher = Arc::new(dispatcher);
         for listener in listeners {
             let (registry, dispatcher) = (Arc::clone(&registry), Arc::clone(&dispatcher));
-            tasks.push(tokio::spawn(accept(listener, registry, dispatcher)));
+            tasks.push(tokio::spawn(accept(listener, registry, quotas.clone(), dispatcher)));
         }
         Ok(Self { registry, addresses: addresses?, tasks })
     }
@@ -115,13 +123,24 @@ impl KafkaListeners {
 async fn accept(
     listener: Listener,
     registry: Arc<ConnectionRegistry>,
+    quotas: watch::Receiver<ConnectionQuotas>,
     dispatcher: Arc<Dispatcher>,
 ) {
+    let mut limiter = CreationRateLimiter::default();
     loop {
         match listener.socket.accept().await {
             Ok((stream, peer)) => {
-                if let Err(error) =
-                    start_connection(stream, peer, &listener.name, &registry, &dispatcher)
+                let rate = quotas.borrow().creation_rate(&listener.name);
+                limiter.acquire(rate).await;
+                let origin = ConnectionOrigin {
+                    listener: Arc::clone(&listener.name),
+                    address: peer.ip().to_canonical(),
+                };
+                if !quotas.borrow().admit(&origin, &registry) {
+                    dispatcher.context.metrics.connections_refused.inc();
+                    tracing::debug!(%peer, "refused a connection: max.connections.per.ip is reached");
+                } else if let Err(error) =
+                    start_connection(stream, peer, origin, &registry, &dispatcher)
                 {
                     tracing::debug!(%peer, %error, "a connection closed before it was accepted");
                 }
@@ -129,7 +148,7 @@ async fn accept(
             Err(error) => {
                 // Without free file descriptors, an idle connection must be closed before a new one can be
                 // accepted.
-                tracing::warn!(listener = listener.name, %error, "cannot accept");
+                tracing::warn!(listener = &*listener.name, %error, "cannot accept");
                 registry.evict_one();
                 tokio::time::sleep(ACCEPT_REST).await;
             }
@@ -140,19 +159,20 @@ async fn accept(
 fn start_connection(
     stream: TcpStream,
     peer: SocketAddr,
-    listener: &str,
+    origin: ConnectionOrigin,
     registry: &Arc<ConnectionRegistry>,
     dispatcher: &Arc<Dispatcher>,
 ) -> io::Result<()> {
     sockets::set_socket_options(&stream)?;
     let local = stream.local_addr()?;
-    let security = dispatcher.security.at(listener);
+    let security = dispatcher.security.at(&origin.listener);
     let arrival = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
     let Some(permit) = registry.admit(arrival.is_open()) else {
         return Ok(());
     };
     let memory = MemoryReservation::none(&dispatcher.budget);
-    let session = ClientSession::new(permit, memory, listener, peer, local);
+    let session = ClientSession::new(permit, memory, &origin.listener, peer, local);
+    session.permit.set_origin(origin);
     let metrics = Arc::clone(&dispatcher.context.metrics);
     metrics.connections_accepted.inc();
     metrics.connections.add(1);

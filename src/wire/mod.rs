@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`listener`] | accepts connections, starts a task for each, stops |
 //! | [`connection_limits`] | the open connections, and which one is closed at the limit |
+//! | [`connection_quotas`] | Kafka's limits for listeners and addresses, also from the dynamic configuration |
 //! | [`connection`] | bytes to frames, frames to requests, responses in order to bytes |
 //! | [`authentication`] [`pre_auth_responses`] [`session`] | authentication, and the principal of the connection |
 //! | [`identify_controller_by_certificate`] | whether the client is another controller, by the key of its certificate |
@@ -47,6 +48,7 @@ mod classify_request;
 pub mod outcome;
 pub mod read_requests;
 pub mod connection_limits;
+mod connection_quotas;
 pub mod session;
 pub mod pending_request;
 

@@ -5,6 +5,8 @@
 mod backup;
 mod bad_brokers;
 mod cli;
+mod command_permissions;
+mod controller_listeners;
 mod decisions;
 mod fetches;
 mod golden;

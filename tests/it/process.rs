@@ -82,6 +82,18 @@ impl Node {
         panic!("{path} does not say {text:?}");
     }
 
+    /// Waits until its log has this text.
+    #[expect(clippy::disallowed_methods, reason = "a file reports no changes")]
+    pub(super) fn wait_for_log(&self, text: &str) {
+        for _ in 0..1_200 {
+            if std::fs::read_to_string(&self.log).unwrap().contains(text) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        panic!("the log does not have {text:?}");
+    }
+
     /// Where it takes Kafka's frames.
     pub(super) fn kafka(&self) -> &str {
         &self.kafka
@@ -216,7 +228,7 @@ pub(super) fn framed<R: Request>(request: &R, version: i16) -> Bytes {
 }
 
 /// Decodes the response body that follows such a header.
-fn body<R: Decodable>(mut answer: Bytes, version: i16) -> R {
+pub(super) fn body<R: Decodable>(mut answer: Bytes, version: i16) -> R {
     answer.advance(4 + 1);
     R::decode(&mut answer, version).unwrap()
 }

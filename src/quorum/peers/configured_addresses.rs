@@ -38,6 +38,20 @@ pub(crate) fn own_member(settings: &Settings, known: Option<&Member>) -> Option<
     (!endpoints.is_empty()).then_some(Member { directory_id, endpoints })
 }
 
+/// The endpoints of this member, then this node's other controller listeners, which `controller.quorum.voters` does
+/// not name. A wildcard address is replaced by the member's host.
+pub(crate) fn all_endpoints(settings: &Settings, own: Member) -> Vec<Endpoint> {
+    let mut endpoints = own.endpoints;
+    let Some(own_host) = endpoints.first().map(|it| it.host.clone()) else { return endpoints };
+    for listener in settings.listeners.iter().filter(|it| it.port != 0) {
+        if endpoints.iter().all(|it| it.name != listener.name) {
+            let host = if listener.is_wildcard() { &own_host } else { &listener.host };
+            endpoints.push(Endpoint { host: host.clone(), ..listener.clone() });
+        }
+    }
+    endpoints
+}
+
 /// The host for a wildcard address that the quorum knows as `known`, on a machine that had these names
 /// `before`.
 fn host_of_wildcard<'a>(known: Option<&'a Endpoint>, before: &[String], today: &'a str) -> &'a str {

@@ -1,0 +1,239 @@
+//! Kafka's connection quotas, from the file and from the dynamic configuration (`ConnectionQuotas`, 4.4.0).
+//!
+//! Unlike in Kafka, only connections of clients count, so that a default that is meant for brokers cannot disconnect
+//! brokers or controllers. At a limit for the node or a listener the longest idle client is closed; at the limit for an
+//! address the new connection is.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+use tokio::sync::watch;
+use tokio::time::{self, Instant};
+
+use super::connection_limits::{ConnectionOrigin, ConnectionRegistry};
+use super::context::WireContext;
+use crate::api::describe_configs::effective_layers;
+use crate::controller::read_context::view;
+use crate::rules::Caller;
+use crate::rules::config_keys::TOPIC;
+use crate::rules::configs::ConfigLayers;
+use crate::settings::listeners::parse_connection_overrides;
+
+/// A change of the configuration applies within this time.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The window of `max.connection.creation.rate`.
+const RATE_WINDOW: Duration = Duration::from_secs(1);
+/// Longest wait for one host name of `max.connections.per.ip.overrides`.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+const MAX_CONNECTIONS: &str = "max.connections";
+const CREATION_RATE: &str = "max.connection.creation.rate";
+const PER_ADDRESS: &str = "max.connections.per.ip";
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
+
+/// The quotas in effect. `None`: no limit.
+#[derive(Debug, Default)]
+pub(super) struct ConnectionQuotas {
+    /// A dynamic `max.connections`. That of the file is divided among the classes at the start.
+    clients: Option<usize>,
+    per_address: Option<usize>,
+    overrides: BTreeMap<IpAddr, usize>,
+    listeners: BTreeMap<String, ListenerQuotas>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ListenerQuotas {
+    clients: Option<usize>,
+    creation_rate: Option<usize>,
+}
+
+impl ConnectionQuotas {
+    /// The quotas of these listeners, without the overrides.
+    fn new<'a>(layers: &ConfigLayers<'_>, listeners: impl Iterator<Item = &'a str>) -> Self {
+        let parse = |text: &str| text.trim().parse().ok().filter(|it| *it < i32::MAX as usize);
+        let limit = |key: &str| parse(&layers.broker(key)?);
+        let of_listener = |name: &str| {
+            let limit_of = |key| limit(&format!("listener.name.{}.{key}", name.to_lowercase()));
+            let creation_rate =
+                limit(CREATION_RATE).into_iter().chain(limit_of(CREATION_RATE)).min();
+            (name.to_owned(), ListenerQuotas { clients: limit_of(MAX_CONNECTIONS), creation_rate })
+        };
+        let dynamic =
+            layers.node.get(MAX_CONNECTIONS).or_else(|| layers.cluster.get(MAX_CONNECTIONS));
+        Self {
+            clients: dynamic.and_then(|text| parse(text)),
+            per_address: limit(PER_ADDRESS),
+            overrides: BTreeMap::new(),
+            listeners: listeners.map(of_listener).collect(),
+        }
+    }
+
+    /// Whether a new connection is accepted. If so, closes the clients that are in its way.
+    pub(super) fn admit(&self, new: &ConnectionOrigin, registry: &ConnectionRegistry) -> bool {
+        let per_address = self.overrides.get(&new.address).copied().or(self.per_address);
+        if per_address
+            .is_some_and(|limit| registry.count_clients(|it| it.address == new.address) >= limit)
+        {
+            return false;
+        }
+        let make_room = |limit: Option<usize>, is_counted: &dyn Fn(&ConnectionOrigin) -> bool| {
+            if limit.is_some_and(|limit| registry.count_clients(is_counted) >= limit) {
+                registry.evict_client(is_counted);
+            }
+        };
+        make_room(self.of_listener(&new.listener).clients, &|it| it.listener == new.listener);
+        make_room(self.clients, &|_| true);
+        true
+    }
+
+    /// New connections per second on this listener.
+    pub(super) fn creation_rate(&self, listener: &str) -> Option<usize> {
+        self.of_listener(listener).creation_rate
+    }
+
+    fn of_listener(&self, name: &str) -> ListenerQuotas {
+        self.listeners.get(name).copied().unwrap_or_default()
+    }
+}
+
+/// Counts the connections that a listener has accepted within a second.
+#[derive(Default)]
+pub(super) struct CreationRateLimiter {
+    window_start: Option<Instant>,
+    accepted: usize,
+}
+
+impl CreationRateLimiter {
+    /// Counts a connection. If it exceeds the rate, waits for the next window: at most a second, as in Kafka.
+    pub(super) async fn acquire(&mut self, rate: Option<usize>) {
+        let Some(rate) = rate else { return };
+        let remaining =
+            self.window_start.and_then(|start| RATE_WINDOW.checked_sub(start.elapsed()));
+        if remaining.is_none() || self.accepted >= rate {
+            time::sleep(remaining.unwrap_or_default()).await;
+            *self = Self { window_start: Some(Instant::now()), accepted: 0 };
+        }
+        self.accepted = self.accepted.saturating_add(1);
+    }
+}
+
+/// Publishes the quotas until the node stops, and logs the dynamic keys of this node that have no effect.
+pub(super) async fn refresh(context: WireContext, sender: watch::Sender<ConnectionQuotas>) {
+    let (settings, caller) = (&context.settings, Caller::internal());
+    let mut resolved = (String::new(), BTreeMap::new());
+    let mut logged = String::new();
+    loop {
+        let (quotas, overrides, ignored) = {
+            let published = Arc::clone(&context.published.borrow());
+            let view = view(&published, settings, &caller, 0);
+            let layers = effective_layers(&view);
+            let listeners = settings.listeners.iter().map(|listener| listener.name.as_str());
+            let overrides = layers.broker(OVERRIDES).unwrap_or_default().into_owned();
+            (
+                ConnectionQuotas::new(&layers, listeners),
+                overrides,
+                ignored_keys(&ConfigLayers::of(&view)),
+            )
+        };
+        if overrides != resolved.0 {
+            let addresses = resolve(&overrides).await;
+            resolved = (overrides, addresses);
+        }
+        sender.send_replace(ConnectionQuotas { overrides: resolved.1.clone(), ..quotas });
+        if ignored != logged && !ignored.is_empty() {
+            tracing::warn!(
+                "dynamic configuration that has no effect on this controller: {ignored}"
+            );
+        }
+        logged = ignored;
+        time::sleep(REFRESH_INTERVAL).await;
+    }
+}
+
+/// The limits of `max.connections.per.ip.overrides` by address. Names are resolved once, as in Kafka.
+async fn resolve(overrides: &str) -> BTreeMap<IpAddr, usize> {
+    let mut by_address = BTreeMap::new();
+    let entries = parse_connection_overrides(overrides).unwrap_or_else(|reason| {
+        tracing::warn!("{OVERRIDES} is ignored: {reason}");
+        Vec::new()
+    });
+    for (host, limit) in entries {
+        match time::timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await {
+            Ok(Ok(found)) => by_address.extend(found.map(|it| (it.ip().to_canonical(), limit))),
+            _ => tracing::warn!("{OVERRIDES} is ignored for {host}: the name does not resolve"),
+        }
+    }
+    by_address
+}
+
+/// The keys in the dynamic configuration of this node that it does not apply. It applies connection quotas,
+/// certificates, and defaults of topics.
+fn ignored_keys(layers: &ConfigLayers<'_>) -> String {
+    let is_applied = |key: &str| {
+        let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        match of_listener {
+            Some((_, key)) => {
+                [MAX_CONNECTIONS, CREATION_RATE].contains(&key)
+                    || key.starts_with("ssl.") && key != "ssl.client.auth"
+            }
+            None => {
+                [MAX_CONNECTIONS, CREATION_RATE, PER_ADDRESS, OVERRIDES].contains(&key)
+                    || TOPIC.iter().flat_map(|it| it.behind).any(|synonym| synonym.name == key)
+            }
+        }
+    };
+    layers.node.keys().copied().filter(|key| !is_applied(key)).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dynamic_values_replace_those_of_the_file() {
+        let layers = ConfigLayers {
+            node: [(PER_ADDRESS, "3"), ("listener.name.admin.max.connection.creation.rate", "5")]
+                .into(),
+            cluster: [(MAX_CONNECTIONS, "40"), (PER_ADDRESS, "30")].into(),
+            given: [(CREATION_RATE, "9"), ("listener.name.admin.max.connections", "7")].into(),
+        };
+        let quotas = ConnectionQuotas::new(&layers, ["CONTROLLER", "ADMIN"].into_iter());
+        assert_eq!((quotas.clients, quotas.per_address), (Some(40), Some(3)));
+        assert_eq!(["CONTROLLER", "ADMIN"].map(|it| quotas.creation_rate(it)), [Some(9), Some(5)]);
+        assert_eq!(
+            ["CONTROLLER", "ADMIN"].map(|it| quotas.of_listener(it).clients),
+            [None, Some(7)]
+        );
+        let defaults = ConnectionQuotas::new(&ConfigLayers::default(), ["ADMIN"].into_iter());
+        assert_eq!(
+            (defaults.clients, defaults.per_address, defaults.creation_rate("ADMIN")),
+            (None, None, None)
+        );
+    }
+
+    #[test]
+    fn keys_without_effect_are_named() {
+        let keys = [
+            "num.io.threads",
+            "listener.name.a.ssl.client.auth",
+            "listener.name.a.ssl.keystore.location",
+            "listener.name.a.max.connections",
+            "log.retention.ms",
+            PER_ADDRESS,
+        ];
+        let layers = ConfigLayers { node: keys.map(|key| (key, "1")).into(), ..Default::default() };
+        assert_eq!(ignored_keys(&layers), "listener.name.a.ssl.client.auth, num.io.threads");
+    }
+
+    #[tokio::test]
+    async fn connection_beyond_the_rate_waits_for_the_next_window() {
+        let (mut limiter, start) = (CreationRateLimiter::default(), Instant::now());
+        for _ in 0..3 {
+            limiter.acquire(Some(2)).await;
+        }
+        assert!(start.elapsed() >= RATE_WINDOW);
+    }
+}

@@ -1,0 +1,116 @@
+//! The listeners and the first start of controllers, where Apache's controller is the model.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+use kafka_protocol::messages::DescribeClusterRequest;
+
+use crate::process::{CLUSTER, Node, YAKT, body, framed};
+use crate::{ports, requests};
+
+const BROKER_RESOURCE: i8 = 4;
+
+/// Sends a frame and returns the response; `None` if the connection is closed.
+fn exchange(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
+    stream.write_all(&[&(frame.len() as u32).to_be_bytes(), frame].concat()).ok()?;
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).ok()?;
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).ok().map(|()| response)
+}
+
+fn is_served(stream: &mut TcpStream) -> bool {
+    const API_VERSIONS: [u8; 10] = [0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
+    exchange(stream, &API_VERSIONS).is_some()
+}
+
+#[test]
+fn client_of_the_second_listener_gets_its_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let (first, second) = (ports::take(), ports::take());
+    let keys = format!(
+        "controller.quorum.voters=3000@localhost:{first}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
+         listeners=CONTROLLER://127.0.0.1:{first},ADMIN://127.0.0.1:{second}"
+    );
+    let node = Node::start(directory.path(), "info", &keys);
+    node.wait_for("/v1/audit", "controller.register");
+    let request = framed(&DescribeClusterRequest::default().with_endpoint_type(2), 1);
+    for port in [first, second] {
+        let response =
+            exchange(&mut TcpStream::connect(("127.0.0.1", port)).unwrap(), &request).unwrap();
+        let response: kafka_protocol::messages::DescribeClusterResponse = body(response.into(), 1);
+        assert_eq!(response.brokers[0].port, i32::from(port));
+    }
+}
+
+/// Sets a dynamic limit of 5. Returns which of 10 new connections are served once it applies.
+fn served_with(key: &str) -> [bool; 10] {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), "info", "");
+    for (key, value) in [(key, "5"), ("num.io.threads", "9")] {
+        let request = requests::set_config(BROKER_RESOURCE, "3000", key, value);
+        assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+    }
+    node.wait_for_log("has no effect on this controller: num.io.threads\n");
+    let mut streams = [(); 10].map(|()| {
+        let mut stream = TcpStream::connect(node.kafka()).unwrap();
+        is_served(&mut stream);
+        stream
+    });
+    streams.each_mut().map(is_served)
+}
+
+#[test]
+fn dynamic_limit_for_an_address_refuses_new_connections() {
+    assert_eq!(served_with("max.connections.per.ip"), std::array::from_fn(|nth| nth < 5));
+}
+
+#[test]
+fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
+    assert_eq!(served_with("max.connections"), std::array::from_fn(|nth| nth >= 5));
+}
+
+#[test]
+fn first_request_of_a_new_cluster_has_an_address_in_the_audit_trail() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), "info", "");
+    node.ask(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
+    let entries = node.json("/v1/audit?principal=User:ANONYMOUS").to_string();
+    assert!(entries.contains("alice") && !entries.contains("\"host\":null"), "{entries}");
+}
+
+/// Three controllers are formatted with `--initial-controllers`, which has another directory id for the first one.
+#[test]
+fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
+    const DIRECTORY_IDS: [&str; 3] =
+        ["AAAAAAAAAAAAAAAAAAABAQ", "AAAAAAAAAAAAAAAAAAABAg", "AAAAAAAAAAAAAAAAAAABAw"];
+    const REPLACEMENT: &str = "AAAAAAAAAAAAAAAAAAABBA";
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", ports::take()));
+    let voters: [_; 3] =
+        std::array::from_fn(|nth| format!("{nth}@{}:{}", addresses[nth], DIRECTORY_IDS[nth]));
+    let nodes: [_; 3] = std::array::from_fn(|nth| {
+        let directory = directories[nth].path();
+        let keys = format!(
+            "process.roles=controller\nnode.id={nth}\nlisteners=CONTROLLER://{}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.bootstrap.servers={}\nlog.dirs=data\n",
+            addresses[nth],
+            addresses.join(",")
+        );
+        std::fs::write(directory.join("node.properties"), &keys).unwrap();
+        let arguments = ["format", "node.properties", "-t", CLUSTER, "-I", &voters.join(",")];
+        let output = Command::new(YAKT).args(arguments).current_dir(directory).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let file = directory.join("data/meta.properties");
+        std::fs::write(
+            &file,
+            std::fs::read_to_string(&file).unwrap().replace(DIRECTORY_IDS[0], REPLACEMENT),
+        )
+        .unwrap();
+        Node::of(Path::new(YAKT), directory, "info", &keys)
+    });
+    nodes[1].wait_for("/v1/quorum", REPLACEMENT);
+    nodes.iter().for_each(Node::wait_until_ready);
+}
