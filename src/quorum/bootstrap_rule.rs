@@ -7,7 +7,7 @@
 /// The state of a configured voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterState {
-    /// It does not answer.
+    /// It does not answer, or with an empty directory that is not the one of this voter.
     Missing,
     /// It was formatted for another cluster, and can have no log of this one.
     OtherCluster,

@@ -12,7 +12,7 @@ use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::membership::voter_change_log_lines;
-use crate::quorum::openraft_types::TypeConfig;
+use crate::quorum::openraft_types::{TypeConfig, kafka_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 
 /// How often the contact with the leader is checked.
@@ -36,6 +36,10 @@ pub(crate) async fn watch(
         voter_change_log_lines::of_voters(&before, &voters)
             .iter()
             .for_each(|news| tracing::info!("{news}"));
+        let own = kafka_id(identities.me().node);
+        if let Some(advice) = voter_change_log_lines::advice_after_move(own, &before, &voters) {
+            tracing::warn!("{advice}");
+        }
         let (role, elected) = {
             let seen = metrics.borrow_and_update();
             identities.set_membership(seen.membership_config.membership());

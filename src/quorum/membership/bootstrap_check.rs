@@ -80,6 +80,12 @@ async fn connect_and_ask(
     let mut connection = PeerConnection::open(identities.security(), member, ANSWER_WITHIN).await?;
     let answer = async {
         let (heard, hello) = send_hello(identities, &mut connection, id, member, text).await?;
+        if heard.status == PeerStatus::OtherIdentity && heard.identity.node == id {
+            // It has another directory than the initial voters name. That one may hold the log.
+            let current = Member { directory_id: heard.identity.directory, ..member.clone() };
+            let (_, hello) = send_hello(identities, &mut connection, id, &current, text).await?;
+            return Ok(VoterAnswer { heard, hello, is_formatted: false });
+        }
         let is_empty = hello.is_some_and(|hello| hello.empty);
         if let Some(log) = log.filter(|_| is_empty) {
             peer_status_exchange::request_formats(identities, log, &mut connection, id, member)
@@ -117,12 +123,20 @@ pub(crate) fn may_bootstrap(
                 first = first.min(*id);
                 VoterState::Empty { is_formatted: *is_formatted }
             }
-            (PeerStatus::Fine, Some(HelloResponse { empty: false, .. })) => {
+            (
+                PeerStatus::Fine | PeerStatus::OtherIdentity,
+                Some(HelloResponse { empty: false, .. }),
+            ) => {
                 with_log = with_log.or(Some(id));
                 VoterState::HasLog
             }
             (PeerStatus::Fine, _) => {
                 return Err(format!("node {id} has different voters in its configuration").into());
+            }
+            // The leader replaces this voter by the node with its new directory.
+            (PeerStatus::OtherIdentity, Some(_)) => {
+                absent += &format!("; {}", heard.error_reason(*id));
+                VoterState::Missing
             }
             (PeerStatus::OtherCluster, _) => {
                 absent += &format!("; {}", heard.error_reason(*id));
@@ -226,11 +240,13 @@ mod tests {
         Formatted,
         OtherVoters,
         HasLog,
+        /// It has another directory than the initial voters name, with a log or without.
+        OtherDirectory(bool),
         /// The status of its refusal, and its node id.
         No(PeerStatus, u64),
         Nothing,
     }
-    use Says::{Formatted, HasLog, No, Nothing, OtherVoters, Ready};
+    use Says::{Formatted, HasLog, No, Nothing, OtherDirectory, OtherVoters, Ready};
 
     /// The decision of node `me` if the others, with ids from 1 on, answer this.
     fn judged(me: u64, is_formatted: bool, answers: Vec<Says>) -> Result<bool, String> {
@@ -253,6 +269,15 @@ mod tests {
                         Some(HelloResponse { empty: false, same_voters: true, alone: false });
                     let heard = heard(id, PeerStatus::Fine);
                     Ok(VoterAnswer { heard, hello, is_formatted: false })
+                }
+                OtherDirectory(has_log) => {
+                    let hello =
+                        Some(HelloResponse { empty: !has_log, same_voters: false, alone: false });
+                    Ok(VoterAnswer {
+                        heard: heard(id, PeerStatus::OtherIdentity),
+                        hello,
+                        is_formatted: false,
+                    })
                 }
                 No(status, node) => {
                     let heard = heard(node, status);
@@ -319,6 +344,13 @@ mod tests {
         assert_eq!(judged(3, true, vec![Nothing, Formatted]), Ok(false));
         assert_eq!(judged(3, true, vec![Nothing, Nothing, Formatted, Formatted]), Ok(true));
         refused(2, true, vec![Nothing, Formatted, Nothing, Nothing], "2 of 5 voters are present");
+    }
+
+    #[test]
+    fn voter_with_another_directory_counts_as_missing_unless_it_has_a_log() {
+        assert_eq!(judged(2, true, vec![OtherDirectory(false), Formatted]), Ok(true));
+        refused(1, false, vec![Ready, OtherDirectory(false)], "node 3 has a new directory");
+        refused(1, true, vec![Formatted, OtherDirectory(true)], "node 3 has the metadata log");
     }
 
     #[test]

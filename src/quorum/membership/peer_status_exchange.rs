@@ -1,9 +1,10 @@
-//! The leader asks all members every two seconds which log formats they read, and writes the newest that all of them do
+//! The leader asks all members at its election, and then every two seconds, which log formats they read, and writes the newest that all of them do
 //! (`encoding/log_format_version.rs`). The same request exchanges hard states (`peers/hard_states.rs`) and log positions
 //! (`divergence.rs`). A node that has no leader, or that knows of a diverged log, sends it to all members as well.
 //!
 //! A follower sends it to its leader, to find out whether it can connect: brokers and forwarded requests need that, too.
-//! A leader to which no other voter can connect, for example because of its certificate, hears so and resigns.
+//! A leader to which no other voter can connect, for example because of its certificate, hears so and resigns,
+//! provided that these voters are a majority.
 //!
 //! Nodes of the first release (cd7b911) do not know this request. They answer Hello and close the connection. They read
 //! format 1 only.
@@ -59,10 +60,20 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
 ) {
     let (identities, log, level, mut open) = (&identities, &log, log.level(), BTreeMap::new());
     let mut missed = 0;
+    let mut role = raft.server_metrics();
+    let mut leads = false;
     loop {
-        time::sleep(ASK_EVERY).await;
+        // A new leader begins at once: format 1 has no address for the audit trail.
+        let election = async {
+            while leads || !role.borrow_and_update().state.is_leader() {
+                if role.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        };
+        time::timeout(ASK_EVERY, election).await.ok();
         identities.divergence().forget_silent();
-        let leads = raft.is_leader();
+        leads = role.borrow_watched().state.is_leader();
         let leader = raft.current_leader().await.filter(|_| !leads);
         let mut others = identities.others();
         if !leads {
@@ -109,7 +120,8 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
             level.set_common(agreed);
             let voters = identities.other_voters();
             answered.retain(|id| voters.contains(id));
-            if !answered.is_empty()
+            let can_elect_a_successor = answered.len() > voters.len().div_ceil(2);
+            if can_elect_a_successor
                 && answered.iter().all(|id| identities.divergence().is_cut_off(*id))
             {
                 tracing::error!(

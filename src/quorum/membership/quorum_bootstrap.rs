@@ -58,6 +58,11 @@ pub(crate) fn initial_members(settings: &Settings, formatted: &[Voter]) -> BTree
     {
         own.directory_id = settings.directory_id;
     }
+    let own = members.get(&raft_id(settings.node_id));
+    if members.len() > 1 && own.is_some_and(|own| own.directory_id != settings.directory_id) {
+        // This directory is not the voter's, so it must not begin the log. A leader adds it.
+        return BTreeMap::new();
+    }
     members
 }
 

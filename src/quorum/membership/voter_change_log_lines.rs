@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::ids::Voter;
+use crate::ids::{BrokerId, Voter};
 use crate::settings::listeners::join;
 
 /// One sentence for each change of the voters; the voters themselves if there were none before.
@@ -38,10 +38,26 @@ pub(crate) fn of_voters(before: &[Voter], now: &[Voter]) -> Vec<String> {
     news
 }
 
+/// What brokers need if this voter has moved. A broker prefers the voters in its own copy of the metadata log to
+/// `controller.quorum.voters`.
+pub(crate) fn advice_after_move(own: BrokerId, before: &[Voter], now: &[Voter]) -> Option<String> {
+    let address = |voter: &Voter| voter.endpoints.first().map(|it| join(&it.host, it.port));
+    let own_address = |voters: &[Voter]| voters.iter().find(|it| it.id == own).and_then(address);
+    let (previous, current) = (own_address(before)?, own_address(now)?);
+    let servers: Vec<_> = now.iter().filter_map(address).collect();
+    (previous != current).then(|| {
+        format!(
+            "this controller has moved from {previous} to {current}. Brokers that reach no controller at an old \
+             address need controller.quorum.bootstrap.servers={}: a changed controller.quorum.voters is not enough",
+            servers.join(",")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{BrokerId, Endpoint, Uuid};
+    use crate::ids::{Endpoint, Uuid};
 
     /// Voters by id, directory and port.
     fn voters(all: &[(i32, u128, u16)]) -> Vec<Voter> {
@@ -55,6 +71,15 @@ mod tests {
             }],
         };
         all.iter().map(voter).collect()
+    }
+
+    #[test]
+    fn moved_controller_names_the_key_for_brokers() {
+        let (before, now) = (voters(&[(1, 10, 1), (2, 20, 2)]), voters(&[(1, 10, 5), (2, 20, 2)]));
+        let advice = advice_after_move(BrokerId(1), &before, &now).unwrap();
+        assert!(advice.contains("need controller.quorum.bootstrap.servers=c:5,c:2:"), "{advice}");
+        assert_eq!(advice_after_move(BrokerId(2), &before, &now), None);
+        assert_eq!(advice_after_move(BrokerId(1), &[], &now), None);
     }
 
     #[test]

@@ -126,3 +126,18 @@ fn a_leader_to_which_no_other_voter_can_connect_resigns() {
     assert_ne!(next, leader);
     cluster.commit(next, &mut Decider::new(epoch, image), &names("b", 5));
 }
+
+#[test]
+fn leader_stays_if_the_voters_that_cannot_connect_are_no_majority() {
+    let mut cluster = Cluster::start_all(3);
+    let (leader, epoch, image) = cluster.leader_after(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit(leader, &mut decider, &names("a", 5));
+    cluster.kill((leader + 1) % 3);
+    cluster.seats[leader].way.is_closed.store(true, Ordering::Relaxed);
+    // The follower reports the third failure, after six seconds, and the leader hears of it within two more.
+    for round in 0..24 {
+        cluster.commit(leader, &mut decider, &names(&format!("b{round}-"), 1));
+        (0..50).for_each(|_| pause());
+    }
+}
