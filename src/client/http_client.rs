@@ -28,6 +28,8 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a JSON response, and of an event.
 pub(crate) const TEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// An error shows this much of a body that is not JSON.
+const ERROR_CHARS_MAX: usize = 200;
 
 /// A client for a node's HTTP listener.
 pub struct HttpClient {
@@ -50,6 +52,8 @@ pub(super) enum HttpClientCredentials {
 pub(crate) struct HttpStatusError {
     server: String,
     pub(crate) status: StatusCode,
+    /// The header `Retry-After`, if it is a number of seconds.
+    pub(crate) retry_after: Option<Duration>,
     why: String,
 }
 
@@ -108,13 +112,13 @@ impl HttpClient {
         let answer = answer.await.with_context(|| format!("{self} does not answer"))??;
         if !answer.status().is_success() {
             let status = answer.status();
-            let why = json(answer).await?;
-            // The Kubernetes API calls it a message.
-            let why = why["error"].as_str().or_else(|| why["message"].as_str());
+            let retry_after = answer.headers().get(header::RETRY_AFTER);
+            let retry_after = retry_after.and_then(|it| it.to_str().ok()?.trim().parse().ok());
             bail!(HttpStatusError {
                 server: self.to_string(),
                 status,
-                why: why.unwrap_or_default().to_owned()
+                retry_after: retry_after.map(Duration::from_secs),
+                why: error_message(&body(answer).await?),
             });
         }
         Ok(answer)
@@ -136,12 +140,27 @@ impl HttpClientCredentials {
 
 /// Parses a response as JSON.
 pub(crate) async fn json(answer: Response<Incoming>) -> Result<Value> {
+    Ok(serde_json::from_slice(&body(answer).await?)?)
+}
+
+/// The message in the body of an error. The Kubernetes API calls it `message`, and proxies send plain text.
+fn error_message(body: &[u8]) -> String {
+    let Ok(json) = serde_json::from_slice::<Value>(body) else {
+        let text = String::from_utf8_lossy(body);
+        let mut chars = text.trim().chars();
+        let start: String = chars.by_ref().take(ERROR_CHARS_MAX).collect();
+        return if chars.next().is_some() { start + "…" } else { start };
+    };
+    json["error"].as_str().or_else(|| json["message"].as_str()).unwrap_or_default().to_owned()
+}
+
+async fn body(answer: Response<Incoming>) -> Result<Vec<u8>> {
     let (mut body, mut text) = (answer.into_body(), Vec::new());
     while let Some(chunk) = timeout(ANSWER_WITHIN, chunk(&mut body)).await? {
         text.extend_from_slice(&chunk?);
         ensure!(text.len() <= TEXT_BYTES_MAX, "an answer of more than {TEXT_BYTES_MAX} bytes");
     }
-    Ok(serde_json::from_slice(&text)?)
+    Ok(text)
 }
 
 /// The next chunk of a response; `None`: it is complete.

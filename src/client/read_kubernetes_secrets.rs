@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use super::http_client::{HttpClient, HttpClientCredentials, HttpStatusError};
@@ -28,6 +28,8 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const ATTEMPTS: u32 = 5;
 /// The pause after the first attempt; it doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The longest pause that the API can request with `Retry-After`.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
 /// Reads the entries of an object. An error is a clause that names the object and the cause.
 pub fn read_object(object: &ObjectReference) -> Result<BTreeMap<String, String>, String> {
@@ -90,7 +92,11 @@ impl KubernetesApi {
         loop {
             left -= 1;
             match self.client.json(Method::GET, &path).await {
-                Err(error) if left > 0 && may_pass(&error) => tokio::time::sleep(pause).await,
+                Err(error) if left > 0 && may_pass(&error) => {
+                    let refused = error.downcast_ref::<HttpStatusError>();
+                    let requested = refused.and_then(|it| it.retry_after).unwrap_or_default();
+                    tokio::time::sleep(pause.max(requested.min(RETRY_AFTER_MAX))).await;
+                }
                 answer => return entries(object.kind, &answer?),
             }
             pause *= 2;
@@ -101,7 +107,8 @@ impl KubernetesApi {
 /// Whether a later attempt may succeed.
 fn may_pass(error: &anyhow::Error) -> bool {
     let refused = error.downcast_ref::<HttpStatusError>();
-    !refused.is_some_and(|refused| refused.status.is_client_error())
+    refused
+        .is_none_or(|it| !it.status.is_client_error() || it.status == StatusCode::TOO_MANY_REQUESTS)
 }
 
 /// The `data` of an object. Secrets are encoded in base64.
@@ -125,4 +132,50 @@ fn entries(kind: ObjectKind, object: &Value) -> Result<BTreeMap<String, String>>
 fn read_text(path: &str) -> Result<String> {
     let text = std::fs::read_to_string(Path::new(path));
     Ok(text_normalization::trim(&text.with_context(|| format!("cannot read {path}"))?).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Reads a ConfigMap from a server that sends these responses: status with headers, and body.
+    async fn read_from(responses: &'static [(&str, &str)]) -> Result<BTreeMap<String, String>> {
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = HttpListener::plain("127.0.0.1", server.local_addr().unwrap().port());
+        tokio::spawn(async move {
+            for (status, body) in responses {
+                let mut lines = BufReader::new(server.accept().await.unwrap().0).lines();
+                while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+                let response =
+                    format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+                lines.get_mut().write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        let client = HttpClient::new(listener, ConnectionSecurity::none(), None);
+        let object =
+            ObjectReference { kind: ObjectKind::ConfigMap, namespace: None, name: "a".to_owned() };
+        KubernetesApi { client, namespace: "kafka".to_owned() }.read(&object).await
+    }
+
+    #[tokio::test]
+    async fn status_429_is_retried_after_the_requested_time() {
+        let start = Instant::now();
+        let entries = read_from(&[
+            ("429 Too Many Requests\r\nRetry-After: 1", r#"{"message":"later"}"#),
+            ("429 Too Many Requests", "later"),
+            ("200 OK", r#"{"data":{"key":"value"}}"#),
+        ]);
+        assert_eq!(entries.await.unwrap()["key"], "value");
+        assert!(start.elapsed() >= Duration::from_secs(1));
+    }
+
+    #[tokio::test]
+    async fn error_in_plain_text_has_its_status() {
+        let error = read_from(&[("403 Forbidden", "no role\n")]).await.unwrap_err();
+        assert!(error.to_string().ends_with("403 Forbidden: no role"), "{error}");
+    }
 }

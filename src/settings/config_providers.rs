@@ -93,7 +93,12 @@ fn reader(given: &UnresolvedKeys) -> impl Fn(&str) -> bool + use<> {
     let is_plain = |name: &String| {
         listeners::protocol_of(name, map.as_ref(), &names).is_none_or(|it| it == PLAINTEXT)
     };
-    let is_secure = !names.iter().all(is_plain) || get("yakt.http.listeners").contains("https:");
+    // The file of a client has `security.protocol` in the place of listeners.
+    let is_secure = !names.iter().all(is_plain)
+        || get("yakt.http.listeners").contains("https:")
+        || given
+            .get("security.protocol")
+            .is_some_and(|it| !it.trim().eq_ignore_ascii_case(PLAINTEXT));
     let prefixes = names.iter().map(|name| format!("listener.name.{}.", name.to_lowercase()));
     let prefixes: Vec<String> = prefixes.chain(["ssl.".to_owned(), "sasl.".to_owned()]).collect();
     move |key| {
@@ -375,5 +380,20 @@ mod tests {
         assert!(filled("listener.name.external.ssl.key.password", "${vault:a:b}", secure).is_ok());
         let allowed = "config.providers.dir.param.allowed.paths=DIR/secrets";
         assert!(filled("log.dirs", "${dir:DIR/secrets:tls.key}", allowed).is_ok());
+    }
+
+    #[test]
+    fn client_file_gets_values_from_secrets() {
+        let mut given: UnresolvedKeys = [
+            ("config.providers", "secrets"),
+            ("config.providers.secrets.class", "io.strimzi.kafka.KubernetesSecretConfigProvider"),
+            ("security.protocol", "SSL"),
+            ("ssl.truststore.certificates", "${secrets:kafka/ca:ca.crt}"),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into();
+        let secret = |_: &ObjectReference| Ok([("ca.crt".to_owned(), "PEM".to_owned())].into());
+        assert_eq!(resolve(&mut given, &BTreeMap::new(), &secret), Ok(()));
+        assert_eq!(given["ssl.truststore.certificates"], "PEM");
     }
 }

@@ -150,7 +150,7 @@ fn implausible_directory(directory: &str) -> Option<String> {
 }
 
 /// The original text, if its UTF-8 was read as ISO-8859-1.
-fn saved_as_utf_8(text: &str) -> Option<String> {
+pub(super) fn saved_as_utf_8(text: &str) -> Option<String> {
     let bytes: Option<Vec<u8>> = text.chars().map(|letter| u8::try_from(letter).ok()).collect();
     bytes.filter(|bytes| !bytes.is_ascii()).and_then(|bytes| String::from_utf8(bytes).ok())
 }

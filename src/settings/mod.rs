@@ -19,6 +19,7 @@ mod validate_log_filter;
 pub mod suggestions;
 mod startup_notes;
 pub mod java_regex;
+mod principal_builder;
 pub mod properties;
 pub mod config_providers;
 pub mod sasl;

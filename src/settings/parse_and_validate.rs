@@ -9,7 +9,7 @@ use super::listeners::HttpListener;
 use super::listeners::join;
 use super::suggestions::KafkaKeys;
 use super::supported_keys::is_ours;
-use super::{Settings, https, listener_security, supported_keys};
+use super::{Settings, formation_checks, https, listener_security, supported_keys};
 use crate::ids::Endpoint;
 
 /// With fewer heartbeats in a fetch timeout, a leader could lose its quorum by chance.
@@ -25,7 +25,13 @@ impl Settings {
     }
 
     /// Parses each key, and derives further values.
-    pub(super) fn typed(given: BTreeMap<String, String>) -> anyhow::Result<Self> {
+    pub(super) fn typed(mut given: BTreeMap<String, String>) -> anyhow::Result<Self> {
+        // Java never reads YAKt's own keys, so their values can be UTF-8.
+        for (_, value) in given.iter_mut().filter(|(key, _)| is_ours(key)) {
+            if let Some(decoded) = formation_checks::saved_as_utf_8(value) {
+                *value = decoded;
+            }
+        }
         let mut settings = Self { given, ..Self::default() };
         let given = settings.given.clone();
         if let Some(unknown) =

@@ -24,8 +24,6 @@ const USER: &str = "user_";
 const SECONDARY: &str = "secondary_password";
 /// Kafka's default.
 const KERBEROS: &str = "GSSAPI";
-const PRINCIPAL_BUILDER: &str =
-    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 /// How clients authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -149,8 +147,10 @@ impl SaslKeys {
     /// Reads the keys of a SASL listener. `dials`: this node connects to other controllers through it. The
     /// error names the key and contains no password.
     pub fn read(scoped: &PerListenerKeys<'_>, dials: bool) -> Result<Self, String> {
-        check_principal_builder(scoped)?;
         let enabled = enabled(scoped)?;
+        let is_oauth_or_plain =
+            |it: &Mechanism| matches!(it, Mechanism::OauthBearer | Mechanism::Plain);
+        super::principal_builder::check(scoped, enabled.iter().any(is_oauth_or_plain))?;
         let enabled =
             enabled.into_iter().map(|mechanism| EnabledMechanism::read(scoped, mechanism));
         let enabled: Vec<EnabledMechanism> = enabled.collect::<Result<_, _>>()?;
@@ -392,17 +392,6 @@ fn no_class(scoped: &PerListenerKeys<'_>, mechanism: Mechanism, key: &str) -> Re
             let key = scoped.name_of(mechanism.name(), key);
             Err(format!("{key}={class}: it must be empty, since YAKt cannot run Java classes"))
         }
-    }
-}
-
-fn check_principal_builder(scoped: &PerListenerKeys<'_>) -> Result<(), String> {
-    let key = "principal.builder.class";
-    match scoped.get(key) {
-        None | Some("" | PRINCIPAL_BUILDER) => Ok(()),
-        Some(class) => Err(format!(
-            "{}={class}: it must be {PRINCIPAL_BUILDER} or empty, since YAKt cannot run Java classes",
-            scoped.found_as(key)
-        )),
     }
 }
 

@@ -37,7 +37,7 @@ pub static SECURITY_KEYS: &[SecurityKey] = &[
     key("ssl.allow.dn.changes", "false", "whether a renewed certificate may have another subject"),
     key("ssl.allow.san.changes", "false", "whether a renewed certificate may lack host names of the old one"),
     key("ssl.engine.factory.class", "", "must be empty: YAKt cannot run Java classes"),
-    key("principal.builder.class", "", "must be empty or Kafka's default: YAKt cannot run Java classes"),
+    key("principal.builder.class", "", "must be empty or Kafka's default; with certificates or SCRAM also Strimzi's OAuthKafkaPrincipalBuilder"),
 
     key("sasl.enabled.mechanisms", "GSSAPI", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; must be set, since GSSAPI is not supported"),
     key("sasl.mechanism.controller.protocol", "GSSAPI", "mechanism by which this node logs in to other controllers; must be set"),

@@ -29,6 +29,7 @@ impl Settings {
             ));
         }
         self.notes.extend(self.notes_on_authorization());
+        self.notes.extend(self.note_on_encoding());
         let capitals: Vec<String> = self.notes_on_capitals().collect();
         self.notes.extend(capitals);
         let unused = self.given.keys().map(String::as_str).filter(|key| kafkas.contains(key));
@@ -50,6 +51,21 @@ impl Settings {
         let news = of_https.filter(|note| !self.notes.contains(note)).cloned();
         self.notes.extend(news.collect::<Vec<_>>());
         self.notes.extend(formation_checks::unknown_keys(&self.given, kafkas));
+    }
+
+    /// Names the keys whose values look like UTF-8. The values may be secret.
+    fn note_on_encoding(&self) -> Option<String> {
+        let garbled = self
+            .given
+            .iter()
+            .filter(|(_, value)| formation_checks::saved_as_utf_8(value).is_some());
+        let keys: Vec<&str> = garbled.map(|(key, _)| key.as_str()).collect();
+        (!keys.is_empty()).then(|| {
+            format!(
+                "saved as UTF-8, but read as ISO-8859-1, as by Kafka: {}. Write a character such as ü as \\u00fc",
+                keys.join(", ")
+            )
+        })
     }
 
     /// Why this node refuses all brokers, if `super.users` contains none. An ACL could allow them, but ACLs

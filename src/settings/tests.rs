@@ -266,6 +266,25 @@ fn a_policy_that_would_not_be_asked_stops_the_start() {
 }
 
 #[test]
+fn quota_callback_stops_the_start_unless_it_is_strimzis() {
+    let error =
+        load("client.quota.callback.class=com.example.Mine", &[], &[]).expect_err("refused");
+    assert!(error.to_string().contains("com.example.Mine: it must be empty"), "{error}");
+    load("client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback", &[], &[])
+        .expect("valid");
+}
+
+#[test]
+fn utf_8_is_decoded_in_own_keys_and_reported_in_kafkas() {
+    let settings =
+        load("yakt.cluster.name=Zürich\nsuper.users=User:jörg", &[], &[]).expect("valid");
+    assert_eq!(settings.given["yakt.cluster.name"], "Zürich");
+    assert_eq!(settings.given["super.users"], "User:jÃ¶rg");
+    let note = "saved as UTF-8, but read as ISO-8859-1, as by Kafka: super.users. ";
+    assert!(settings.notes.iter().any(|it| it.starts_with(note)), "{:?}", settings.notes);
+}
+
+#[test]
 fn what_was_given_is_not_shown() {
     let settings = load("delegation.token.secret.key=hush\nssl.key.password=hush", &[], &[]);
     let settings = settings.expect("valid");

@@ -9,9 +9,6 @@ use crate::ids::Secret;
 use crate::text_normalization::list;
 use principal_mapping::PrincipalMappingRules;
 
-/// Java's default principal builder, whose rules [`PrincipalMappingRules`] implements.
-const PRINCIPAL_BUILDER: &str =
-    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 /// Supported store types. The first bytes of a file show its type: files that keytool calls JKS are mostly
 /// PKCS12.
 const STORE_TYPES: [&str; 3] = ["JKS", "PKCS12", "PEM"];
@@ -156,15 +153,7 @@ impl TlsKeyReader<'_> {
             let why = "it must be empty, since YAKt cannot run Java classes";
             return Err(self.invalid_value("ssl.engine.factory.class", why));
         }
-        match self.get("principal.builder.class") {
-            None | Some(PRINCIPAL_BUILDER) => Ok(()),
-            Some(_) => {
-                let why = format!(
-                    "it must be empty or {PRINCIPAL_BUILDER}, since YAKt cannot run Java classes"
-                );
-                Err(self.invalid_value("principal.builder.class", &why))
-            }
-        }
+        super::principal_builder::check(self.0, false)
     }
 
     fn notes(&self, is_sasl: bool) -> Vec<String> {

@@ -147,3 +147,19 @@ pub(super) fn put(
     format.put_body(outcome, &mut response)?;
     EnvelopeResponse::default().with_response_data(Some(response.freeze())).encode(out, 0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_of_strimzis_principal_builder_is_skipped() {
+        let sent = DefaultPrincipalData::default()
+            .with_type("User".into())
+            .with_name("alice".into())
+            .with_unknown_tagged_field(575, vec![b'x'; 20_000].into());
+        let mut bytes = BytesMut::from(&[0, 0][..]);
+        sent.encode(&mut bytes, 0).unwrap();
+        assert_eq!(principal(Some(bytes.freeze())).unwrap().name.as_str(), "alice");
+    }
+}

@@ -125,7 +125,10 @@ fn what_cannot_work_is_named_with_what_would() {
             &[enabled, entry, "@plain.sasl.server.callback.handler.class=io.strimzi.X"],
             "controller.plain.sasl.server.callback.handler.class=io.strimzi.X: it must be empty",
         ),
-        (&[enabled, entry, "principal.builder.class=a.B"], "principal.builder.class=a.B: it must"),
+        (
+            &[enabled, entry, "principal.builder.class=a.B"],
+            "principal.builder.class=a.B: it must be empty",
+        ),
         (&[enabled, entry], "sasl.mechanism.controller.protocol is not set: GSSAPI (Kerberos)"),
         (
             &[enabled, entry, "sasl.mechanism.controller.protocol=Plain"],
