@@ -111,6 +111,23 @@ def main() -> None:
         assert ports.get("http") == port, (listeners, ports)
         assert {port["name"] for port in few["Service"]["spec"]["ports"]} == set(ports), few["Service"]
 
+    # With HTTP for the pod alone, the listener for health checks serves the probes and Prometheus.
+    text, error = helm.render(
+        CLUSTER | {r"config.yakt\.http\.listeners": "http://127.0.0.1:5012", r"config.yakt\.http\.metrics\.listeners": "http://:5013"}
+    )
+    assert not error, error
+    pod = manifests(text)["StatefulSet"]["spec"]["template"]
+    container = pod["spec"]["containers"][0]
+    assert container["readinessProbe"]["httpGet"]["port"] == "http", container
+    assert {"name": "http", "containerPort": 5013}.items() <= container["ports"][-1].items(), container
+    assert pod["metadata"]["annotations"]["prometheus.io/port"] == "5013", pod
+
+    # A value of several lines becomes one line of the properties file; a backslash at its end continues a line.
+    text, error = helm.render(CLUSTER | {r"config.ssl\.truststore\.certificates": "BEGIN\nabc\nEND\n", r"config.a\.b": "x \\\\\ny"})
+    assert not error, error
+    properties = "".join(manifests(text)["ConfigMap"]["data"].values())
+    assert "ssl.truststore.certificates=BEGIN\\nabc\\nEND\n" in properties and "a.b=x y\n" in properties, properties
+
     refused = {
         "clusterId must be set": {},
         "replicas": CLUSTER | {"replicas": 2},

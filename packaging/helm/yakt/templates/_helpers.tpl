@@ -26,10 +26,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- range $number := until (int .Values.replicas) }}{{ if $number }},{{ end }}{{ include "yakt.host" (dict "root" $ "number" $number) }}:9093{{ end }}
 {{- end }}
 
-{{/* The port and the scheme of the first HTTP listener that is not for the pod alone, as JSON; nothing: there is none. */}}
+{{/* The port and the scheme of the first HTTP listener that is not for the pod alone, else of such a listener for metrics and health checks, as JSON; nothing: there is none. */}}
 {{- define "yakt.http" -}}
 {{- $listeners := "http://:5012" -}}
 {{- if hasKey .Values.config "yakt.http.listeners" }}{{ $listeners = toString (index .Values.config "yakt.http.listeners") }}{{ end -}}
+{{- $listeners = printf "%s,%s" $listeners (index .Values.config "yakt.http.metrics.listeners" | default "") -}}
 {{- $found := dict -}}
 {{- range splitList "," $listeners -}}
 {{- $listener := trim . | trimSuffix "/" -}}

@@ -12,6 +12,6 @@ data:
     log.dirs=/var/lib/kafka/data/yakt
     yakt.http.listeners=http://:5012
     {{- range $key, $value := .Values.config }}
-    {{- /* Helm has large numbers as 1e+09. */}}
-    {{ $key }}={{ if kindIs "float64" $value }}{{ $value | toJson }}{{ else }}{{ $value }}{{ end }}
+    {{- /* Helm has large numbers as 1e+09. A value of several lines, such as a certificate, becomes one line. */}}
+    {{ $key }}={{ if kindIs "float64" $value }}{{ $value | toJson }}{{ else }}{{ $value | toString | replace "\r" "" | trimSuffix "\n" | replace "\\\n" "" | replace "\n" "\\n" }}{{ end }}
     {{- end }}
