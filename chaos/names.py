@@ -18,6 +18,7 @@ import urllib.request
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"))
 
 import frames
+from mounts import mount_file
 
 YAKT = os.environ["YAKT"]
 PATIENCE_SECONDS = 60
@@ -37,7 +38,7 @@ class Names:
         self.prefix = "ctl"
         self.hosts = os.path.join(folder, "hosts")
         self.write_hosts({})
-        subprocess.run(["mount", "--bind", self.hosts, "/etc/hosts"], check=True)
+        mount_file(self.hosts, "/etc/hosts")
         self.cluster_id = subprocess.run([YAKT, "random-uuid"], check=True, capture_output=True, text=True).stdout.strip()
 
     def write_hosts(self, names):

@@ -22,6 +22,9 @@ import image
 import make
 from machine import PATIENCE_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
 
+sys.path.append(str(Path(__file__).resolve().parent.parent / "chaos"))
+from mounts import mount_file
+
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 INSIDE = "YAKT_PACKAGE_TEST"
@@ -329,7 +332,7 @@ def names_that_come_late(folder, program):
     """Three controllers as pods: their names do not resolve at first, and later change. No operator acts."""
     hosts = folder / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
-    mount("--bind", hosts, "/etc/hosts")
+    mount_file(hosts, "/etc/hosts")
     voters = ",".join(f"{id}@pod-{id}.test:9093" for id in [1, 2, 3])
     nodes = {}
 

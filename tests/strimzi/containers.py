@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import network
 from cluster import namespace
+from mounts import mount_file
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 RECIPE = os.path.join(ROOT, "packaging/strimzi")
@@ -48,7 +49,7 @@ def set_names(folder: str, names: dict[str, str]) -> None:
     write(path, "127.0.0.1 localhost\n" + "".join(f"{address} {name}\n" for name, address in names.items()))
     write(os.path.join(folder, "nsswitch.conf"), "passwd: files\ngroup: files\nhosts: files\n")
     for name in ("hosts", "nsswitch.conf"):
-        subprocess.run(["mount", "--bind", os.path.join(folder, name), f"/etc/{name}"], check=True)
+        mount_file(os.path.join(folder, name), f"/etc/{name}")
 
 
 @dataclass
