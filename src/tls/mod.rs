@@ -3,6 +3,7 @@
 
 pub mod x509;
 mod active_config;
+pub mod fuzzing;
 mod handshake_signature;
 pub mod jks;
 mod key_store;

@@ -78,6 +78,11 @@ fn certificates() {
 }
 
 #[test]
+fn certificate_chains() {
+    check("certificate_chains");
+}
+
+#[test]
 fn names() {
     check("names");
 }

@@ -27,6 +27,7 @@ pub(super) fn of(name: &str) -> Vec<Vec<u8>> {
         "rules" => vec![RULES.as_bytes().to_vec()],
         "http" => http(),
         "certificates" => certificates(),
+        "certificate_chains" => super::targets::certificate_chains::seeds(),
         "names" => NAMES.iter().map(|text| text.as_bytes().to_vec()).collect(),
         "logins" => LOGINS.iter().map(|bytes| bytes.to_vec()).collect(),
         "peer_logins" => PEER_LOGINS.iter().map(|bytes| bytes.to_vec()).collect(),

@@ -6,6 +6,8 @@
 //! libFuzzer.
 
 // Named in full because fuzz/ has this file as a module of its own.
+#[path = "targets/certificate_chains.rs"]
+pub(crate) mod certificate_chains;
 #[path = "targets/http.rs"]
 mod http;
 #[path = "targets/login.rs"]
@@ -60,6 +62,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("properties", properties, (1 << 20, 200)),
     target("http", http::request, (8 << 20, 200)),
     target("certificates", certificates, (1 << 20, 200)),
+    target("certificate_chains", certificate_chains::validate, (1 << 20, 200)),
     // A pattern may need that much when it is compiled.
     target("names", names, (64 << 20, 200)),
     target("rules", rules, (64 << 20, 200)),
