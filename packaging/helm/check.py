@@ -123,7 +123,7 @@ def main() -> None:
     assert pod["metadata"]["annotations"]["prometheus.io/port"] == "5013", pod
 
     # A value of several lines becomes one line of the properties file; a backslash at its end continues a line.
-    text, error = helm.render(CLUSTER | {r"config.ssl\.truststore\.certificates": "BEGIN\nabc\nEND\n", r"config.a\.b": "x \\\\\ny"})
+    text, error = helm.render(CLUSTER | {r"config.ssl\.truststore\.certificates": "BEGIN\nabc\nEND\n", r"config.a\.b": "x \\\ny"})
     assert not error, error
     properties = "".join(manifests(text)["ConfigMap"]["data"].values())
     assert "ssl.truststore.certificates=BEGIN\\nabc\\nEND\n" in properties and "a.b=x y\n" in properties, properties
