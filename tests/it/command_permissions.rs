@@ -98,7 +98,7 @@ fn audit_trail_names_the_user_of_a_command() {
     let directory = tempfile::tempdir().unwrap();
     let (node, address) = start(directory.path());
     for user in ["operator", "broker"] {
-        let command = format!("moves --throttle 100000{}", user.len());
+        let command = format!("rebalance --yes --throttle 100000{}", user.len());
         assert_eq!(missing_operation(directory.path(), &address, user, &command), None);
         let entries = node.json(&format!("/v1/audit?principal=User:{user}")).to_string();
         assert!(entries.contains("\"host\":\"127.0.0.1\""), "{entries}");

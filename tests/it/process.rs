@@ -59,6 +59,8 @@ impl Node {
             kafka = after("Kafka").unwrap_or(kafka);
             http = after("HTTP").unwrap_or(http);
             if line.contains("kafka-storage.sh format") {
+                // The first of several listeners.
+                let kafka = kafka.split([',', ' ']).next().unwrap().to_owned();
                 return Self { process, log, kafka, http };
             }
         }

@@ -5,6 +5,7 @@ import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.junit.jupiter.api.extension.*;
 import org.junit.platform.engine.*;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
@@ -105,6 +106,10 @@ public final class Main implements TestExecutionListener {
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
+        // A broker that is interrupted during its start would end the JVM, and with it all later tests.
+        Exit.Procedure refuse = (status, message) -> { throw new IllegalStateException("Kafka exits with status " + status + ": " + message); };
+        Exit.setExitProcedure(refuse);
+        Exit.setHaltProcedure(refuse);
         controllers.set(0);
         notes.clear();
         begin = System.nanoTime();
