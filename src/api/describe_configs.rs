@@ -271,7 +271,7 @@ fn cluster_default(set: &Overrides<'_>) -> Vec<DescribedConfig> {
 /// The part of a broker's dynamic configuration, or of the default `for_all` brokers, that brokers apply.
 /// They ignore keys that need a restart, invalid values, TLS keys without a listener prefix and, in the
 /// default for all brokers, keys that are set per broker (`DynamicBrokerConfig.fromPersistentProps`, 4.3.1).
-fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
+pub(crate) fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
     let is_effective = |name: &str, text: &str| {
         if broker_key(name).is_some_and(|key| parse(key, text).is_err()) {
             return false;

@@ -14,7 +14,7 @@
 
 mod field_constructors;
 mod response_bodies;
-mod log_dirs_response;
+mod broker_responses;
 mod request_bodies;
 #[cfg(test)]
 mod schema_test;
@@ -23,7 +23,7 @@ pub(super) mod tests;
 
 use request_bodies::SHAPES;
 
-pub use log_dirs_response::LOG_DIRS_RESPONSE;
+pub use broker_responses::{CONFIGS_RESPONSE, LOG_DIRS_RESPONSE};
 pub use response_bodies::ANSWERS;
 
 use crate::ids::varint::{self, VarintError};

@@ -198,7 +198,7 @@ mod tests {
               warning   6 partitions are under-replicated
                         Replicas are out of sync. Start the brokers that have them, or wait until they have caught up.
               warning   1 broker is down (fenced): 102
-                        Start the broker. If it is lost permanently, reassign its replicas and unregister it.
+                        Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.
               warning   2 controllers are behind the leader: 2, 3
                         Wait until the controller has caught up. If it does not, check its disk and its log."#]]
         .assert_eq(&format_status(&status));

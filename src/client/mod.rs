@@ -1,5 +1,6 @@
 //! Clients of running controllers: Kafka's protocol and HTTP.
 
+pub(crate) mod broker_client;
 pub mod single_controller_connection;
 pub mod http_client;
 mod configure_http_client;

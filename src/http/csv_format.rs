@@ -161,7 +161,10 @@ impl CsvFormat {
             let whole = std::slice::from_ref(row);
             let inner = self.inner.and_then(|inner| row[inner].as_array());
             for element in inner.map_or(whole, Vec::as_slice) {
-                let of = |name: &&str| element.get(name).or_else(|| row.get(name));
+                // A cell has no room for a mark, so it says `broker default` in place of an assumed value.
+                let of = |name: &&str| {
+                    [&row["assumed"], element, row].into_iter().find_map(|it| it.get(name))
+                };
                 writer.write_record(self.columns.iter().map(|name| cell(name, of(name))))?;
             }
         }

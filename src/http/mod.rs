@@ -12,6 +12,7 @@ mod auth;
 mod v1;
 mod history;
 mod legacy;
+mod broker_configs;
 mod console;
 mod console_script;
 mod context;
@@ -187,7 +188,7 @@ fn routes() -> Vec<Route> {
             .answers::<v1::describe_brokers_acls_users::BrokersJson>()
             .or_csv(csv_format::BROKERS),
         Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::broker_configs))
-            .describe("The configuration that applies to a broker, as far as controllers know it; default: the dynamic defaults of all brokers.")
+            .describe("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
             .takes(history::state_at::AT)
             .answers::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::partitions))
@@ -233,6 +234,10 @@ fn routes() -> Vec<Route> {
             .or_csv(csv_format::QUOTAS),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
             .describe("The state of decommissions and rebalances: brokers, partitions, progress, and why anything waits.")
+            .answers::<MovesReport>(),
+        Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::plan))
+            .describe("The plan of a decommission or a rebalance, as its dry run gives it.")
+            .takes(v1::move_plan::PARAMETERS)
             .answers::<MovesReport>(),
         Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
             .describe("Pauses or resumes the moves, or changes their throttle.")
@@ -367,6 +372,7 @@ fn with_routes(
         })
         .layer(middleware::from_fn_with_state(context.clone(), every_request))
         .layer(Extension(document))
+        .layer(Extension(broker_configs::BrokerFileCache::new(&context.settings)))
         .layer(Extension(history::watch_stream::SharedLogReader::default()))
         .layer(Extension(history::state_at::PastStates::default()))
         .layer(Extension(history::work_queue::ListQueue::default()))

@@ -216,7 +216,7 @@ const KINDS: &[ProblemKind] = {
             Warning,
             "broker",
             "{n} down (fenced)",
-            "Start the broker. If it is lost permanently, reassign its replicas and unregister it.",
+            "Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.",
         ),
         kind(
             "offline_controllers",

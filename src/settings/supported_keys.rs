@@ -353,7 +353,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number("yakt.moves.broker.timeout.ms", 1_000..=LONG_MAX, |settings, value| settings.yakt_moves_broker_timeout_ms = value,
         "how long moves wait for a broker that is down, before they are planned without it; how long the id of a decommissioned broker stays reserved"),
     SupportedKey::flag("yakt.moves.sizes", |settings, value| settings.yakt_moves_sizes = value,
-        "ask brokers for the sizes of replicas and for free space during moves; false: balance by count"),
+        "ask brokers for the sizes of replicas and for free space during moves, and for their configuration files; false: connect to no broker, and balance by count"),
     SupportedKey::text("yakt.moves.client.config", |settings, value| {
         settings.yakt_moves_client_config = (!value.is_empty()).then(|| PathBuf::from(value));
         Ok(())

@@ -124,7 +124,20 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("controller", &["feed", "api", "rules", "image", "records"]),
     ("quorum", &["controller", "feed", "security", "image", "records"]),
     ("wire", &["controller", "feed", "api", "security", "sasl", "rules", "image", "records"]),
-    ("http", &["controller", "feed", "describe", "api", "security", "rules", "image", "records"]),
+    (
+        "http",
+        &[
+            "controller",
+            "client",
+            "feed",
+            "describe",
+            "api",
+            "security",
+            "rules",
+            "image",
+            "records",
+        ],
+    ),
 ];
 
 /// These modules connect the others, so they may import everything.

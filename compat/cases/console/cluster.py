@@ -34,6 +34,7 @@ compat = Path(os.environ["COMPAT"])
 sys.path.insert(0, str(compat))
 import frames
 import ports
+from broker import listen
 
 PATIENCE_S = 60
 CONTROLLERS = (3001, 3002, 3003)
@@ -45,11 +46,13 @@ SCREENS = {
     "overview": "",
     "topics": "topics",
     "topic": "topics/orders",
+    "topic-settings": "topics/orders?tab=settings",
     "deleted": "topics/gone",
     "partitions": "partitions",
     "brokers": "brokers",
     "broker": "brokers/101",
     "moves": "moves",
+    "plan": "moves/plan?decommission=103",
     "controllers": "controllers",
     "acls": "access",
     "users": "access?view=users",
@@ -64,7 +67,8 @@ SCREENS = {
 class Cluster:
     """A running cluster in a folder."""
 
-    def __init__(self, folder: Path, controllers: tuple[int, ...] = CONTROLLERS) -> None:
+    def __init__(self, folder: Path, controllers: tuple[int, ...] = CONTROLLERS, name: str = "staging") -> None:
+        self.name = name
         self.folder = folder
         self.kafka = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
         self.http = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
@@ -99,7 +103,7 @@ class Cluster:
                 f"listeners=CONTROLLER://{self.kafka[node]}",
                 f"log.dirs={self.folder}/{node}",
                 f"yakt.http.listeners=http://{self.http[node]}",
-                "yakt.cluster.name=staging",
+                f"yakt.cluster.name={self.name}",
                 "broker.session.timeout.ms=3000",
                 "auto.leader.rebalance.enable=false",
                 "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -157,9 +161,11 @@ class Cluster:
         fields = {"brokerId": self.incarnations[broker], "brokerStatus": status}
         self.post("/register_broker_change", "RegistrationChangeBrokerRecord", **fields)
 
-    def start_live_broker(self, broker: int) -> None:
-        """A process that sends heartbeats."""
+    def start_live_broker(self, broker: int, file: dict[str, str] | None = None) -> None:
+        """A process that sends heartbeats. With `file`, the broker reports these settings."""
         address = self.kafka[CONTROLLERS[0]]
+        if file is not None:
+            address = listen(address, file)
         leader = self.kafka[self.get("/v1/cluster")["controller"]]
         command = [sys.executable, str(compat / "frames.py"), "broker", "--controller", leader]
         log = (self.folder / f"broker-{broker}.log").open("ab")

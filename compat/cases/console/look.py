@@ -21,19 +21,19 @@ EVIL = "<img src=x onerror=alert(1)>"
 QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
     ("who deleted this topic", ["Topics", ("Name", "gone"), "gone"], r"Deleted .* by User:ANONYMOUS, cleanup\.py", "/v1/audit?action=topic.delete&topic=gone", "cleanup.py"),
     ("what did the setting change from", ["Changes", "Settings"], r"orders: retention\.ms 1 day → 1 hour", "/v1/audit?topic=orders&action=config&before=true", '"before":{"retention.ms":"86400000"}'),
-    ("who created the topic", ["Topics", "orders"], r"created orders[^\n]*\s+User:ANONYMOUS\s+terraform", "/v1/audit?topic=orders&order=asc&limit=1", "terraform"),
+    ("who created the topic", ["Topics", "orders", "History"], r"created orders[^\n]*\s+User:ANONYMOUS\s+terraform", "/v1/audit?topic=orders&order=asc&limit=1", "terraform"),
     ("which partitions does a broker host", ["Brokers", "103"], r"one-rack.*payments\.events", "/v1/partitions?broker=103", '"total":4'),
     ("are leaders spread evenly", ["Brokers"], r"−\d+%", "/v1/brokers", '"leader_count":0'),
     ("what is being reassigned", ["Partitions", "Reassigning"], r"orders.*103 \(being added", "/v1/partitions?state=reassigning", '"adding":[103]'),
-    ("who may read the topic", ["Topics", "payments.events"], r"Deny.*User:media.*all users.*topics with prefix payments\.", "/v1/acls?topic=payments.events", '"PREFIXED"'),
+    ("who may read the topic", ["Topics", "payments.events", "ACLs"], r"Deny.*User:media.*all users.*topics with prefix payments\.", "/v1/acls?topic=payments.events", '"PREFIXED"'),
     ("what may this user do", ["Access", ("What may this user do?", "media")], r"Deny.*all topics.*prefix payments\.", "/v1/acls?principal=User:media", '"DENY"'),
     ("which quotas are set", ["Access", "Quotas"], r"user alice.*producer_byte_rate = 1 MiB/s", "/v1/quotas", "1048576"),
     ("which users have passwords", ["Access", "Users"], r"alice.*SCRAM-SHA-256", "/v1/users", "alice"),
-    ("which settings are overridden", ["Topics", "orders"], r"retention\.ms.*1 hour.*7 days.*this topic", "/v1/topics/orders/configs", '"default":"604800000"'),
+    ("which settings are overridden", ["Topics", "orders", "Settings"], r"retention\.ms.*1 hour.*7 days.*this topic", "/v1/topics/orders/configs", '"default":"604800000"'),
     ("which topics have own settings", ["Topics", ("With override", "retention.ms")], r"orders.*1 topic", "/v1/topics?config=retention.ms", '"total":1'),
     ("replicas and partitions of all topics", ["Topics", "Partitions ", "Partitions "], r"orders\s+1 reassigning\s+3\s+2.*payments\.events protected\s+healthy\s+2\s+2", "/v1/topics?sort=partitions&order=desc", '"replication_factor":2'),
     ("are replicas in several racks", ["Partitions", "All replicas in one rack"], r"one-rack", "/v1/partitions?state=one_rack", "one-rack"),
-    ("which topics have no spare replica", ["Topics", "At min ISR"], r"payments\.events", "/v1/topics?state=at_min_isr", "payments.events"),
+    ("which topics have no spare replica", ["Topics", "No spare replica"], r"payments\.events.*single.*2 topics", "/v1/topics?state=no_spare_replica", "payments.events"),
     ("which topics violate a rule", ["Policy"], r"old\s+enforce.*replication\.factor=2\.\..*replication\.factor of single is 1.*payments\.events\s+by rule pay", "/v1/policy", '"violation_count":1'),
     ("is this topic protected", ["Topics", "payments.events"], r"Protected by rule pay", "/v1/topics?q=payments", '"protected":true'),
     ("the audit as a file", ["Changes"], r"Download as CSV", "/v1/audit?format=csv", "time,offset,principal"),
@@ -41,6 +41,7 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
 ]
 #: The same while broker 102 is down.
 QUESTIONS_WHILE_DOWN: list[tuple[str, list[Step], str, str, str]] = [
+    ("which topics have no spare replica", ["Topics", "No spare replica"], r"evil.*payments\.events.*single.*3 topics", "/v1/topics?state=no_spare_replica", '"total":3'),
     ("which partitions are offline", ["Partitions", "Offline"], r"single.*offline", "/v1/partitions?state=offline", "single"),
     ("which replica is out of sync", ["Topics", "orders"], r"102 \(out of sync\)", "/v1/partitions?topic=orders", '"isr":[101]'),
     ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d.*south\s+0\s+–\s+5\s+–\s+5", "/v1/brokers?q=fenced", '"changed_at"'),
@@ -159,12 +160,51 @@ def one_change_has_before_and_after(look: Look) -> None:
 
 
 def all_settings_can_be_searched(look: Look) -> None:
-    look.go("topics/orders")
+    look.go("topics/orders?tab=settings")
     look.page.get_by_role("button", name=re.compile(r"Show all \d+ settings")).click()
     look.page.get_by_label("Name of the setting").fill("segment.by")
     expect(look.page.get_by_role("table", name="Settings").get_by_role("cell")).to_have_text(
-        ["segment.bytes", "1 GiB", "1 GiB", "default"]
+        ["segment.bytes", "broker default", "1 GiB", "–"]
     )
+
+
+def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
+    look.go("topics?q=single")
+    look.sees(r"single\s+healthy\s+1\s+1\s+\S+( default)?\s+broker default\s+broker default")
+    look.page.get_by_text("The configuration file of 3 brokers is unknown").click()
+    look.sees("Broker 101, 102, 103: it was registered over HTTP")
+    assert "broker default,broker default" in look.cluster.ask("/v1/topics?q=single&format=csv")
+    look.go("topics/single")
+    look.sees(r"Retention\s+broker default")
+    look.go("changes?topic=%3Dorders&action=config")
+    look.sees(r"retention\.ms broker default → 1 day")
+    with TemporaryDirectory() as folder, Cluster(Path(folder), CONTROLLERS[:1]) as cluster:
+        other = Look(look.browser, cluster)
+        other.sees(r"No brokers.*Controllers\s+1\s+node 3001 is active")
+        expect(other.page.get_by_role("status")).not_to_contain_text("Healthy")
+        cluster.start_live_broker(1, {"log.retention.hours": "72"})
+        cluster.create(["orders"], [[1]])
+        other.go("topics")
+        other.sees(r"3 days\s+delete")
+        other.go("brokers/1?tab=settings")
+        other.sees(r"log\.retention\.hours\s+72\s+168\s+broker's file")
+        cluster.start_live_broker(2, {"log.retention.hours": "24"})
+        other.go("topics/orders?tab=settings")
+        other.sees(r"Retention\s+differs by broker.*3 days on broker 1\s+1 day on broker 2")
+        other.go("brokers/1")
+        other.page.get_by_role("link", name="Show the plan for removing it").click()
+        other.sees(r"1 partition to move.*orders\s+0\s+1 → 2.*yakt decommission 1 HOST:PORT --yes")
+        assert cluster.get("/v1/moves")["state"] == "idle"
+        look.wrong.extend(other.wrong)
+        other.page.context.close()
+
+
+def the_time_bar_is_one_line_that_begins_with_the_first_change(look: Look) -> None:
+    look.go("")
+    first = look.cluster.get("/v1/audit?order=asc&limit=1&chatter=true")["entries"][0]["time"]
+    expect(look.page.get_by_role("slider")).to_have_attribute("min", str(first))
+    height = look.page.get_by_role("region", name="Time").evaluate("it => it.offsetHeight")
+    assert height < 60, height
 
 
 def strangers_words_are_text(look: Look) -> None:
@@ -181,7 +221,7 @@ def a_broker_that_dies_is_one_event(look: Look) -> None:
     look.cluster.create(["alone-on-104"], [[104]])
     look.cluster.create([f"on-104-{topic}" for topic in range(24)], [[104, 101]])
     look.cluster.kill(104)
-    look.sees(r"1 partition is offline.*1 broker is down \(fenced\)")
+    look.sees(r"1 broker is down \(fenced\).*yakt decommission.*1 partition is offline")
     look.sees(r"broker 104 is down \(fenced\): 24 topics changed leader, 1 partition offline")
     look.page.get_by_role("link", name="1 broker is down (fenced)").click()
     look.sees(r"104.*down \(fenced\) since")
@@ -202,7 +242,7 @@ def a_broker_that_comes_back_leaves_no_false_problem(look: Look) -> None:
     assert shown and all(re.match(r"1 broker is down \(fenced\)\s*104", text) for text in shown), shown
     # A single replica never reports the end of its recovery.
     look.go("topics/alone-on-104")
-    look.sees(r"^alone-on-104\s+healthy.*unclean leader election")
+    look.sees(r"alone-on-104\s+healthy.*unclean leader election")
     look.cluster.delete("alone-on-104")
 
 
@@ -214,9 +254,9 @@ def questions_while_a_broker_is_down(look: Look) -> None:
     # Every screen names the problems, and no screen hides an offline partition or a reassignment behind another state.
     expect(look.page.get_by_role("status")).to_contain_text(re.compile(r"\d problems"))
     look.go("partitions")
-    look.sees(r"Offline 1\s")
+    look.sees(r"Offline 1\s+Under min ISR 0\s")
     look.go("topics/orders")
-    look.sees(r"3 under-replicated · 1 reassigning")
+    look.sees(r"3 under-replicated\s+· 1 reassigning")
     look.go("difference", f"?mark={before}")
     expect(look.main().get_by_role("listitem").first).to_contain_text("single-0 offline: no leader")
     # Partition numbers are in order, and the bad ones are marked.
@@ -233,6 +273,10 @@ def a_decommission_shows_its_moves(look: Look) -> None:
     look.cluster.kill(104)
     look.cluster.wait(lambda: look.cluster.get("/v1/brokers?q=fenced")["brokers"] != [])
     look.cluster.start_live_broker(104)
+    look.page.get_by_role("link", name="Show the plan for removing a broker").click()
+    look.page.get_by_role("combobox", name="Broker").select_option("103")
+    look.sees(r"nothing was changed.*3 replicas of broker 103 cannot move")
+    look.go("moves")
     look.cluster.decommission(103)
     try:
         look.sees(r"planned moves left.*Planned moves.*payments\.events\s+0\s+101, 103 → 101, 104")
@@ -300,6 +344,8 @@ LOOKS: list[Callable[[Look], None]] = [
     time_travel,
     one_change_has_before_and_after,
     all_settings_can_be_searched,
+    values_of_brokers_are_reported_or_called_their_default,
+    the_time_bar_is_one_line_that_begins_with_the_first_change,
     strangers_words_are_text,
     usability.the_policy_allows_only_files_of_the_node,
     usability.nothing_is_cut_off_on_a_phone,

@@ -12,6 +12,8 @@ from confluent_kafka.admin import ResourceType
 from playwright.sync_api import Page
 
 FOLDER = compat.parent / "target" / "console"
+#: The picture that `docs` has a copy of.
+MANUAL_PICTURE = "console-overview.png"
 #: Longer screens are cut off.
 HEIGHT_MAX = 1600
 
@@ -85,7 +87,34 @@ def photograph_moves(camera: Camera, cluster: Cluster) -> None:
     camera.take("blocked", {"moves": "#/moves"})
     cluster.start_live_broker(105)
     cluster.wait(lambda: cluster.get("/v1/moves")["partitions_moving"] > 0)
-    camera.take("moving", {"moves": "#/moves"})
+    camera.take("moving", {"moves": "#/moves", "plan": "#/moves/plan?decommission=104"})
+
+
+def photograph_for_the_manual(camera: Camera, cluster: Cluster) -> None:
+    """A day's work in a cluster of six brokers, one of which has just failed."""
+    for broker in range(1, 7):
+        cluster.register(broker, f"eu-central-1{'abc'[broker % 3]}")
+    teams = ("orders", "payments", "inventory", "shipping", "search", "billing", "clickstream")
+    kinds = ("events", "commands", "snapshots", "audit", "retries", "metrics")
+    for team in teams:
+        cluster.create_many([f"{team}.{kind}" for kind in kinds], 12, 3)
+        time.sleep(1)
+    for step in (
+        lambda: cluster.set_password("fraud-detection"),
+        lambda: cluster.allow("User:fraud-detection", "payments.", is_prefix=True),
+        lambda: cluster.configure(ResourceType.TOPIC, "clickstream.events", "retention.ms", "2592000000"),
+        lambda: cluster.create(["payments.refunds"], [[1, 2, 3], [4, 5, 6]] * 3),
+        lambda: cluster.delete("search.retries"),
+        lambda: cluster.configure(ResourceType.TOPIC, "clickstream.events", "retention.ms", "259200000", "kafka-configs"),
+        lambda: cluster.set_status(5, "FENCED"),
+    ):
+        step()
+        time.sleep(1)
+    camera.page.set_viewport_size(WIDE)
+    camera.page.emulate_media(color_scheme="light")
+    show(camera.page, cluster.root())
+    camera.page.get_by_role("slider").wait_for()
+    camera.page.screenshot(path=FOLDER / MANUAL_PICTURE, animations="disabled")
 
 
 def main() -> None:
@@ -95,8 +124,11 @@ def main() -> None:
     FOLDER.mkdir(parents=True, exist_ok=True)
     with chromium() as browser:
         page = browser.new_context(timezone_id="Europe/Berlin").new_page()
-        for series in (photograph, photograph_moves):
-            with TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
+        all_series = {photograph: "staging", photograph_moves: "staging"} if only != MANUAL_PICTURE else {}
+        if re.search(only, MANUAL_PICTURE):
+            all_series[photograph_for_the_manual] = "production"
+        for series, name in all_series.items():
+            with TemporaryDirectory() as folder, Cluster(Path(folder), name=name) as cluster:
                 series(Camera(page, cluster, only), cluster)
     print(f"{len(list(FOLDER.glob('*.png')))} pictures are in {FOLDER}")
 

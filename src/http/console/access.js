@@ -2,17 +2,11 @@
 
 import { filter } from "./address.js";
 import { setting } from "./format.js";
-import { Answer, Chips, Command, Field, PagedTable, SECTION_ROWS, State, sorted, TopicLink } from "./parts.js";
+import { Answer, Command, Field, PagedTable, SECTION_ROWS, State, sorted, Tabs, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** The principal of clients without authentication. */
 const ANONYMOUS = "User:ANONYMOUS";
-
-const VIEWS = /** @type {const} */ ([
-  ["", "ACLs"],
-  ["users", "Users"],
-  ["quotas", "Quotas"],
-]);
 
 /** @param {any} it */
 function resource(it) {
@@ -64,14 +58,14 @@ export function AclTable({ query, none, isSection = false }) {
       return html`
       ${!it.authorizer && html`<p class="note">These controllers have no authorizer (authorizer.class.name), so they allow every request.</p>`}
       ${it.authorizer && it.super_users.includes(ANONYMOUS) && html`<p class="band attention">${ANONYMOUS} is a super user on the controllers: they allow every request that comes without authentication.</p>`}
-      ${isSuper && query.principal !== ANONYMOUS && html`<p class="band">${query.principal} is a super user: it may do everything.</p>`}
+      ${isSuper && query.principal !== ANONYMOUS && html`<p class="band">${query.principal} is a super user on the controllers: they allow it everything.</p>`}
       ${
         it.acls.length === 0
-          ? html`<p class="none">${none}${it.authorizer && isWhole && (it.everyone_if_no_acl ? " allow.everyone.if.no.acl.found allows all users." : " Only super users have access.")}</p>`
+          ? html`<p class="none">${none}${it.authorizer && isWhole && (it.everyone_if_no_acl ? " On the controllers, allow.everyone.if.no.acl.found allows all users." : " The controllers allow only super users; brokers have their own allow.everyone.if.no.acl.found.")}</p>`
           : html`<${PagedTable} label="ACLs" columns=${ACL_COLUMNS} rows=${asked.size === 0 ? sorted(it.acls, ACL_COLUMNS, BY_PRINCIPAL) : it.acls} keyOf=${(/** @type {any} */ acl) => acl.id}
               what="ACL" csv=${`/v1/acls?${asked}`} ...${isSection ? { size: SECTION_ROWS, name: "acls" } : {}}><${More} list=${it} /><//>`
       }
-      ${it.super_users.length > 0 && html`<p class="note">Super users: ${it.super_users.join(", ")}</p>`}`;
+      ${it.super_users.length > 0 && html`<p class="note">Super users on the controllers: ${it.super_users.join(", ")}. Brokers have their own super.users.</p>`}`;
     }}<//>`;
 }
 
@@ -79,12 +73,9 @@ export function AclTable({ query, none, isSection = false }) {
 const More = ({ list }) => list.next !== null && html`<span class="note">There are more: narrow the filters.</span>`;
 
 export function Access() {
-  const { query } = useAddress();
-  const view = query.get("view") ?? "";
   return html`
     <h1>Access</h1>
-    <${Chips} name="view" label="View" choices=${VIEWS} />
-    ${view === "users" ? html`<${Users} />` : view === "quotas" ? html`<${Quotas} />` : html`<${Acls} />`}`;
+    <${Tabs} name="view" tabs=${[["", "ACLs", html`<${Acls} />`], ["users", "Users", html`<${Users} />`], ["quotas", "Quotas", html`<${Quotas} />`]]} />`;
 }
 
 function Acls() {

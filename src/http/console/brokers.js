@@ -4,7 +4,20 @@ import { address, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
 import { exactly, hostAndPort, many, number, roughly, when } from "./format.js";
 import { BrokerPartitions } from "./partitions.js";
-import { Answer, BrokerLink, Chips, Command, Csv, Field, State, sorted, Table, unbroken } from "./parts.js";
+import {
+  Answer,
+  BrokerLink,
+  Chips,
+  Command,
+  Csv,
+  Field,
+  Heading,
+  State,
+  sorted,
+  Table,
+  Tabs,
+  unbroken,
+} from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
 
@@ -110,7 +123,7 @@ export function Brokers() {
       }
       return html`
         <${Table} label="Brokers" columns=${columns} rows=${sorted(rows, columns, query)} keyOf=${(/** @type {any} */ row) => row.id} />
-        <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. <a href=${link("moves")}>A rebalance</a> reduces it.</span>`}
+        <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. <a href=${link("moves", "plan")}>A rebalance</a> reduces it.</span>`}
           <${Csv} path="/v1/brokers" at=${address.now.at} /></p>`;
     }}<//>
     <h2>Broker events</h2>
@@ -120,15 +133,23 @@ export function Brokers() {
 /** @param {{ id: string }} props */
 export function Broker({ id }) {
   const read = useRead("/v1/brokers");
+  const it = read.data?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
+  const history = html`<${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
+  const settings = html`
+    <${Settings} route=${`/v1/brokers/${id}/configs`} own="DYNAMIC_BROKER_CONFIG" />
+    <${Command} about="How to change a setting" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
+  --entity-type brokers --entity-name ${id} --add-config KEY=VALUE`} />`;
   return html`
-    <h1>Broker ${id}</h1>
-    <${Answer} read=${read}>${(/** @type {any} */ all) => {
-      const it = all.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
+    <${Heading} screen="Brokers" title=${`Broker ${id}`}>${
+      it !== undefined &&
+      html`<span><${BrokerState} broker=${it} /></span>
+      <span class="actions"><a href=${link("moves", "plan", { decommission: id })}>Show the plan for removing it</a></span>`
+    }<//>
+    <${Answer} read=${read}>${() => {
       if (it === undefined) {
-        return html`<p class="band" role="alert">Broker ${id} is not registered. <a href=${link("brokers")}>All brokers</a></p>`;
+        return html`<p class="band" role="alert">Broker ${id} is not registered.</p><h2>History</h2>${history}`;
       }
       return html`
-        <p class="sentence"><${BrokerState} broker=${it} /></p>
         <dl class="facts">
           <div><dt>Rack</dt><dd>${it.rack ?? "–"}</dd></div>
           <div><dt>Leaders</dt><dd>${number(it.leader_count)}</dd></div>
@@ -138,13 +159,6 @@ export function Broker({ id }) {
           <div><dt>Log directories</dt><dd>${it.log_dirs.length}</dd></div>
           <div><dt>Broker epoch</dt><dd>${it.epoch}</dd></div>
         </dl>
-        <h2>Partitions</h2>
-        <${BrokerPartitions} id=${id} />
-        <h2>Settings</h2>
-        <${Settings} route=${`/v1/brokers/${id}/configs`} own="DYNAMIC_BROKER_CONFIG" />
-        <${Command} about="How to change a setting" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
-  --entity-type brokers --entity-name ${id} --add-config KEY=VALUE`} />`;
-    }}<//>
-    <h2>History</h2>
-    <${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
+        <${Tabs} tabs=${[["", "Partitions", html`<${BrokerPartitions} id=${id} />`], ["settings", "Settings", settings], ["history", "History", history]]} />`;
+    }}<//>`;
 }

@@ -156,7 +156,8 @@ function Subject({ change }) {
 function Value({ change, name }) {
   const { action, values, before = {}, defaults = {} } = change;
   const isSet = action.endsWith(".set");
-  const fallback = name in defaults ? `${setting(name, defaults[name])} (default)` : "default";
+  // What a topic or a broker inherits may stand in the files of brokers, which the log does not have.
+  const fallback = action.startsWith("config.") && !name.startsWith("yakt.") ? "broker default" : "default";
   const is = isSet ? setting(name, values[name]) : fallback;
   const isKnown = name in before || name in defaults;
   const was = name in before ? setting(name, before[name]) : fallback;

@@ -2,7 +2,7 @@
 
 import { number } from "./format.js";
 import { Chips, State } from "./parts.js";
-import { html } from "./request.js";
+import { html, useAddress } from "./request.js";
 
 /** The conditions that are shown as a state, the worst first. */
 const CONDITIONS = /** @type {Record<string, [import("./parts.js").Level, string]>} */ ({
@@ -27,15 +27,37 @@ const FILTERS = /** @type {const} */ ([
   ["reassigning", "Reassigning"],
   ["not_preferred", "Not led by preferred replica"],
   ["at_min_isr", "At min ISR"],
+  ["no_spare_replica", "No spare replica"],
   ["one_rack", "All replicas in one rack"],
 ]);
 
+/** What the filters that depend on min.insync.replicas select. */
+const MEANINGS = /** @type {Record<string, string>} */ ({
+  under_min_isr: "Fewer replicas are in sync than min.insync.replicas: writes with acks=all are refused.",
+  at_min_isr: "Exactly min.insync.replicas are in sync at this moment: one more failure stops writes with acks=all.",
+  no_spare_replica:
+    "No more replicas than min.insync.replicas, whichever brokers are up: the failure of any replica stops writes with acks=all.",
+});
+
 /**
  * The filter by condition.
- * @param {{ counts?: Record<string, number> }} props  the number of partitions in each condition, where it is known
+ * @param {{ counted?: any, isShort?: boolean }} props  counted: a response of `/v1/partitions`; isShort: without the
+ *   conditions that no partition is in
  */
-export const ConditionChips = ({ counts }) =>
-  html`<${Chips} name="state" label="State" choices=${FILTERS} counts=${counts} />`;
+export function ConditionChips({ counted, isShort = false }) {
+  const chosen = useAddress().query.get("state") ?? "";
+  const meaning = MEANINGS[chosen];
+  const names = counted?.counts ? FILTERS.slice(1).map(([name]) => name) : [];
+  const counts = Object.fromEntries(names.map((name) => [name, counted.counts[name] ?? 0]));
+  const choices = FILTERS.filter(([name]) => !isShort || name === "" || name === chosen || counts[name] > 0);
+  const assumed = counted?.assumed_min_insync_replicas;
+  return html`
+    ${choices.length > 1 && html`<${Chips} name="state" label="State" choices=${choices} counts=${counts} />`}
+    ${
+      meaning &&
+      html`<p class="note">${meaning}${assumed !== undefined && ` The default of the brokers is not known, so ${assumed} is assumed for topics that set none.`}</p>`
+    }`;
+}
 
 /** @param {string} text */
 const note = (text) => html` <span class="note">· ${text}</span>`;

@@ -131,15 +131,6 @@ export function setting(name, value) {
   return number(count);
 }
 
-/**
- * How long a topic keeps records. `retention.ms` has no effect on a topic that is only compacted.
- * @param {{ retention_ms: number | null, cleanup_policy: string | null }} topic
- */
-export function retention({ retention_ms: ms, cleanup_policy: policy }) {
-  if (policy === "compact") return "compacted";
-  return ms === null ? "–" : setting("retention.ms", ms);
-}
-
 /** APIs that only brokers and controllers use. Their client id is the id of the node. */
 const NODE_APIS = /^(AlterPartition|BrokerHeartbeat|BrokerRegistration|AssignReplicasToDirs|AllocateProducerIds)$/;
 

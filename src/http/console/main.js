@@ -7,13 +7,15 @@ import { AllChanges, OneChange } from "./changes.js";
 import { Controllers } from "./controllers.js";
 import { Difference } from "./difference.js";
 import { exactly, when } from "./format.js";
+import { Icon, Logo } from "./icons.js";
 import { followChanges } from "./live.js";
 import { Moves } from "./moves.js";
 import { HealthState, Overview } from "./overview.js";
 import { Partitions } from "./partitions.js";
+import { Plan } from "./plan.js";
 import { Policy } from "./policy.js";
-import { ask, html, useAddress, useLive, useRead } from "./request.js";
-import { step, TimeBar, toggleMark } from "./time_bar.js";
+import { html, useAddress, useLive, useRead } from "./request.js";
+import { step, TimeBar, toggleMark, useFirstChange } from "./time_bar.js";
 import { Topic } from "./topic.js";
 import { Topics } from "./topics.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
@@ -40,6 +42,7 @@ function Page() {
   // During an outage the node scans all partitions for this, so only the overview asks after each commit.
   const health = useRead(at === null ? "/v1/health" : null, screen !== "");
   const cluster = read.data;
+  const first = useFirstChange();
   const { state, since } = useLive();
   const isLost = state === "lost" && since !== null;
   const shown = useRef(`${screen} ${name}`);
@@ -57,18 +60,18 @@ function Page() {
   return html`
     <a class="skip" href="#main" onClick=${focusMain}>Skip to content</a>
     <header>
-      <a class="brand" href="#/">YAKt${called && html` <span class="cluster" title=${`cluster id ${cluster?.cluster_id}`}>${called}</span>`}</a>
+      <a class="brand" href="#/"><${Logo} /><span><b>YAKt</b> <span class="cluster" title=${called && `cluster id ${cluster?.cluster_id}`}>${called}</span></span></a>
       <nav aria-label="Screens">${SCREENS.map(
         ([path, label, key]) => html`
-        <a key=${path} href=${link(path)} aria-current=${path === screen ? "page" : null} title=${`g ${key}`}>${label}</a>`,
+        <a key=${path} href=${link(path)} aria-current=${path === screen ? "page" : null} title=${`g ${key}`}><${Icon} name=${label} />${label}</a>`,
       )}</nav>
-      <${Status} health=${health.data} />
+      <${Status} health=${health.data} cluster=${cluster} />
     </header>
-    <${TimeBar} />
+    <${TimeBar} first=${first} />
     <main id="main" tabindex="-1">
       ${isLost && html`<p class="band bad" role="alert">Connection lost at ${when(since)}: this page is out of date. It reconnects automatically.</p>`}
       ${showsKeys && html`<${Keys} />`}
-      <div class=${isLost ? "outdated" : ""}><${Beginning}><${Screen} cluster=${read} health=${health} /><//></div>
+      <div class=${isLost ? "outdated" : ""}><${Beginning} first=${first}><${Screen} cluster=${read} health=${health} /><//></div>
     </main>`;
 }
 
@@ -85,7 +88,7 @@ function Screen({ cluster, health }) {
     case "brokers":
       return name === "" ? html`<${Brokers} />` : html`<${Broker} key=${name} id=${name} />`;
     case "moves":
-      return html`<${Moves} />`;
+      return name === "plan" ? html`<${Plan} />` : html`<${Moves} />`;
     case "controllers":
       return html`<${Controllers} />`;
     case "access":
@@ -103,19 +106,10 @@ function Screen({ cluster, health }) {
 
 /**
  * The screen, unless it would show a moment before the first change that is known.
- * @param {{ children?: any }} props
+ * @param {{ first: number | null, children?: any }} props
  */
-function Beginning({ children }) {
+function Beginning({ first, children }) {
   const { at } = useAddress();
-  const [first, setFirst] = useState(/** @type {number | null} */ (null));
-  const isPast = at !== null;
-  useEffect(() => {
-    if (!isPast) return;
-    ask("/v1/audit?order=asc&limit=1&chatter=true").then(
-      (found) => setFirst(found.entries[0]?.time ?? 0),
-      () => setFirst(0),
-    );
-  }, [isPast]);
   if (at === null || (first !== null && at >= first)) return children;
   if (first === null) return html`<p class="wait">Loading …</p>`;
   return html`
@@ -126,9 +120,9 @@ function Beginning({ children }) {
 
 /**
  * The health of the cluster, the active controller, and whether the page is connected.
- * @param {{ health: any }} props  null: unknown, or the page shows the past
+ * @param {{ health: any, cluster: any }} props  health null: unknown, or the page shows the past
  */
-function Status({ health }) {
+function Status({ health, cluster }) {
   const { state, since, quorum } = useLive();
   if (state === "off") return html`<p class="status" role="status">connecting …</p>`;
   if (state === "lost") {
@@ -138,7 +132,7 @@ function Status({ health }) {
   const isLed = quorum?.leader !== null;
   return html`
     <p class="status" role="status">
-      ${isLed && health !== null && html`<a href=${link("")}><${HealthState} health=${health} /></a>`}
+      ${isLed && health !== null && html`<a href=${link("")}><${HealthState} health=${health} cluster=${cluster} /></a>`}
       ${isLed ? html`<span class="wide">active controller: ${quorum?.leader}</span>` : html`<span class="state bad">active controller: none</span>`}
       <span class="wide">this node: ${quorum?.node}</span></p>`;
 }

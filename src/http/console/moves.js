@@ -1,5 +1,6 @@
 // Decommissions and rebalances: which brokers and partitions move, how far they are, and why anything waits.
 
+import { link } from "./address.js";
 import { many, number, roughly } from "./format.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, BrokerLink, Command, State, Table, TopicLink, unbroken } from "./parts.js";
@@ -23,7 +24,7 @@ const LEVELS = /** @type {Record<string, import("./parts.js").Level>} */ ({
  * `1.2 GB`, as `yakt moves` writes it.
  * @param {number | null} bytes
  */
-function size(bytes) {
+export function size(bytes) {
   if (bytes === null) return "unknown";
   const power = Math.min(Math.floor((String(bytes).length - 1) / 3), UNITS.length - 1);
   return `${(bytes / 1000 ** power).toFixed(power > 0 ? 1 : 0)} ${UNITS[power]}`;
@@ -40,7 +41,7 @@ const MoveState = ({ state, reason }) =>
   html`<${State} is=${LEVELS[state] ?? "muted"}>${state}<//>${reason && html` <span class="note">· ${reason}</span>`}`;
 
 /** @type {import("./parts.js").Column[]} */
-const BROKERS = [
+export const BROKERS = [
   { label: "Broker", isNumber: true, cell: (it) => html`<${BrokerLink} id=${it.id} />` },
   { label: "Rack", isWide: true, cell: (it) => unbroken(it.rack ?? "–") },
   { label: "Replicas", isNumber: true, cell: (it) => change(number(it.replicas), number(it.replicas_after)) },
@@ -56,7 +57,7 @@ const BROKERS = [
 ];
 
 /** @type {import("./parts.js").Column[]} */
-const PARTITIONS = [
+export const PARTITIONS = [
   { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", cell: (it) => change(it.from.join(", "), it.to.join(", ")) },
@@ -83,8 +84,8 @@ export function Moves() {
 const Idle = ({ notes }) => html`
   <p class="none">No decommission or rebalance is in progress.</p>
   ${notes.map((text) => html`<p class="note" key=${text}>${text}.</p>`)}
-  <${Command} about="Show the plan for removing a broker" command="yakt decommission ID HOST:PORT" />
-  <${Command} about="Show the plan for an even distribution" command="yakt rebalance HOST:PORT" />`;
+  <p class="actions"><a href=${link("moves", "plan", { decommission: "" })}>Show the plan for removing a broker</a>
+    <a href=${link("moves", "plan")}>Show the plan for an even distribution</a></p>`;
 
 /** @param {any} report */
 function summary(report) {

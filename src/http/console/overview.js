@@ -3,6 +3,7 @@
 import { link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
 import { hostAndPort, many, number } from "./format.js";
+import { Icon } from "./icons.js";
 import { Answer, BrokerLink, State, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
@@ -10,47 +11,62 @@ import { html, useAddress, useRead } from "./request.js";
 export function Overview({ cluster, health }) {
   const { at } = useAddress();
   const it = cluster.data;
+  const voters = /** @type {any[] | undefined} */ (useRead("/v1/quorum").data?.voters);
   // No part waits for another one, so that all requests are sent together.
   return html`
     <h1>Overview</h1>
-    ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} />`}<//>`}
+    ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} />`}<//>`}
     <${Answer} read=${cluster}>${() => html`
-      <${Figures} cluster=${it} />
+      <${Figures} cluster=${it} voters=${voters?.length} />
       ${it.controller === null && at === null && html`<p class="note">Without an active controller, these figures are the last known state.</p>`}
-      ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} />`}
+      ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} voters=${voters ?? []} />`}
     `}<//>
     <h2>Recent changes</h2>
-    <${RecentChanges} query=${{}} limit=${12} none="No changes yet." />
+    <${RecentChanges} query=${{}} limit=${10} none="No changes yet." />
     ${it !== null && html`<p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>`}`;
 }
 
-/** @param {{ cluster: any }} props */
-function Figures({ cluster: it }) {
-  const partitions = (/** @type {string} */ state) => link("partitions", "", { state });
-  const figures = [
+/** @param {{ cluster: any, voters?: number }} props */
+function Figures({ cluster: it, voters }) {
+  const down = it.brokers - it.live_brokers;
+  const cards = [
     [
-      link("brokers"),
-      it.brokers === 0 ? 0 : `${it.live_brokers} of ${it.brokers}`,
-      "brokers up",
-      it.live_brokers < it.brokers && "attention",
+      "Brokers",
+      it.brokers,
+      it.brokers === 0
+        ? "none registered"
+        : down === 0
+          ? "all up"
+          : html`<${State} is="attention">${number(down)} down<//>`,
     ],
-    [link("controllers"), it.controller ?? "none", "active controller", it.controller === null && "bad"],
-    [link("topics"), number(it.topics), "topics"],
-    [link("partitions"), number(it.partitions), "partitions"],
-    [partitions("offline"), number(it.leaderless_partitions), "offline", it.leaderless_partitions > 0 && "bad"],
     [
-      partitions("under_replicated"),
-      number(it.under_replicated_partitions),
-      "under-replicated",
-      it.under_replicated_partitions > 0 && "attention",
+      "Controllers",
+      voters,
+      it.controller === null ? html`<${State} is="bad">none is active<//>` : `node ${it.controller} is active`,
     ],
-    [partitions("reassigning"), number(it.reassigning_partitions), "reassigning"],
-    [partitions("not_preferred"), number(it.not_preferred_partitions), "not led by preferred replica"],
+    ["Topics", it.topics],
+    ["Partitions", it.partitions],
   ];
-  return html`<ul class="figures">${figures.map(
-    ([href, value, label, level]) =>
-      html`<li key=${label}><a href=${href}><b class=${level || ""}>${value}</b> ${label}</a></li>`,
-  )}</ul>`;
+  const states = [
+    ["offline", it.leaderless_partitions, "offline", "bad"],
+    ["under_replicated", it.under_replicated_partitions, "under-replicated", "attention"],
+    ["reassigning", it.reassigning_partitions, "reassigning", ""],
+    ["not_preferred", it.not_preferred_partitions, "not led by preferred replica", ""],
+  ];
+  return html`
+    <ul class="figures">${cards.map(
+      ([screen, count, detail]) => html`
+      <li key=${screen}>
+        <a href=${link(screen.toLowerCase())}><span><${Icon} name=${screen} />${screen}</span> <b>${count === undefined ? "–" : number(count)}</b> ${detail}</a>
+        ${
+          screen === "Partitions" &&
+          html`<ul>${states.map(
+            ([state, count, label, level]) => html`
+            <li key=${state}><a href=${link("partitions", "", { state })}><b class=${count > 0 ? level : ""}>${number(count)}</b> ${label}</a></li>`,
+          )}</ul>`
+        }
+      </li>`,
+    )}</ul>`;
 }
 
 /** Where the objects of a problem are listed. */
@@ -64,20 +80,38 @@ const LISTS = /** @type {Record<string, string>} */ ({
 /** @param {string} severity */
 const level = (severity) => (severity === "critical" ? "bad" : "attention");
 
-/** @param {{ health: any }} props */
-export const HealthState = ({ health: { status, problems } }) =>
-  problems.length === 0
-    ? html`<${State} is="good">Healthy<//>`
-    : html`<${State} is=${level(status)}>${many(problems.length, "problem")}<//>`;
+/** @param {{ health: any, cluster: any }} props  cluster: null while it is unknown */
+export function HealthState({ health: { status, problems }, cluster }) {
+  if (problems.length > 0) return html`<${State} is=${level(status)}>${many(problems.length, "problem")}<//>`;
+  return cluster?.brokers === 0 ? html`<${State} is="muted">No brokers<//>` : html`<${State} is="good">Healthy<//>`;
+}
 
-/** @param {{ health: any }} props */
-function Health({ health }) {
+/**
+ * The node lists the most urgent problems first. Those of partitions are effects of those of brokers, so here they follow
+ * them.
+ * @param {any[]} problems
+ */
+function causesFirst(problems) {
+  const first = problems.findIndex((it) => it.object_type === "partition");
+  if (first < 0) return problems;
+  const isBroker = (/** @type {any} */ it) => Number(it.object_type === "broker");
+  return [...problems.slice(0, first), ...problems.slice(first).toSorted((a, b) => isBroker(b) - isBroker(a))];
+}
+
+/**
+ * A text of the node, which has commands in backquotes.
+ * @param {string} text
+ */
+const withCommands = (text) => text.split("`").map((part, nth) => (nth % 2 === 1 ? html`<code>${part}</code>` : part));
+
+/** @param {{ health: any, cluster: any }} props */
+function Health({ health, cluster }) {
   const { problems } = health;
-  const sentence = html`<p class="sentence"><${HealthState} health=${health} /></p>`;
+  const sentence = html`<p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>`;
   if (problems.length === 0) return sentence;
   return html`
     ${sentence}
-    <ul class="problems">${problems.map((/** @type {any} */ problem) => {
+    <ul class="problems">${causesFirst(problems).map((/** @type {any} */ problem) => {
       const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
       const list = LISTS[problem.name] ?? link(lists[/** @type {"broker"} */ (problem.object_type)] ?? "");
       const more = problem.objects.length > 0 ? problem.count - problem.objects.length : 0;
@@ -85,7 +119,7 @@ function Health({ health }) {
       <li key=${problem.name} class=${level(problem.severity)}>
         <a class="summary" href=${list}><${State} is=${level(problem.severity)}>${problem.summary}<//></a>
         <span class="objects"><${ProblemObjects} problem=${problem} />${more > 0 && html` <a href=${list}>and ${number(more)} more</a>`}</span>
-        <span class="hint">${problem.hint}</span>
+        <span class="hint">${withCommands(problem.hint)}</span>
       </li>`;
     })}</ul>`;
 }
@@ -104,9 +138,8 @@ function ProblemObjects({ problem: { object_type: kind, objects } }) {
   });
 }
 
-/** @param {{ cluster: string }} props */
-function FirstBroker({ cluster }) {
-  const voters = /** @type {any[]} */ (useRead("/v1/quorum").data?.voters ?? []);
+/** @param {{ cluster: string, voters: any[] }} props */
+function FirstBroker({ cluster, voters }) {
   const servers = voters.flatMap(({ endpoint }) => (endpoint === null ? [] : hostAndPort(endpoint)));
   return html`
   <section class="none">

@@ -1,6 +1,5 @@
 // Partitions of all topics, by condition and by broker.
 
-import { link } from "./address.js";
 import { ConditionChips, PartitionState } from "./conditions.js";
 import {
   Answer,
@@ -70,27 +69,34 @@ export function PartitionTable({ query, none }) {
         <${Pages} total=${it.total} size=${size} what="partition" csv=${`/v1/partitions?${asked}`} />`}<//>`;
 }
 
+/**
+ * The filter by condition, with the number of partitions in each. Counting reads all partitions, so it is a request of
+ * its own, for which the table does not wait.
+ * @param {{ query: Record<string, string>, isShort?: boolean }} props
+ */
+export function CountedChips({ query, isShort }) {
+  const role = useAddress().query.get("role");
+  const filters = new URLSearchParams({ ...query, ...(role && query.broker ? { role } : {}) });
+  const { data, isOld } = useRead(`/v1/partitions?counts=true&limit=1&${filters}`);
+  return html`<${ConditionChips} counted=${isOld ? null : data} isShort=${isShort} />`;
+}
+
 /** @param {{ cluster: any }} props  the answer of `/v1/cluster`, or null */
 export function Partitions({ cluster }) {
   const { query } = useAddress();
-  const counts = {
-    offline: cluster?.leaderless_partitions,
-    under_replicated: cluster?.under_replicated_partitions,
-    reassigning: cluster?.reassigning_partitions,
-    not_preferred: cluster?.not_preferred_partitions,
-  };
+  const broker = query.get("broker");
   return html`
     <h1>Partitions</h1>
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
       <${Field} name="broker" label="On broker" hint="id" isSearch=${true} />
     </form>
-    ${query.get("broker") && html`<${Chips} name="role" label="Role of the broker" choices=${ROLES} />`}
-    <${ConditionChips} counts=${query.get("broker") ? {} : counts} />
+    ${broker && html`<${Chips} name="role" label="Role of the broker" choices=${ROLES} />`}
+    <${CountedChips} query=${broker ? { broker } : {}} />
     <${PartitionTable} query=${{}} none=${cluster?.partitions === 0 ? "There are no partitions yet." : "No partitions match."} />`;
 }
 
 /** @param {{ id: string }} props */
 export const BrokerPartitions = ({ id }) => html`
   <${Chips} name="role" label="Role of the broker" choices=${ROLES} />
-  <${PartitionTable} query=${{ broker: id }} none="No partitions match." />
-  <p><a href=${link("partitions", "", { broker: id })}>Filter these partitions by state</a></p>`;
+  <${CountedChips} query=${{ broker: id }} isShort=${true} />
+  <${PartitionTable} query=${{ broker: id }} none="No partitions match." />`;

@@ -79,6 +79,30 @@ export function Chips({ name, label, choices, counts = {} }) {
 }
 
 /**
+ * The parts of a screen, of which one is shown; it stands in the address. Filters and pages belong to one part.
+ * @param {{ name?: string, tabs: readonly (readonly [string, string, any])[] }} props  tabs: value, text and content; the
+ *   value of the first one is empty
+ */
+export function Tabs({ name = "tab", tabs }) {
+  const { query } = useAddress();
+  const shown = tabs.find(([value]) => value === query.get(name)) ?? tabs[0];
+  const open = (/** @type {string} */ value) => go({ query: new URLSearchParams(value ? { [name]: value } : {}) });
+  return html`
+    <div class="tabs" role="group" aria-label="Parts of this screen">${tabs.map(
+      ([value, text]) => html`
+      <button type="button" key=${value} aria-pressed=${value === shown?.[0]} onClick=${() => open(value)}>${text}</button>`,
+    )}</div>
+    <div key=${shown?.[0]}>${shown?.[2]}</div>`;
+}
+
+/**
+ * The heading of a page below a screen, with the way back.
+ * @param {{ screen: string, title: string, children?: any }} props  children: its state
+ */
+export const Heading = ({ screen, title, children }) => html`
+  <div class="heading"><a href=${link(screen.toLowerCase())}>${screen}</a><h1>${title}</h1>${children}</div>`;
+
+/**
  * @typedef {object} Column
  * @property {string} label
  * @property {(row: any) => any} cell
@@ -199,7 +223,7 @@ export function Pages({ total, what, csv, size = PAGE_ROWS, name = "page", child
 
 /**
  * A list that the page has as a whole, sorted and in pages.
- * @param {{ label: string, columns: Column[], rows: any[], keyOf: (row: any) => string | number, what: string, csv: string,
+ * @param {{ label: string, columns: Column[], rows: any[], keyOf: (row: any) => string | number, what: string, csv?: string,
  *   size?: number, name?: string, children?: any }} props
  */
 export function PagedTable({ label, columns, rows, keyOf, size = PAGE_ROWS, ...pages }) {

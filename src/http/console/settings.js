@@ -1,8 +1,8 @@
 // The settings that apply to a topic or a broker: the own ones first, and on request all of them.
 
 import { filter } from "./address.js";
-import { setting } from "./format.js";
-import { Answer, Field, Table } from "./parts.js";
+import { many, setting } from "./format.js";
+import { Answer, Field, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** Where a value comes from. */
@@ -10,18 +10,67 @@ const SOURCES = /** @type {Record<string, string>} */ ({
   DYNAMIC_TOPIC_CONFIG: "this topic",
   DYNAMIC_BROKER_CONFIG: "this broker",
   DYNAMIC_DEFAULT_BROKER_CONFIG: "all brokers (dynamic)",
-  STATIC_BROKER_CONFIG: "controller's file",
+  STATIC_BROKER_CONFIG: "broker's file",
   DEFAULT_CONFIG: "default",
 });
 
-/** What the controller knows from the registration of a broker. */
-const REGISTERED = ["broker.id", "broker.rack", "node.id"];
+/** What the node says of a value that only the files of brokers have. */
+const BROKER_DEFAULT = "broker default";
 
-/** @param {{ name: string, source: string }} it */
-const source = (it) =>
-  it.source === "STATIC_BROKER_CONFIG" && REGISTERED.includes(it.name)
-    ? "broker's registration"
-    : (SOURCES[it.source] ?? it.source);
+/**
+ * Stands in place of a value that the node does not know.
+ * @param {string} reason
+ */
+const assumed = (reason) => html`<span class="assumed">${reason}</span>`;
+
+/** @param {any} topic  of `/v1/topics` */
+export const minIsr = (topic) =>
+  topic.assumed?.min_insync_replicas ? assumed(topic.assumed.min_insync_replicas) : (topic.min_insync_replicas ?? "–");
+
+/** @param {any} topic  of `/v1/topics` */
+export const cleanupPolicy = (topic) =>
+  topic.assumed?.cleanup_policy ? assumed(topic.assumed.cleanup_policy) : unbroken(topic.cleanup_policy ?? "–");
+
+/**
+ * How long a topic keeps records. `retention.ms` has no effect on a topic that is only compacted.
+ * @param {any} topic  of `/v1/topics`
+ */
+export function retention(topic) {
+  if (topic.cleanup_policy === "compact" && !topic.assumed?.cleanup_policy) return "compacted";
+  if (topic.assumed?.retention_ms) return assumed(topic.assumed.retention_ms);
+  return unbroken(topic.retention_ms === null ? "–" : setting("retention.ms", topic.retention_ms));
+}
+
+/**
+ * The brokers that have not reported their file, and why.
+ * @param {{ files?: { broker: number, reason: string }[] }} props
+ */
+export function UnknownFiles({ files = [] }) {
+  if (files.length === 0) return null;
+  return html`
+    <details class="command"><summary>The configuration file of ${many(files.length, "broker")} is unknown</summary>
+      <p class="note">Values come from the brokers that have reported their file. Without one, they are shown as ${assumed(BROKER_DEFAULT)}.</p>
+      <ul class="note">${[...Map.groupBy(files, (it) => it.reason)].map(
+        ([reason, all]) => html`<li key=${reason}>Broker ${all.map((it) => it.broker).join(", ")}: ${reason}.</li>`,
+      )}</ul></details>`;
+}
+
+/** @param {any} it */
+function value(it) {
+  if (it.by_broker) {
+    const brokers = Map.groupBy(Object.keys(it.by_broker), (id) => setting(it.name, it.by_broker[id] ?? undefined));
+    return [...brokers].map(([text, ids]) => html`<div key=${text}>${text} on broker ${ids.join(", ")}</div>`);
+  }
+  if (it.assumed) return assumed(it.assumed);
+  return html`<span title=${it.value}>${it.sensitive ? "secret" : setting(it.name, it.value ?? undefined)}</span>`;
+}
+
+/** @param {any} it */
+const source = (it) => (it.assumed === BROKER_DEFAULT ? "–" : (it.assumed ?? SOURCES[it.source] ?? it.source));
+
+/** @param {any} it */
+const isSet = (it) =>
+  it.assumed ? it.assumed !== BROKER_DEFAULT : it.source !== "DEFAULT_CONFIG" && !it.name.startsWith("yakt.");
 
 /**
  * @param {{ route: string, own: string }} props  own: the source of values that are set here
@@ -30,15 +79,14 @@ export function Settings({ route, own }) {
   const { query } = useAddress();
   const read = useRead(route);
   const isAll = query.get("settings") === "all";
-  const value = (/** @type {any} */ it) => (it.sensitive ? "secret" : setting(it.name, it.value ?? undefined));
   /** @type {import("./parts.js").Column[]} */
   const columns = [
     { label: "Setting", cell: (it) => it.name },
     {
       label: "Value",
-      cell: (it) => html`<span title=${it.value}>${it.source === own ? html`<b>${value(it)}</b>` : value(it)}</span>`,
+      cell: (it) => (it.source === own ? html`<b>${value(it)}</b>` : value(it)),
     },
-    { label: "Default", cell: (it) => (it.sensitive ? "–" : setting(it.name, it.default ?? undefined)) },
+    { label: "Kafka's default", cell: (it) => (it.sensitive ? "–" : setting(it.name, it.default ?? undefined)) },
     {
       label: "Source",
       cell: (it) => (it.source === own ? html`<b>${source(it)}</b>` : source(it)),
@@ -46,9 +94,7 @@ export function Settings({ route, own }) {
   ];
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ it) => {
-      const set = it.configs.filter(
-        (/** @type {any} */ config) => config.source !== "DEFAULT_CONFIG" && !config.name.startsWith("yakt."),
-      );
+      const set = it.configs.filter(isSet);
       set.sort((/** @type {any} */ a, /** @type {any} */ b) => Number(b.source === own) - Number(a.source === own));
       const words = (query.get("setting") ?? "").toLowerCase();
       const rows = isAll ? it.configs.filter((/** @type {any} */ config) => config.name.includes(words)) : set;
@@ -56,11 +102,12 @@ export function Settings({ route, own }) {
       ${isAll && html`<div class="filters"><${Field} name="setting" label="Name of the setting" isSearch=${true} /></div>`}
       ${
         rows.length === 0
-          ? html`<p class="none">${isAll ? "No settings match." : "No overrides: the defaults apply."}</p>`
+          ? html`<p class="none">${isAll ? "No settings match." : "No overrides: the defaults of the brokers apply."}</p>`
           : html`<${Table} label="Settings" columns=${columns} rows=${rows} keyOf=${(/** @type {any} */ row) => row.name} />`
       }
       <p class="pages"><button type="button" onClick=${() => filter({ settings: isAll ? "" : "all" })}>${
         isAll ? "Show only overrides" : `Show all ${it.configs.length} settings`
-      }</button> <span class="note">Controllers do not know the settings in the files of brokers.</span></p>`;
+      }</button></p>
+      <${UnknownFiles} files=${it.unknown_files} />`;
     }}<//>`;
 }

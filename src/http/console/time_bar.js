@@ -3,7 +3,7 @@
 import { address, go, iso } from "./address.js";
 import { day, exactly, hourAndMinute, many, when, zone } from "./format.js";
 import { live } from "./live.js";
-import { ask, html, useAddress } from "./request.js";
+import { ask, html, useAddress, useLive } from "./request.js";
 import { TimeField } from "./time_field.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
@@ -19,10 +19,11 @@ const SPANS = /** @type {const} */ ([
   ["all", 0, 300_000],
 ]);
 /** Distances between the marks of the axis, of which there are at most this many. */
-const STEPS = [5, 15, 30, 60, 180, 360, 720, 1440, 2880, 10_080, 43_200].map((minutes) => minutes * 60_000);
-const MARKS_MAX = 9;
-/** The label of a mark behind this part of the axis would be cut off. */
-const LAST_MARK_PART = 0.93;
+const STEPS = [1, 2, 5, 15, 30, 60, 180, 360, 720, 1440, 2880, 10_080, 43_200].map((minutes) => minutes * 60_000);
+const MARKS_MAX = 6;
+/** Marks stand in this part of the axis: before it is the label of the start, and behind it theirs would be cut off. */
+const [FIRST_MARK_PART, LAST_MARK_PART] = [0.22, 0.9];
+const [DAY, ALL] = [1, 3];
 
 /**
  * @typedef {object} Timeline
@@ -33,36 +34,62 @@ const LAST_MARK_PART = 0.93;
  * @property {{ time: number, changes: Record<string, number> }[]} slots
  */
 
-/**
- * The span that ends now, or one around the moment that the page shows, where that is outside.
- * @param {number} span
- * @param {number | null} at
- */
-function range(span, at) {
-  if (span === 0) return "from=0";
-  const now = Date.now();
-  return at === null || at > now - span
-    ? `from=${iso(now - span)}`
-    : `from=${iso(at - span / 2)}&to=${iso(at + span / 2)}`;
+/** The time of the first change in this node's log. null: it is not known yet; 0: it cannot be read. */
+export function useFirstChange() {
+  const { at } = useAddress();
+  const [first, setFirst] = useState(/** @type {number | null} */ (null));
+  const commits = useLive().commits;
+  // The beginning of the log moves on, and the log of a new cluster is empty.
+  useEffect(() => {
+    ask("/v1/audit?order=asc&limit=1&chatter=true").then(
+      (found) => setFirst(found.entries[0]?.time ?? -1),
+      () => setFirst((known) => known ?? 0),
+    );
+  }, [at === null, first === -1 ? commits : 0]);
+  return first === -1 ? 0 : first;
 }
 
-export function TimeBar() {
+/**
+ * The span that ends now and does not begin before the first change, or one around the moment that the page shows, where
+ * that is outside.
+ * @param {number} span
+ * @param {number | null} at
+ * @param {number} first
+ */
+function range(span, at, first) {
+  if (span === 0) return "from=0";
+  const from = Math.max(Date.now() - span, first);
+  return at === null || at >= from ? `from=${iso(from)}` : `from=${iso(at - span / 2)}&to=${iso(at + span / 2)}`;
+}
+
+/** @param {{ first: number | null }} props  first: as `useFirstChange` returns it */
+export function TimeBar({ first }) {
   const { at, mark } = useAddress();
-  const [chosen, choose] = useState(1);
+  // Until the user chooses, it is the last day, or all if nothing was changed in it.
+  const [picked, choose] = useState(/** @type {number | null} */ (null));
+  const [isDayEmpty, setDayEmpty] = useState(false);
+  const chosen = picked ?? (isDayEmpty && at === null ? ALL : DAY);
   const [line, setLine] = useState(/** @type {Timeline | null} */ (null));
   const [drawn, draw] = useState(/** @type {number | null} */ (null));
   const [pointed, point] = useState(/** @type {number | null} */ (null));
-  const [, span, every] = SPANS[chosen] ?? SPANS[1];
+  const [, span, pause] = SPANS[chosen] ?? SPANS[1];
+  const isYoung = Date.now() - (first ?? 0) < SPANS[0][1];
+  const every = isYoung ? SPANS[0][2] : pause;
   const isInside = line !== null && (at === null ? line.to > Date.now() - every * 2 : at >= line.from && at <= line.to);
   useEffect(() => {
+    if (first === null) return;
     let isWanted = true;
     let last = { commits: -1, time: 0 };
     const look = () => {
       const now = { commits: live.now.commits, time: Date.now() };
       if (document.hidden || (now.commits === last.commits && now.time - last.time < every)) return;
       last = now;
-      ask(`/v1/timeline?slots=${SLOTS}&${range(span, address.now.at)}`).then(
-        (/** @type {Timeline} */ line) => isWanted && setLine(line),
+      ask(`/v1/timeline?slots=${SLOTS}&${range(span, address.now.at, first)}`).then(
+        (/** @type {Timeline} */ line) => {
+          if (!isWanted) return;
+          setLine(line);
+          if (chosen === DAY && address.now.at === null) setDayEmpty(line.slots.length === 0);
+        },
         () => {},
       );
     };
@@ -72,30 +99,26 @@ export function TimeBar() {
       isWanted = false;
       clearInterval(timer);
     };
-  }, [chosen, isInside]);
+  }, [chosen, isInside, first]);
   useEffect(() => {
     document.documentElement.classList.toggle("past", at !== null);
   }, [at]);
   const shown = drawn ?? at;
   return html`
     <section class="time" aria-label="Time">
-      ${line !== null && html`<${Strip} line=${line} shown=${shown} mark=${mark} pointed=${pointed} point=${point} draw=${draw} />`}
-      <p class="moment">
-        <span aria-live="polite">${shown === null ? html`<b>Now</b>` : html`<b title=${exactly(shown)}>State at ${when(shown)}</b>`}</span>
-        ${shown !== null && html`<button type="button" title="n" onClick=${() => go({ at: null })}>Now</button>`}
-        <span class="turns">
-          <button type="button" title="[" aria-label="Previous change" onClick=${() => step(-1)}>‹</button>
-          <button type="button" title="]" aria-label="Next change" disabled=${at === null} onClick=${() => step(1)}>›</button></span>
-        <label class="jump"><span class="wide">Go to</span>
-          <${TimeField} label="Go to date and time" value=${shown} set=${(/** @type {number | null} */ ms) => go({ at: ms })} />
-          <span class="note">${zone(shown ?? Date.now())}</span></label>
-        <button type="button" class="wide" title="m" onClick=${toggleMark}>${mark === null ? "Compare with …" : "Stop comparing"}</button>
-        <span class="scale wide"><span class="legend note" aria-hidden="true"><i class="broker"></i> brokers <i class="quorum"></i> controllers <i class="other"></i> other changes</span>
-        <span class="spans" role="group" aria-label="Time range">${SPANS.map(
-          ([name], nth) => html`
-          <button type="button" key=${name} aria-pressed=${nth === chosen} onClick=${() => choose(nth)}>${name}</button>`,
-        )}</span></span>
-      </p>
+      <span class="turns">
+        <button type="button" title="Previous change: [" aria-label="Previous change" onClick=${() => step(-1)}>‹</button>
+        <button type="button" title="Next change: ]" aria-label="Next change" disabled=${at === null} onClick=${() => step(1)}>›</button></span>
+      <span class="moment" aria-live="polite">${shown === null ? html`<b>Now</b>` : html`<b title=${exactly(shown)}>State at ${when(shown)}</b>`}</span>
+      ${at !== null && html`<button type="button" title="n" onClick=${() => go({ at: null })}>Now</button>`}
+      <div class="timeline wide">${line !== null && html`<${Strip} line=${line} shown=${shown} mark=${mark} pointed=${pointed} point=${point} draw=${draw} />`}</div>
+      <select class="wide" aria-label="Time range" value=${chosen} onChange=${(/** @type {any} */ event) => choose(Number(event.target.value))}>${SPANS.map(
+        ([name], nth) => html`<option key=${name} value=${nth}>${name}</option>`,
+      )}</select>
+      <label class="jump">
+        <${TimeField} label="Go to date and time" value=${shown} set=${(/** @type {number | null} */ ms) => go({ at: ms })} />
+        <span class="note">${zone(shown ?? Date.now())}</span></label>
+      <button type="button" class="wide" title="m" onClick=${toggleMark}>${mark === null ? "Compare with …" : "Stop comparing"}</button>
     </section>`;
 }
 
@@ -121,7 +144,7 @@ function Strip({ line, shown, mark, pointed, point, draw }) {
     point(line.from + ((event.clientX - box.left) / box.width) * (line.to - line.from));
   };
   return html`
-    <div class="strip wide" onPointerMove=${hover} onPointerLeave=${() => point(null)}>
+    <div class="strip" onPointerMove=${hover} onPointerLeave=${() => point(null)}>
       <svg viewBox=${`0 0 ${SLOTS} ${HEIGHT}`} preserveAspectRatio="none" aria-hidden="true">
         ${unknown > 0 && html`<rect class="unknown" x="0" y="0" width=${unknown} height=${HEIGHT} />`}
         ${line.slots.map((slot) => {
@@ -137,7 +160,7 @@ function Strip({ line, shown, mark, pointed, point, draw }) {
         onInput=${(/** @type {any} */ event) => draw(Number(event.target.value))} onChange=${move} />
       ${pointed !== null && html`<${Tip} line=${line} at=${pointed} left=${part(pointed)} />`}
     </div>
-    <div class="axis wide" aria-hidden="true">${marks(line).map(
+    <div class="axis" aria-hidden="true">${marks(line).map(
       ([ms, text]) => html`<span key=${ms} style=${{ left: `${part(ms) * 100}%` }}>${text}</span>`,
     )}</div>`;
 }
@@ -148,20 +171,22 @@ function Strip({ line, shown, mark, pointed, point, draw }) {
  */
 function Tip({ line, at, left }) {
   const slot = line.slots.find((slot) => at >= slot.time && at < slot.time + line.slot_ms);
-  const kinds = Object.entries(slot?.changes ?? {}).map(([kind, count]) => `${kind} ${count}`);
+  const kinds = Object.entries(slot?.changes ?? {}).map(
+    ([kind, count]) => html` <i class=${kind}></i>${kind} ${count}`,
+  );
   const total = Object.values(slot?.changes ?? {}).reduce((sum, count) => sum + count, 0);
   const text =
     at < line.counted_from
       ? "not in this node's log"
       : total === 0
         ? "no changes"
-        : `${many(total, "change")}: ${kinds.join(", ")}`;
+        : html`${many(total, "change")}:${kinds}`;
   const side = left > 0.6 ? { right: `${(1 - left) * 100}%` } : { left: `${left * 100}%` };
   return html`<span class="tip" role="tooltip" style=${side}>${when(slot?.time ?? at)} – ${text}</span>`;
 }
 
 /**
- * The marks of the axis: full hours or days of local time.
+ * The marks of the axis: its start, then full minutes, hours or days of local time.
  * @param {Timeline} line
  * @returns {[number, string][]}
  */
@@ -169,9 +194,10 @@ function marks(line) {
   const step = STEPS.find((step) => (line.to - line.from) / step <= MARKS_MAX) ?? 4 * (STEPS.at(-1) ?? DAY_MS);
   const midnight = new Date(line.from);
   midnight.setHours(0, 0, 0, 0);
-  const first = midnight.getTime() + Math.ceil((line.from - midnight.getTime()) / step) * step;
+  const start = line.from + (line.to - line.from) * FIRST_MARK_PART;
+  const first = midnight.getTime() + Math.ceil((start - midnight.getTime()) / step) * step;
   /** @type {[number, string][]} */
-  const found = [];
+  const found = [[line.from, when(line.from).replace(/:\d\d$/, "")]];
   const end = line.from + (line.to - line.from) * LAST_MARK_PART;
   for (let ms = first; ms < end && found.length <= MARKS_MAX; ms += step) {
     const at = new Date(ms);

@@ -3,13 +3,13 @@
 import { AclTable } from "./access.js";
 import { go, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
-import { ConditionChips, TopicState } from "./conditions.js";
-import { exactly, number, retention, roughly, tool, when, who } from "./format.js";
-import { PartitionTable } from "./partitions.js";
-import { Answer, Command, quoted } from "./parts.js";
+import { TopicState } from "./conditions.js";
+import { exactly, number, roughly, tool, when, who } from "./format.js";
+import { CountedChips, PartitionTable } from "./partitions.js";
+import { Answer, Command, Heading, quoted, Tabs } from "./parts.js";
 import { PolicyOfTopic } from "./policy.js";
 import { html, useAddress, useRead } from "./request.js";
-import { Settings } from "./settings.js";
+import { cleanupPolicy, minIsr, retention, Settings } from "./settings.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
 /** How long running brokers keep the files of a deleted topic, and Kafka's default for it. */
@@ -20,42 +20,43 @@ const DELETE_DELAY_DEFAULT_MS = 60_000;
 export function Topic({ name }) {
   const route = `/v1/topics/${encodeURIComponent(name)}`;
   const topic = useRead(`${route}?limit=1`);
-  const isGone = topic.problem?.status === 404;
-  return html`
-    <h1 class="name">${name}</h1>
-    ${isGone ? html`<${Gone} name=${name} />` : html`<${Answer} read=${topic}>${() => html`<${Details} name=${name} route=${route} />`}<//>`}
-    <h2>History</h2>
-    <${RecentChanges} query=${{ topic: name }} limit=${50} none="This node's log has no changes of this topic." />`;
-}
-
-/** @param {{ name: string, route: string }} props */
-function Details({ name, route }) {
   const list = useRead(`/v1/topics?limit=1&from=${encodeURIComponent(name)}&q=${encodeURIComponent(name)}`);
   const it = list.data?.topics.find((/** @type {any} */ topic) => topic.name === name);
+  const history = html`<${RecentChanges} query=${{ topic: name }} limit=${50} none="This node's log has no changes of this topic." />`;
+  return html`
+    <${Heading} screen="Topics" title=${name}>${it !== undefined && html`<span><${TopicState} states=${it.states} count=${it.partition_count} /></span>`}<//>
+    ${
+      topic.problem?.status === 404
+        ? html`<${Gone} name=${name} /><h2>History</h2>${history}`
+        : html`<${Answer} read=${topic}>${() => html`<${Details} name=${name} route=${route} topic=${it} history=${history} />`}<//>`
+    }`;
+}
+
+/** @param {{ name: string, route: string, topic: any, history: any }} props  topic: its row of `/v1/topics`, once it is there */
+function Details({ name, route, topic: it, history }) {
+  const partitions = html`
+    <${CountedChips} query=${{ topic: name }} isShort=${true} />
+    <${PartitionTable} query=${{ topic: name }} none="No partitions match." />`;
+  const settings = html`
+    <${Settings} route=${`${route}/configs`} own="DYNAMIC_TOPIC_CONFIG" />
+    <${Command} about="How to change a setting" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
+  --entity-type topics --entity-name ${quoted(name)} --add-config KEY=VALUE`} />`;
+  const acls = html`<${AclTable} query=${{ topic: name }} isSection=${true} none="No ACL applies to this topic." />`;
   return html`
     ${
       it !== undefined &&
       html`
-    <p class="sentence"><${TopicState} states=${it.states} count=${it.partition_count} /></p>
     <dl class="facts">
       <div><dt>Partitions</dt><dd>${number(it.partition_count)}</dd></div>
       <div><dt>Replication factor</dt><dd>${it.replication_factor}</dd></div>
-      <div><dt>min.insync.replicas</dt><dd>${it.min_insync_replicas ?? "–"}</dd></div>
+      <div><dt>min.insync.replicas</dt><dd>${minIsr(it)}</dd></div>
       <div><dt>Retention</dt><dd>${retention(it)}</dd></div>
-      <div><dt>Cleanup policy</dt><dd>${it.cleanup_policy ?? "–"}</dd></div>
+      <div><dt>Cleanup policy</dt><dd>${cleanupPolicy(it)}</dd></div>
       <div><dt>Topic id</dt><dd>${it.id}</dd></div>
     </dl>`
     }
     <${PolicyOfTopic} name=${name} />
-    <h2>Partitions</h2>
-    ${it !== undefined && it.partition_count > 1 && html`<${ConditionChips} counts=${it.states} />`}
-    <${PartitionTable} query=${{ topic: name }} none="No partitions match." />
-    <h2>Settings</h2>
-    <${Settings} route=${`${route}/configs`} own="DYNAMIC_TOPIC_CONFIG" />
-    <${Command} about="How to change a setting" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
-  --entity-type topics --entity-name ${quoted(name)} --add-config KEY=VALUE`} />
-    <h2>Who may use it</h2>
-    <${AclTable} query=${{ topic: name }} isSection=${true} none="No ACL applies to this topic." />`;
+    <${Tabs} tabs=${[["", "Partitions", partitions], ["settings", "Settings", settings], ["acls", "ACLs", acls], ["history", "History", history]]} />`;
 }
 
 /** @param {{ name: string }} props */
@@ -90,7 +91,7 @@ function BringBack({ name, offset, time }) {
   --partitions ${partitions.length} --replication-factor ${partitions[0]?.replicas.length ?? 1}${config.join("")}`;
   return html`
     <h2>How to bring it back</h2>
-    <${RemainingRecords} time=${time} />
+    <${RemainingRecords} time=${time} offset=${offset} broker=${partitions[0]?.leader ?? partitions[0]?.replicas[0]} />
     <${Command} about="Find the brokers that still have its records"
       command=${`yakt restore -c controller.properties --topic ${quoted(name)}`} />
     <${Command} about="Restore it with its records, on a stopped broker"
@@ -102,22 +103,25 @@ function BringBack({ name, offset, time }) {
 
 /**
  * How long running brokers keep the records of a topic that was deleted at this time.
- * @param {{ time: number }} props
+ * @param {{ time: number, offset: number, broker?: number }} props  broker: one that had the topic
  */
-function RemainingRecords({ time }) {
-  const { data, problem } = useRead("/v1/brokers/default/configs");
-  const delay = data?.configs.find((/** @type {any} */ it) => it.name === DELETE_DELAY)?.value;
+function RemainingRecords({ time, offset, broker }) {
+  const { data } = useRead(`/v1/brokers/${broker ?? "default"}/configs?at=${offset}`, true);
+  const delay = data?.configs.find((/** @type {any} */ it) => it.name === DELETE_DELAY && !it.assumed)?.value;
   const deadline = time + Number(delay ?? DELETE_DELAY_DEFAULT_MS);
+  const basis =
+    delay === undefined
+      ? html`, unless their files set another <code>${DELETE_DELAY}</code>`
+      : html` (<code>${DELETE_DELAY}</code>${broker !== undefined && ` of broker ${broker}`})`;
   const [now, setNow] = useState(Date.now());
   const isOver = now >= deadline;
   useEffect(() => {
     const timer = isOver ? undefined : setInterval(() => setNow(Date.now()), 1000);
     return () => clearInterval(timer);
   }, [isOver]);
-  if (data === null && problem === null) return null;
   return isOver
-    ? html`<p>Running brokers deleted its records at ${when(deadline)}, unless their files set a longer <code>${DELETE_DELAY}</code>.${" "}
+    ? html`<p>Running brokers deleted its records at ${when(deadline)}${basis}.${" "}
       A broker that was stopped before then still has them: keep it stopped.</p>`
-    : html`<p class="band"><b>Stop a broker now to save the records.</b> Brokers still have them, and delete them in${" "}
-      ${roughly(deadline - now)}, at ${when(deadline)} (<code>${DELETE_DELAY}</code>). Do not create the topic again.</p>`;
+    : html`<p class="band bad"><b>Stop a broker now to save the records.</b> Brokers still have them, and delete them in${" "}
+      ${roughly(deadline - now)}, at ${when(deadline)}${basis}. Do not create the topic again.</p>`;
 }

@@ -3,9 +3,10 @@
 import { link } from "./address.js";
 import { Changes } from "./changes_list.js";
 import { ConditionChips, TopicState } from "./conditions.js";
-import { number, retention, setting } from "./format.js";
-import { Answer, Command, Field, PAGE_ROWS, Pages, Table, TopicLink, unbroken, usePage } from "./parts.js";
+import { number, setting } from "./format.js";
+import { Answer, Command, Field, PAGE_ROWS, Pages, Table, TopicLink, usePage } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { cleanupPolicy, minIsr, retention, UnknownFiles } from "./settings.js";
 
 /** @type {import("./parts.js").Column[]} */
 const COLUMNS = [
@@ -27,10 +28,10 @@ const COLUMNS = [
     isWide: true,
     sort: "min_insync_replicas",
     isNumber: true,
-    cell: (it) => it.min_insync_replicas ?? "–",
+    cell: minIsr,
   },
-  { label: "Retention", sort: "retention", cell: (it) => unbroken(retention(it)) },
-  { label: "Cleanup policy", isWide: true, sort: "cleanup_policy", cell: (it) => unbroken(it.cleanup_policy ?? "–") },
+  { label: "Retention", sort: "retention", cell: retention },
+  { label: "Cleanup policy", isWide: true, sort: "cleanup_policy", cell: cleanupPolicy },
   { label: "Overrides", isWide: true, sort: "settings", cell: (it) => overrides(it.config ?? {}) },
 ];
 
@@ -51,6 +52,7 @@ export function Topics() {
   }
   const list = `/v1/topics?${asked}`;
   const read = useRead(`/v1/topics?limit=${PAGE_ROWS}&skip=${page * PAGE_ROWS}&${asked}`);
+  const assumption = useRead(query.has("state") ? "/v1/partitions?topic=&limit=1" : null);
   const words = query.get("q") ?? "";
   return html`
     <h1>Topics</h1>
@@ -58,7 +60,7 @@ export function Topics() {
       <${Field} name="q" label="Name" isSearch=${true} />
       <${Field} name="config" label="With override" hint="e.g. retention.ms" />
     </form>
-    <${ConditionChips} />
+    <${ConditionChips} counted=${assumption.data} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       ${
         it.total === 0
@@ -66,6 +68,7 @@ export function Topics() {
           : html`<${Table} label="Topics" columns=${COLUMNS} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />`
       }
       ${it.total > 0 && html`<${Pages} total=${it.total} what="topic" csv=${list} />`}
+      ${it.total > 0 && html`<${UnknownFiles} files=${it.unknown_files} />`}
     `}<//>
     ${words !== "" && html`<${Deleted} words=${words} />`}`;
 }

@@ -1,5 +1,6 @@
 //! The configuration that applies to a topic or a broker, and client quotas.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -16,12 +17,15 @@ use crate::api::ReadRequest;
 use crate::api::yakt_only::check_permission;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
+use crate::http::broker_configs::{
+    Assumption, BrokerFile, BrokerFileCache, InheritedConfigs, UnknownFileJson, unknown_files,
+};
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, BrokerId, ConfigKind};
-use crate::rules::authorize::{AclOperation, AclResource};
-use crate::rules::configs::ConfigLayers;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::configs::{ConfigLayers, ConfigSource};
 use crate::rules::{Caller, ReadContext, config_keys};
 
 /// The version of DescribeConfigs that is asked.
@@ -45,10 +49,15 @@ const SOURCES: [&str; 9] = [
 pub(crate) struct EffectiveConfigsJson {
     /// All keys, by name.
     configs: Vec<EffectiveConfigJson>,
+    /// The brokers concerned that have not reported their configuration file; absent if all have, and for a caller that may
+    /// not describe the configuration of the cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    unknown_files: Vec<UnknownFileJson>,
 }
 
 /// A key with the value that applies.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 struct EffectiveConfigJson {
     /// Its name.
     name: String,
@@ -57,20 +66,34 @@ struct EffectiveConfigJson {
     value: Option<String>,
     /// Kafka's default; null: there is none.
     #[schema(required = true)]
-    default: Option<&'static str>,
+    default: Option<String>,
     /// Where the value comes from, as Kafka names it, like DYNAMIC_TOPIC_CONFIG or DEFAULT_CONFIG. STATIC_BROKER_CONFIG is the
-    /// file of the controller that answers: controllers do not know the files of brokers.
+    /// file of the brokers; for an assumed value, that of the controller that responds.
     source: &'static str,
     /// Whether it changes only with a restart.
     read_only: bool,
     /// Whether its value is never shown.
     sensitive: bool,
+    /// Present if the value is not known: the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    assumed: Option<Assumption>,
+    /// Present if brokers apply different values: that of each, by its id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false, value_type = BTreeMap<String, Option<String>>)]
+    by_broker: BTreeMap<i32, Option<String>>,
+}
+
+impl EffectiveConfigJson {
+    fn is_from(&self, source: ConfigSource) -> bool {
+        self.source == SOURCES[source as usize]
+    }
 }
 
 /// `GET /v1/topics/{name}/configs`.
 pub(crate) async fn topic_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
+    Extension(files): Extension<BrokerFileCache>,
     seen: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
@@ -80,26 +103,79 @@ pub(crate) async fn topic_configs(
     if seen.image().topic_by_name(&name).is_none() {
         return Err(HttpError::not_found(format!("There is no topic {name}.")));
     }
-    describe(&view, &seen, ConfigKind::Topic, name.clone())
+    let mut configs = describe(&view, &seen, ConfigKind::Topic, name.clone())?;
+    let sees_brokers = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
+        .may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
+    let (files, image) = (files.of_unfenced(&seen).await, seen.image());
+    let inherited = InheritedConfigs::of(&ReadContext { image, ..view }, &files);
+    for config in configs.iter_mut().filter(|it| !it.is_from(ConfigSource::Topic)) {
+        let found = inherited.named(&config.name);
+        (config.value, config.source) = (found.value, SOURCES[found.source as usize]);
+        (config.assumed, config.by_broker) = (found.assumption, found.by_broker);
+    }
+    let unknown_files = if sees_brokers { unknown_files(&files) } else { Vec::new() };
+    Ok(JsonReply::at_end(image, EffectiveConfigsJson { configs, unknown_files }))
 }
 
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
 pub(crate) async fn broker_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
+    Extension(files): Extension<BrokerFileCache>,
     seen: RequestedState,
     CheckedExtractor(Path(id)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
     let view = http_caller.view(&seen.now, &context.settings);
     let name = if id == "default" { String::new() } else { id };
-    if !name.is_empty() {
-        let broker = name.parse().ok().map(BrokerId);
-        let is_known = |it| seen.image().broker(it).is_some() || it == context.settings.node_id;
-        if !broker.is_some_and(is_known) {
-            return Err(HttpError::not_found(format!("There is no broker {name}.")));
+    let broker = name.parse().ok().map(BrokerId);
+    let is_known = |it| seen.image().broker(it).is_some() || it == context.settings.node_id;
+    if !name.is_empty() && !broker.is_some_and(is_known) {
+        return Err(HttpError::not_found(format!("There is no broker {name}.")));
+    }
+    let mut configs = describe(&view, &seen, ConfigKind::Broker, name)?;
+    let files = files.files(&seen, |it| Some(it.id) == broker).await;
+    match files.values().next() {
+        Some(Ok(file)) => add_file(&mut configs, file),
+        Some(Err(_)) => {
+            let defaults = configs.iter_mut().filter(|it| it.is_from(ConfigSource::Default));
+            defaults.for_each(|it| it.assumed = Some(Assumption::BrokerDefault));
+        }
+        None => {}
+    }
+    let unknown_files = unknown_files(&files);
+    Ok(JsonReply::at_end(seen.image(), EffectiveConfigsJson { configs, unknown_files }))
+}
+
+/// Replaces the defaults of a broker by what it has reported. Dynamic values stay: the metadata has the newest ones.
+fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
+    configs.retain(|it| !it.is_from(ConfigSource::Default) || !file.lacks(&it.name));
+    for (name, default) in file.other_defaults() {
+        let Some(config) = configs.iter_mut().find(|it| it.name == name) else { continue };
+        config.default = Some(default.to_owned());
+        if config.is_from(ConfigSource::Default) {
+            config.value = config.default.clone();
         }
     }
-    describe(&view, &seen, ConfigKind::Broker, name)
+    let source = SOURCES[ConfigSource::StaticBroker as usize];
+    for (name, value) in &file.entries {
+        match configs.binary_search_by(|it| it.name.cmp(name)) {
+            Ok(at) if configs[at].is_from(ConfigSource::Default) => {
+                (configs[at].value, configs[at].source) = (value.clone(), source);
+            }
+            Ok(_) => {}
+            Err(at) => configs.insert(
+                at,
+                EffectiveConfigJson {
+                    name: name.clone(),
+                    value: value.clone(),
+                    source,
+                    read_only: true,
+                    sensitive: value.is_none(),
+                    ..EffectiveConfigJson::default()
+                },
+            ),
+        }
+    }
 }
 
 /// As DescribeConfigs answers. The caller's permissions are checked.
@@ -108,7 +184,7 @@ fn describe(
     seen: &RequestedState,
     kind: ConfigKind,
     name: String,
-) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
+) -> Result<Vec<EffectiveConfigJson>, HttpError> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind as i8)
         .with_resource_name(name.into())
@@ -128,7 +204,7 @@ fn describe(
         kind => config_keys::of(kind),
     };
     let configs = result.configs.into_iter().map(|it| EffectiveConfigJson {
-        default: config_keys::find(table, &it.name).and_then(|key| key.default),
+        default: config_keys::find(table, &it.name).and_then(|key| key.default).map(str::to_owned),
         name: it.name.to_string(),
         value: it.value.map(|value| value.to_string()),
         source: usize::try_from(it.config_source)
@@ -137,8 +213,9 @@ fn describe(
             .unwrap_or(&SOURCES[0]),
         read_only: it.read_only,
         sensitive: it.is_sensitive,
+        ..EffectiveConfigJson::default()
     });
-    Ok(JsonReply::at_end(image, EffectiveConfigsJson { configs: configs.collect() }))
+    Ok(configs.collect())
 }
 
 /// Client quotas.

@@ -1,5 +1,6 @@
 //! `GET /v1/partitions`: the partitions of all topics, by condition, broker and topic.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -9,20 +10,22 @@ use utoipa::ToSchema;
 
 use super::describe_brokers_acls_users::limit;
 use super::json_views::ids;
-use super::partition_conditions::{self, BrokerRacks, PartitionCondition, PartitionConditions};
-use crate::api::describe_configs::effective_layers;
+use super::partition_conditions::{
+    self, BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
+};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
+use crate::http::broker_configs::{BrokerFileCache, InheritedConfigs};
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::ListQueue;
 use crate::http::openapi::Parameter;
 use crate::http::response::{HttpError, JsonReply};
-use crate::ids::{ApiKey, BrokerId, ConfigResource};
-use crate::image::{Image, PartitionView};
+use crate::ids::{ApiKey, BrokerId};
+use crate::image::{Image, PartitionView, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::configs::overrides;
+use crate::rules::configs::MIN_INSYNC_REPLICAS;
 
 /// Maximum number of partitions in a response.
 const PARTITIONS_MAX: usize = 10_000;
@@ -46,6 +49,11 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     },
     Parameter { name: "topic", about: "Only partitions of this topic.", kind: "string" },
     Parameter {
+        name: "counts",
+        about: "true: also count the partitions in each condition; state does not restrict these counts.",
+        kind: "boolean",
+    },
+    Parameter {
         name: "from",
         about: "Start of the page: the next of the previous answer.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
@@ -65,12 +73,13 @@ pub(crate) struct PartitionListQuery {
     broker: Option<String>,
     role: Option<String>,
     topic: Option<String>,
+    counts: Option<String>,
     from: Option<String>,
     limit: Option<String>,
 }
 
 /// Partitions, ordered by topic and index.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 pub(crate) struct PartitionsJson {
     partitions: Vec<ListedPartitionJson>,
     /// How many match, with those of all pages.
@@ -78,6 +87,13 @@ pub(crate) struct PartitionsJson {
     /// Ask from here on for more; null: that was all.
     #[schema(required = true)]
     next: Option<usize>,
+    /// With the parameter `counts`: how many partitions are in which condition; those with none are left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    counts: Option<BTreeMap<&'static str, usize>>,
+    /// Present if `min.insync.replicas` of the brokers is unknown or differs between them: the value that conditions assume
+    /// for topics that do not set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    assumed_min_insync_replicas: Option<i32>,
 }
 
 /// A partition in the list.
@@ -122,23 +138,29 @@ pub(crate) async fn partitions(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
+    Extension(files): Extension<BrokerFileCache>,
     seen: RequestedState,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<PartitionListQuery>>,
 ) -> Result<JsonReply<PartitionsJson>, HttpError> {
     let filter = PartitionFilter::read(asked)?;
     let settings = Arc::clone(&context.settings);
+    let files = files.of_unfenced(&seen).await;
     queue
         .run(move || {
             let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
             let request_authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
-            let layers = effective_layers(&ReadContext { image, ..view });
-            let min_isr = |topic: &str| {
-                layers.min_insync_replicas(&overrides(image, &ConfigResource::topic(topic)))
-            };
+            let inherited = InheritedConfigs::of(&ReadContext { image, ..view }, &files)
+                .named(MIN_INSYNC_REPLICAS);
+            let min_isr = |topic: &str| inherited.min_isr(image, topic);
             let is_seen = |topic: &str| {
                 request_authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
             };
-            Ok(JsonReply::at_end(image, filter.find(image, is_seen, min_isr)))
+            let mut found = filter.find(image, is_seen, min_isr);
+            found.counts =
+                filter.has_counts.then(|| filter.count(image, is_seen, min_isr).by_name());
+            found.assumed_min_insync_replicas =
+                inherited.assumption.and(inherited.value.as_deref()).and_then(|it| it.parse().ok());
+            Ok(JsonReply::at_end(image, found))
         })
         .await
 }
@@ -148,6 +170,7 @@ struct PartitionFilter {
     condition: Option<PartitionCondition>,
     broker: Option<(BrokerId, BrokerRole)>,
     topic: Option<String>,
+    has_counts: bool,
     from: usize,
     limit: usize,
 }
@@ -187,6 +210,11 @@ impl PartitionFilter {
             condition: condition.transpose()?,
             broker: broker.transpose()?,
             topic: asked.topic,
+            has_counts: asked
+                .counts
+                .as_deref()
+                .map_or(Ok(false), str::parse)
+                .map_err(|_| HttpError::bad("counts must be true or false."))?,
             from: from.map_err(|_| {
                 HttpError::bad("from must be a number: the next of the previous answer.")
             })? as usize,
@@ -200,19 +228,12 @@ impl PartitionFilter {
         is_seen: impl Fn(&str) -> bool,
         min_isr: impl Fn(&str) -> i32,
     ) -> PartitionsJson {
-        let mut found = PartitionsJson { partitions: Vec::new(), total: 0, next: None };
+        let mut found = PartitionsJson::default();
         if self.condition.is_some_and(|it| it.is_nowhere(image)) {
             return found;
         }
         let racks = BrokerRacks::of(image);
-        let (one, all) = match &self.topic {
-            Some(name) => (image.topic_by_name(name), None),
-            None => (None, Some(image.topics())),
-        };
-        for topic in one.into_iter().chain(all.into_iter().flatten()) {
-            if !is_seen(topic.name()) {
-                continue;
-            }
+        for topic in self.topics(image).filter(|it| is_seen(it.name())) {
             // A topic outside of the page counts as a whole.
             let end = found.total + topic.partition_count();
             let is_outside = end <= self.from || found.next.is_some();
@@ -238,6 +259,31 @@ impl PartitionFilter {
             }
         }
         found
+    }
+
+    /// Counts the conditions of the partitions that match the topic and the broker.
+    fn count(
+        &self,
+        image: &Image,
+        is_seen: impl Fn(&str) -> bool,
+        min_isr: impl Fn(&str) -> i32,
+    ) -> ConditionCounts {
+        let (racks, mut counts) = (BrokerRacks::of(image), ConditionCounts::default());
+        for topic in self.topics(image).filter(|it| is_seen(it.name())) {
+            let min_isr = min_isr(topic.name());
+            for partition in topic.partitions().filter(|it| self.is_on_broker(*it)) {
+                counts.add(PartitionConditions::of(partition, min_isr, &racks));
+            }
+        }
+        counts
+    }
+
+    fn topics<'a>(&self, image: &'a Image) -> impl Iterator<Item = TopicView<'a>> {
+        let (one, all) = match &self.topic {
+            Some(name) => (image.topic_by_name(name), None),
+            None => (None, Some(image.topics())),
+        };
+        one.into_iter().chain(all.into_iter().flatten())
     }
 
     fn is_on_broker(&self, partition: PartitionView<'_>) -> bool {

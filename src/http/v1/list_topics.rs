@@ -14,9 +14,12 @@ use super::json_views::id;
 use super::partition_conditions::{
     self, BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
 };
-use crate::api::describe_configs::effective_layers;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
+use crate::http::broker_configs::{
+    Assumption, BrokerFileCache, BrokerFiles, InheritedConfigs, InheritedValue, UnknownFileJson,
+    unknown_files,
+};
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::ListQueue;
@@ -26,12 +29,13 @@ use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::config_keys::{self, TOPIC};
-use crate::rules::configs::{ConfigLayers, Overrides, overrides};
+use crate::rules::configs::{MIN_INSYNC_REPLICAS, Overrides, overrides};
 use crate::rules::policy::{self, TopicPolicy};
 
 /// Maximum number of topics in a response.
 const TOPICS_MAX: usize = 10_000;
+const RETENTION_MS: &str = "retention.ms";
+const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The parameters.
 pub(crate) const PARAMETERS: &[Parameter] = &[
@@ -95,6 +99,11 @@ pub(crate) struct TopicsJson {
     /// Ask from here on for more; null: that was all.
     #[schema(required = true)]
     next: Option<String>,
+    /// The unfenced brokers that have not reported their configuration file; absent if all have, and for a caller that may
+    /// not describe the configuration of the cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    unknown_files: Vec<UnknownFileJson>,
 }
 
 /// A topic in the list.
@@ -119,6 +128,11 @@ struct TopicJson {
     /// `cleanup.policy` as it applies.
     #[schema(required = true)]
     cleanup_policy: Option<String>,
+    /// Those of the three fields before whose value is not known, each with the reason. CSV has the reason in place of the
+    /// value.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false)]
+    assumed: BTreeMap<&'static str, Assumption>,
     /// The settings of the topic itself.
     #[schema(required = true)]
     config: Option<BTreeMap<String, String>>,
@@ -133,14 +147,16 @@ pub(crate) async fn topics(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
+    Extension(files): Extension<BrokerFileCache>,
     seen: RequestedState,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<TopicsQuery>>,
 ) -> Result<JsonReply<TopicsJson>, HttpError> {
     let filter = TopicFilter::read(asked)?;
     let settings = Arc::clone(&context.settings);
+    let files = files.of_unfenced(&seen).await;
     let list = move || {
         let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
-        Ok(JsonReply::at_end(image, filter.find(&view, image)))
+        Ok(JsonReply::at_end(image, filter.find(&view, image, &files)))
     };
     queue.run(list).await
 }
@@ -231,12 +247,15 @@ impl TopicFilter {
     }
 
     /// `view` says who asks; `image` is the state that is shown.
-    fn find(&self, view: &ReadContext<'_>, image: &Image) -> TopicsJson {
+    fn find(&self, view: &ReadContext<'_>, image: &Image, files: &BrokerFiles) -> TopicsJson {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
+        let inherited = InheritedConfigs::of(&ReadContext { image, ..*view }, files);
         let lister = TopicLister {
             image,
-            layers: effective_layers(&ReadContext { image, ..*view }),
+            min_isr: inherited.named(MIN_INSYNC_REPLICAS),
+            retention: inherited.named(RETENTION_MS),
+            cleanup_policy: inherited.named(CLEANUP_POLICY),
             racks: BrokerRacks::of(image),
             policy: policy::is_in_use(image)
                 .then(|| TopicPolicy::of(&ReadContext { image, ..*view })),
@@ -262,44 +281,58 @@ impl TopicFilter {
         let mut rest = found.into_iter().skip(self.skip);
         let page = rest.by_ref().take(self.limit);
         let topics = page.map(|it| lister.topic(it, has_configs(it.name()))).collect();
-        TopicsJson { topics, total, next: rest.next().map(|topic| topic.name().to_owned()) }
+        let next = rest.next().map(|topic| topic.name().to_owned());
+        let sees_brokers = configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
+        let unknown_files = if sees_brokers { unknown_files(files) } else { Vec::new() };
+        TopicsJson { topics, total, next, unknown_files }
     }
 
-    /// Topics with equal values stay in the order of names.
+    /// Topics with equal values stay in the order of names. Those with an assumed value come last in both directions.
     fn sort(&self, topics: &mut [TopicView<'_>], lister: &TopicLister<'_>) {
         let number = |topic: &TopicView<'_>| match self.order {
-            TopicOrder::Partitions => topic.partition_count() as i64,
-            TopicOrder::ReplicationFactor => replication_factor(*topic) as i64,
-            TopicOrder::MinInsyncReplicas => i64::from(lister.min_isr(topic.name())),
+            TopicOrder::Partitions => Some(topic.partition_count() as i64),
+            TopicOrder::ReplicationFactor => Some(replication_factor(*topic) as i64),
+            TopicOrder::MinInsyncReplicas => parse(known(lister.min_isr_text(topic.name()))),
             // No limit is the longest retention.
-            TopicOrder::Retention => match lister.number(topic.name(), "retention.ms") {
-                Some(-1) | None => i64::MAX,
-                Some(ms) => ms,
-            },
-            TopicOrder::Settings => lister.own(topic.name()).len() as i64,
-            TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => 0,
+            TopicOrder::Retention => parse(known(lister.retention(topic.name())))
+                .map(|ms| if ms == -1 { i64::MAX } else { ms }),
+            TopicOrder::Settings => Some(lister.own(topic.name()).len() as i64),
+            TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => None,
         };
         let direct = |order: Ordering| if self.is_falling { order.reverse() } else { order };
         match self.order {
             TopicOrder::Name if self.is_falling => topics.reverse(),
             TopicOrder::Name => {}
-            TopicOrder::State => sort_by_key(topics, |it| lister.conditions(*it), direct),
+            TopicOrder::State => sort_by_key(topics, |it| Some(lister.conditions(*it)), direct),
             TopicOrder::CleanupPolicy => {
-                sort_by_key(topics, |it| lister.text(it.name(), "cleanup.policy"), direct);
+                sort_by_key(topics, |it| known(lister.cleanup_policy(it.name())), direct);
             }
             _ => sort_by_key(topics, number, direct),
         }
     }
 }
 
-/// Sorts by a key that is computed once for each topic.
+/// The value of a key for a topic, and why it is only assumed.
+type TopicValue<'a> = (Option<&'a str>, Option<Assumption>);
+
+fn known((value, assumption): TopicValue<'_>) -> Option<&str> {
+    value.filter(|_| assumption.is_none())
+}
+
+fn parse(text: Option<&str>) -> Option<i64> {
+    text?.trim().parse().ok()
+}
+
+/// Sorts by a key that is computed once for each topic. Topics without a key come last.
 fn sort_by_key<'a, K: Ord>(
     topics: &mut [TopicView<'a>],
-    key: impl Fn(&TopicView<'a>) -> K,
+    key: impl Fn(&TopicView<'a>) -> Option<K>,
     direct: impl Fn(Ordering) -> Ordering,
 ) {
     let mut keyed: Vec<_> = topics.iter().map(|topic| (key(topic), *topic)).collect();
-    keyed.sort_by(|(one, _), (other, _)| direct(one.cmp(other)));
+    keyed.sort_by(|(one, _), (other, _)| {
+        one.is_none().cmp(&other.is_none()).then(direct(one.cmp(other)))
+    });
     for (place, (_, topic)) in topics.iter_mut().zip(keyed) {
         *place = topic;
     }
@@ -308,7 +341,9 @@ fn sort_by_key<'a, K: Ord>(
 /// What topics are described with.
 struct TopicLister<'a> {
     image: &'a Image,
-    layers: ConfigLayers<'a>,
+    min_isr: InheritedValue,
+    retention: InheritedValue,
+    cleanup_policy: InheritedValue,
     racks: BrokerRacks,
     policy: Option<TopicPolicy>,
 }
@@ -319,17 +354,19 @@ impl<'a> TopicLister<'a> {
     }
 
     fn min_isr(&self, topic: &str) -> i32 {
-        self.layers.min_insync_replicas(&self.own(topic))
+        self.min_isr.min_isr(self.image, topic)
     }
 
-    /// The value of a key as it applies to this topic.
-    fn text(&self, topic: &str, key: &str) -> Option<String> {
-        let key = config_keys::find(TOPIC, key)?;
-        self.layers.topic(key, &self.own(topic)).value.map(|text| text.into_owned())
+    fn min_isr_text(&self, topic: &str) -> TopicValue<'_> {
+        self.min_isr.for_topic(self.image, topic, MIN_INSYNC_REPLICAS)
     }
 
-    fn number(&self, topic: &str, key: &str) -> Option<i64> {
-        self.text(topic, key)?.trim().parse().ok()
+    fn retention(&self, topic: &str) -> TopicValue<'_> {
+        self.retention.for_topic(self.image, topic, RETENTION_MS)
+    }
+
+    fn cleanup_policy(&self, topic: &str) -> TopicValue<'_> {
+        self.cleanup_policy.for_topic(self.image, topic, CLEANUP_POLICY)
     }
 
     /// Whether any partition of the topic is in this condition.
@@ -351,6 +388,13 @@ impl<'a> TopicLister<'a> {
         let name = topic.name();
         let own =
             || self.own(name).into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let (retention, cleanup_policy) = (self.retention(name), self.cleanup_policy(name));
+        let assumed = [
+            ("min_insync_replicas", self.min_isr_text(name).1),
+            ("retention_ms", retention.1),
+            ("cleanup_policy", cleanup_policy.1),
+        ];
+        let assumed = assumed.into_iter().filter_map(|(field, reason)| Some((field, reason?)));
         TopicJson {
             name: name.to_owned(),
             id: id(topic.id()),
@@ -358,8 +402,9 @@ impl<'a> TopicLister<'a> {
             replication_factor: replication_factor(topic),
             states: self.conditions(topic).by_name(),
             min_insync_replicas: has_configs.then(|| self.min_isr(name)),
-            retention_ms: self.number(name, "retention.ms").filter(|_| has_configs),
-            cleanup_policy: self.text(name, "cleanup.policy").filter(|_| has_configs),
+            retention_ms: parse(retention.0).filter(|_| has_configs),
+            cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
+            assumed: assumed.filter(|_| has_configs).collect(),
             config: has_configs.then(|| own().collect()),
             protected: self.policy.as_ref().is_some_and(|it| it.is_protected(name)),
         }

@@ -204,7 +204,7 @@ async fn change(
     ask_leader(context, client, request).await
 }
 
-async fn ask_leader(
+pub(super) async fn ask_leader(
     context: &HttpContext,
     client: &HttpCaller,
     request: MovesRequest,

@@ -26,10 +26,13 @@ pub(crate) enum PartitionCondition {
     NotPreferred,
     /// Its leader was elected uncleanly: records may be lost.
     UncleanElection,
+    /// It has no more replicas than min.insync.replicas, whichever of them are in sync: the failure of any replica stops
+    /// writes with acks=all. Replicas that a reassignment adds do not count.
+    NoSpareReplica,
 }
 
 /// All conditions with their names, the worst first.
-const TABLE: [(PartitionCondition, &str); 8] = [
+const TABLE: [(PartitionCondition, &str); 9] = [
     (PartitionCondition::Offline, "offline"),
     (PartitionCondition::UnderMinIsr, "under_min_isr"),
     (PartitionCondition::UnderReplicated, "under_replicated"),
@@ -38,6 +41,7 @@ const TABLE: [(PartitionCondition, &str); 8] = [
     (PartitionCondition::AtMinIsr, "at_min_isr"),
     (PartitionCondition::NotPreferred, "not_preferred"),
     (PartitionCondition::UncleanElection, "unclean_election"),
+    (PartitionCondition::NoSpareReplica, "no_spare_replica"),
 ];
 
 /// The names of all conditions.
@@ -53,7 +57,7 @@ pub(crate) const NAMES: [&str; TABLE.len()] = {
 
 /// The same as a JSON schema.
 pub(crate) const SCHEMA: &str = r#"{"type": "string", "enum": ["offline", "under_min_isr", "under_replicated",
-    "reassigning", "one_rack", "at_min_isr", "not_preferred", "unclean_election"]}"#;
+    "reassigning", "one_rack", "at_min_isr", "not_preferred", "unclean_election", "no_spare_replica"]}"#;
 
 impl PartitionCondition {
     /// The condition with this name.
@@ -81,6 +85,9 @@ impl PartitionCondition {
             Self::AtMinIsr => partition.isr_count() == min_isr(),
             Self::NotPreferred => partition.leader() != partition.preferred_leader(),
             Self::UncleanElection => partition.recovering(),
+            Self::NoSpareReplica => {
+                partition.replica_count() <= min_isr() + partition.adding().len()
+            }
         }
     }
 
@@ -99,14 +106,14 @@ impl PartitionCondition {
 
 /// The conditions of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PartitionConditions(u8);
+pub(crate) struct PartitionConditions(u16);
 
 impl PartitionConditions {
     /// `min_isr`: min.insync.replicas of the topic.
     pub(crate) fn of(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
         let is_in = |condition: PartitionCondition| condition.holds(partition, min_isr, racks);
         let bits = TABLE.iter().enumerate();
-        Self(bits.fold(0, |all, (bit, (condition, _))| all | u8::from(is_in(*condition)) << bit))
+        Self(bits.fold(0, |all, (bit, (condition, _))| all | u16::from(is_in(*condition)) << bit))
     }
 
     /// Their names, the worst first.

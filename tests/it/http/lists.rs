@@ -55,6 +55,8 @@ async fn partitions_are_found_by_condition_and_broker() {
         ("state=reassigning", ""),
         ("state=one_rack", "events-0"),
         ("state=not_preferred", "orders-1"),
+        ("state=at_min_isr", "orders-1 single-0"),
+        ("state=no_spare_replica", "single-0"),
         ("broker=3", "orders-0 orders-1 single-0"),
         ("broker=3&role=leader", "single-0"),
         ("broker=3&role=out_of_sync", "orders-1"),
@@ -70,6 +72,10 @@ async fn partitions_are_found_by_condition_and_broker() {
     let bad = &bad["partitions"][0];
     assert_eq!(bad["states"], json!(["under_replicated", "at_min_isr", "not_preferred"]));
 
+    let counted = client.get("/v1/partitions?counts=true&state=offline&topic=orders").await.json();
+    let counts = json!({"under_replicated": 1, "at_min_isr": 1, "not_preferred": 1});
+    assert_eq!((&counted["total"], &counted["counts"]), (&json!(0), &counts));
+
     let (mut all, mut from) = (Vec::new(), 0);
     while let Some(next) = {
         let page = client.get(&format!("/v1/partitions?limit=1&from={from}")).await.json();
@@ -80,7 +86,9 @@ async fn partitions_are_found_by_condition_and_broker() {
         from = next;
     }
     assert_eq!(all.join(" "), "events-0 orders-0 orders-1 single-0");
-    for wrong in ["state=bad", "broker=x", "broker=-1", "role=leader", "from=x", "limit=0"] {
+    for wrong in
+        ["state=bad", "broker=x", "broker=-1", "role=leader", "from=x", "limit=0", "counts=1"]
+    {
         assert_eq!(client.get(&format!("/v1/partitions?{wrong}")).await.status, 400, "{wrong}");
     }
 }

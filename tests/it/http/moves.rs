@@ -20,7 +20,11 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
         (&json!("blocked"), &json!(2_000_000)),
         "{plan}"
     );
+    let read = client.get("/v1/moves/plan?decommission=1").await.json();
+    assert_eq!((&read["state"], &read["brokers"]), (&plan["state"], &plan["brokers"]));
     for (method, path, status, words) in [
+        ("GET", "/v1/moves/plan?decommission=9", 404, "Broker 9 is not registered"),
+        ("GET", "/v1/moves/plan?decommission=one", 400, "id of a broker"),
         (
             "POST",
             "/v1/brokers/1/decommission",

@@ -1,0 +1,35 @@
+//! The schemas of the responses that a controller reads from brokers.
+
+use super::MessageSchema;
+use super::field_constructors::*;
+use crate::ids::ApiKey;
+
+/// The response of DescribeLogDirs, version 4.
+#[rustfmt::skip]
+pub static LOG_DIRS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeLogDirs, 2, &[
+    int32("throttle_time_ms"), int16("error_code"),
+    structs("results", &[
+        int16("error_code"), string("log_dir"),
+        structs("topics", &[
+            string("name"),
+            structs("partitions", &[
+                int32("partition_index"), int64("partition_size"), int64("offset_lag"), boolean("is_future_key"),
+            ]),
+        ]),
+        int64("total_bytes"), int64("usable_bytes"),
+    ]),
+]);
+
+/// The response of DescribeConfigs, version 4.
+#[rustfmt::skip]
+pub static CONFIGS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeConfigs, 4, &[
+    int32("throttle_time_ms"),
+    structs("results", &[
+        int16("error_code"), string("error_message").nullable(), int8("resource_type"), string("resource_name"),
+        structs("configs", &[
+            string("name"), string("value").nullable(), boolean("read_only"), int8("config_source"), boolean("is_sensitive"),
+            structs("synonyms", &[string("name"), string("value").nullable(), int8("source")]),
+            int8("config_type"), string("documentation").nullable(),
+        ]),
+    ]),
+]);

@@ -1,0 +1,80 @@
+//! Connections from a controller to brokers, over their client listeners.
+//!
+//! The security settings come from `yakt.moves.client.config`, never from a registration, so a broker cannot make the
+//! controller log in without TLS.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use super::kafka_client::{KafkaClient, client_security, read_properties};
+use crate::ids::security_protocol;
+use crate::locks::lock;
+use crate::records::BrokerEndpoint;
+use crate::security::ConnectionSecurity;
+use crate::settings::Settings;
+
+/// The client configuration and its certificates are read again after this time.
+const RELOAD_AFTER: Duration = Duration::from_secs(60);
+
+/// Opens connections to brokers. Clones share the client configuration.
+#[derive(Clone)]
+pub(crate) struct BrokerConnector {
+    settings: Arc<Settings>,
+    security: Arc<Mutex<Option<(Instant, ConnectionSecurity)>>>,
+}
+
+impl BrokerConnector {
+    /// `None` if `yakt.moves.sizes` is false: then a controller connects to no broker.
+    pub(crate) fn of(settings: &Arc<Settings>) -> Option<Self> {
+        let connector = Self { settings: Arc::clone(settings), security: Arc::default() };
+        settings.yakt_moves_sizes.then_some(connector)
+    }
+
+    /// The security settings of the client configuration.
+    pub(crate) async fn security(&self) -> Result<ConnectionSecurity> {
+        let Some(file) = self.settings.yakt_moves_client_config.clone() else {
+            return Ok(ConnectionSecurity::none());
+        };
+        if let Some((_, known)) =
+            lock(&self.security).clone().filter(|it| it.0.elapsed() < RELOAD_AFTER)
+        {
+            return Ok(known);
+        }
+        let loading = spawn_blocking(move || {
+            let (listener, keys) = client_security(&read_properties(&file)?)?;
+            ConnectionSecurity::to_dial(listener, &keys)
+        });
+        let security = loading.await?.context("yakt.moves.client.config")?;
+        *lock(&self.security) = Some((Instant::now(), security.clone()));
+        Ok(security)
+    }
+
+    /// Connects to the configured listener, or to the first one with the protocol of the client configuration.
+    pub(crate) async fn connect(
+        &self,
+        listeners: &[BrokerEndpoint],
+        security: &ConnectionSecurity,
+    ) -> Result<KafkaClient> {
+        let own = security.at("");
+        let protocol = match (own.sasl.is_some(), own.tls.is_some()) {
+            (false, false) => "PLAINTEXT",
+            (false, true) => "SSL",
+            (true, false) => "SASL_PLAINTEXT",
+            (true, true) => "SASL_SSL",
+        };
+        let name = self.settings.yakt_moves_listener_name.as_deref();
+        let found = listeners.iter().find(|it| {
+            security_protocol(it.security_protocol) == Some(protocol)
+                && name.is_none_or(|name| it.name.eq_ignore_ascii_case(name))
+        });
+        let at = found.with_context(|| {
+            let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
+            format!("it has no {protocol} listener{named}; name a client configuration in yakt.moves.client.config")
+        })?;
+        KafkaClient::connect(security, &(at.host.clone(), at.port)).await
+    }
+}

@@ -1,0 +1,169 @@
+//! The configuration that brokers apply, as far as this node knows it.
+//!
+//! Dynamic configurations are in the metadata, but the file of a broker is not. So this node sends DescribeConfigs to each
+//! broker when a request needs its values ([`file_cache`]). Without a response, a value that depends on the file is an
+//! assumption, and the responses of the HTTP API mark it.
+
+mod broker_file;
+mod file_cache;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+pub(crate) use broker_file::BrokerFile;
+pub(crate) use file_cache::BrokerFileCache;
+
+use crate::api::describe_configs::{applied_by_brokers, effective_layers};
+use crate::ids::{BrokerId, ConfigResource};
+use crate::image::Image;
+use crate::rules::ReadContext;
+use crate::rules::config_keys::{self, ConfigKey};
+use crate::rules::configs::values::canonical;
+use crate::rules::configs::{ConfigLayers, ConfigSource, MIN_INSYNC_REPLICAS, overrides};
+
+/// The file of each broker, or the reason why it is unknown.
+pub(crate) type BrokerFiles = BTreeMap<BrokerId, Result<Arc<BrokerFile>, String>>;
+
+/// Why a value is only assumed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+pub(crate) enum Assumption {
+    /// Brokers apply different values.
+    #[serde(rename = "differs by broker")]
+    DiffersByBroker,
+    /// It depends on the files of brokers, and no broker has reported its file.
+    #[serde(rename = "broker default")]
+    BrokerDefault,
+}
+
+/// A broker whose configuration file is unknown.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UnknownFileJson {
+    /// Its id.
+    broker: i32,
+    /// Why it has not reported the file.
+    reason: String,
+}
+
+/// The brokers among these whose file is unknown.
+pub(crate) fn unknown_files(files: &BrokerFiles) -> Vec<UnknownFileJson> {
+    let failed = files.iter().filter_map(|(id, file)| Some((id.0, file.clone().err()?)));
+    failed.map(|(broker, reason)| UnknownFileJson { broker, reason }).collect()
+}
+
+/// The value of a key for topics that do not set it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InheritedValue {
+    /// The value of the first broker; if no broker's is known, that of a broker with this node's file.
+    pub(crate) value: Option<String>,
+    pub(crate) source: ConfigSource,
+    /// `None`: the value is known.
+    pub(crate) assumption: Option<Assumption>,
+    /// The value of each broker, if they differ.
+    pub(crate) by_broker: BTreeMap<i32, Option<String>>,
+}
+
+/// What topics inherit from the brokers.
+pub(crate) struct InheritedConfigs<'a> {
+    /// The layers of each broker, and its file if that is known.
+    brokers: Vec<(BrokerId, ConfigLayers<'a>, Option<&'a BrokerFile>)>,
+    own: ConfigLayers<'a>,
+}
+
+impl<'a> InheritedConfigs<'a> {
+    /// `files`: of the brokers that count.
+    pub(crate) fn of(view: &ReadContext<'a>, files: &'a BrokerFiles) -> Self {
+        let own = effective_layers(view);
+        let brokers = files.iter().map(|(id, file)| {
+            let file = file.as_deref().ok();
+            let layers = ConfigLayers {
+                node: applied_by_brokers(
+                    overrides(view.image, &ConfigResource::broker(*id)),
+                    false,
+                ),
+                cluster: own.cluster.clone(),
+                given: file.into_iter().flat_map(BrokerFile::values).collect(),
+                is_kafka_3_9: own.is_kafka_3_9,
+            };
+            (*id, layers, file)
+        });
+        Self { brokers: brokers.collect(), own }
+    }
+
+    /// The value of a topic key. Brokers that have not reported their file do not count while another one has.
+    pub(crate) fn value(&self, key: &'static ConfigKey) -> InheritedValue {
+        let of_broker = |(id, layers, file): &(BrokerId, ConfigLayers<'_>, Option<&BrokerFile>)| {
+            Some((id.0, known_value(key, layers, *file)?))
+        };
+        let known: Vec<_> = self.brokers.iter().filter_map(of_broker).collect();
+        let has_file = self.brokers.iter().any(|(.., file)| file.is_some());
+        let first = match known.first() {
+            Some((_, first)) => {
+                (has_file || known.len() == self.brokers.len()).then(|| first.clone())
+            }
+            None => {
+                let cluster = self.own.cluster.clone();
+                known_value(key, &ConfigLayers { cluster, ..ConfigLayers::default() }, None)
+            }
+        };
+        let Some((value, source)) = first else {
+            let own = self.own.resolve(key);
+            let value = own.value.map(|text| canonical(key, &text));
+            let assumption = Some(Assumption::BrokerDefault);
+            return InheritedValue { value, source: own.source, assumption, by_broker: [].into() };
+        };
+        let differs = known.iter().any(|(_, (other, _))| *other != value);
+        let by_broker = known.into_iter().filter(|_| differs).map(|(id, (value, _))| (id, value));
+        let assumption = differs.then_some(Assumption::DiffersByBroker);
+        InheritedValue { value, source, assumption, by_broker: by_broker.collect() }
+    }
+
+    /// The same by the name of a topic key.
+    pub(crate) fn named(&self, name: &str) -> InheritedValue {
+        self.value(
+            config_keys::find(self.own.topic_keys(), name).expect("callers name keys of the table"),
+        )
+    }
+}
+
+/// The value that one broker applies; `None`: it depends on its file, which is unknown.
+fn known_value(
+    key: &'static ConfigKey,
+    layers: &ConfigLayers<'_>,
+    file: Option<&BrokerFile>,
+) -> Option<(Option<String>, ConfigSource)> {
+    let resolved = layers.resolve(key);
+    let value = match resolved.source {
+        ConfigSource::Default if !key.behind.is_empty() => {
+            // Defaults differ between releases.
+            let defaults =
+                ConfigLayers { given: file?.other_defaults().collect(), ..ConfigLayers::default() };
+            defaults.resolve(key).value
+        }
+        _ => resolved.value,
+    };
+    Some((value.map(|text| canonical(key, &text)), resolved.source))
+}
+
+impl InheritedValue {
+    /// The value for this topic, and why it is only assumed. `self` is the inherited value of the key `name`.
+    pub(crate) fn for_topic<'a>(
+        &'a self,
+        image: &'a Image,
+        topic: &str,
+        name: &str,
+    ) -> (Option<&'a str>, Option<Assumption>) {
+        match image.config_value(&ConfigResource::topic(topic), name) {
+            Some(own) => (Some(own), None),
+            None => (self.value.as_deref(), self.assumption),
+        }
+    }
+
+    /// `min.insync.replicas` of this topic. `self` is the inherited value of that key.
+    pub(crate) fn min_isr(&self, image: &Image, topic: &str) -> i32 {
+        let (value, _) = self.for_topic(image, topic, MIN_INSYNC_REPLICAS);
+        value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+    }
+}

@@ -1,0 +1,133 @@
+//! Requests the configuration file of each broker once for each registration.
+//!
+//! A broker reads its file at the start, and registers after that. So a file is valid for one broker epoch, also in states
+//! of the past.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Context;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{BrokerFile, BrokerFiles};
+use crate::client::broker_client::BrokerConnector;
+use crate::http::history::state_at::RequestedState;
+use crate::ids::{BrokerEpoch, BrokerId};
+use crate::image::{BrokerRegistration, Image};
+use crate::locks::lock;
+use crate::settings::Settings;
+
+/// Most brokers that get a request at one time.
+const CONNECTIONS_MAX: usize = 64;
+/// The time that a broker has for its response.
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// HTTP requests wait for a broker until this time after the start of the request to it.
+const CALLER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The time between the first two attempts. It doubles with each attempt.
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(2);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(120);
+
+type FileResult = Result<Arc<BrokerFile>, String>;
+
+/// The latest request to a broker.
+#[derive(Clone)]
+struct FileAttempt {
+    epoch: BrokerEpoch,
+    started: Instant,
+    retry_after: Duration,
+    result: Shared<BoxFuture<'static, FileResult>>,
+}
+
+/// The files of the registered brokers. Clones share them.
+#[derive(Clone)]
+pub(crate) struct BrokerFileCache {
+    connector: Option<BrokerConnector>,
+    connections: Arc<Semaphore>,
+    attempts: Arc<Mutex<BTreeMap<BrokerId, FileAttempt>>>,
+}
+
+impl BrokerFileCache {
+    pub(crate) fn new(settings: &Arc<Settings>) -> Self {
+        Self {
+            connector: BrokerConnector::of(settings),
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            attempts: Arc::default(),
+        }
+    }
+
+    /// The files of the brokers that are unfenced in the requested state.
+    pub(crate) async fn of_unfenced(&self, seen: &RequestedState) -> BrokerFiles {
+        self.files(seen, |broker| !broker.fenced).await
+    }
+
+    /// The files of these brokers of the requested state.
+    pub(crate) async fn files(
+        &self,
+        seen: &RequestedState,
+        is_wanted: impl Fn(&BrokerRegistration) -> bool,
+    ) -> BrokerFiles {
+        let now = &seen.now.image;
+        lock(&self.attempts).retain(|id, _| now.broker(*id).is_some());
+        let wanted = seen.image().brokers().filter(|it| is_wanted(it));
+        let attempts: Vec<_> = wanted.map(|it| (it.id, self.attempt(it, now))).collect();
+        let mut files = BrokerFiles::new();
+        for (id, attempt) in attempts {
+            let file = match attempt {
+                Err(reason) => Err(reason.to_owned()),
+                Ok(it) => timeout_at(it.started + CALLER_WAIT_MAX, it.result)
+                    .await
+                    .unwrap_or_else(|_| Err("it has not responded yet".to_owned())),
+            };
+            files.insert(id, file);
+        }
+        files
+    }
+
+    /// The request for this registration, which starts if it is due; or the reason why there is none.
+    fn attempt(
+        &self,
+        broker: &BrokerRegistration,
+        now: &Image,
+    ) -> Result<FileAttempt, &'static str> {
+        let connector = self.connector.clone().ok_or("yakt.moves.sizes is false")?;
+        let mut attempts = lock(&self.attempts);
+        let last = attempts.get(&broker.id).filter(|it| it.epoch == broker.epoch);
+        if let Some(last) = last {
+            let has_failed = matches!(last.result.peek(), Some(Err(_)));
+            if !has_failed || last.started.elapsed() < last.retry_after {
+                return Ok(last.clone());
+            }
+        }
+        let current = now.broker(broker.id).filter(|it| it.epoch == broker.epoch);
+        let current = current.ok_or("it has been restarted or unregistered since")?;
+        if now.is_sessionless(broker.id) {
+            return Err("it was registered over HTTP");
+        }
+        if current.fenced {
+            return Err("it is down");
+        }
+        let retry_after =
+            last.map_or(RETRY_AFTER_MIN, |it| (it.retry_after * 2).min(RETRY_AFTER_MAX));
+        let (id, listeners) = (broker.id, current.end_points.clone());
+        let connections = Arc::clone(&self.connections);
+        let request = async move {
+            let _permit = connections.acquire().await?;
+            let exchange = async {
+                let security = connector.security().await?;
+                BrokerFile::request(&mut connector.connect(&listeners, &security).await?, id).await
+            };
+            timeout(RESPONSE_WAIT_MAX, exchange).await.context("it did not respond in time")?
+        };
+        let result = request.map(|it| it.map(Arc::new).map_err(|error| format!("{error:#}")));
+        let result = result.boxed().shared();
+        tokio::spawn(result.clone());
+        let attempt =
+            FileAttempt { epoch: broker.epoch, started: Instant::now(), retry_after, result };
+        attempts.insert(id, attempt.clone());
+        Ok(attempt)
+    }
+}

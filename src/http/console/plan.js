@@ -1,0 +1,50 @@
+// What a decommission or a rebalance would move. The node only plans: the command below the plan starts it.
+
+import { filter } from "./address.js";
+import { many } from "./format.js";
+import { BROKERS, PARTITIONS, size } from "./moves.js";
+import { Answer, Heading, PagedTable, SECTION_ROWS, Table } from "./parts.js";
+import { html, useAddress, useRead } from "./request.js";
+
+export function Plan() {
+  const { query, at } = useAddress();
+  const brokers = useRead("/v1/brokers").data?.brokers ?? [];
+  // null: a rebalance; empty: no broker is chosen yet.
+  const id = query.get("decommission");
+  const route = `/v1/moves/plan${id === null ? "" : `?decommission=${encodeURIComponent(id)}`}`;
+  const read = useRead(at === null && id !== "" ? route : null, true);
+  const choose = (/** @type {any} */ { target }) => target.value !== "" && filter({ decommission: target.value });
+  const command = `yakt ${id === null ? "rebalance" : `decommission ${Number(id)}`} HOST:PORT`;
+  return html`
+    <${Heading} screen="Moves" title=${id === null ? "Plan for a rebalance" : "Plan for removing a broker"} />
+    ${
+      id !== null &&
+      html`<div class="filters"><label>Broker <select value=${id} onChange=${choose}>
+        <option value="">Choose …</option>
+        ${brokers.map((/** @type {any} */ it) => html`<option key=${it.id} value=${it.id}>${it.id}${it.rack && ` (${it.rack})`}</option>`)}
+      </select></label></div>`
+    }
+    ${at !== null && html`<p class="none">A plan is made only for the present.</p>`}
+    ${at === null && id !== "" && html`<${Answer} read=${read}>${(/** @type {any} */ it) => html`<${Report} report=${it} command=${command} />`}<//>`}`;
+}
+
+/** @param {{ report: any, command: string }} props */
+function Report({ report, command }) {
+  const bytes = report.bytes_left === null ? "" : `, ${size(report.bytes_left)} to copy`;
+  return html`
+    <p class="sentence">${report.partitions_left === 0 ? "No partition would move" : `${many(report.partitions_left, "partition")} to move${bytes}`}. This is a plan: nothing was changed.</p>
+    ${report.reasons.map((/** @type {string} */ text) => html`<p class="band attention" key=${text}>${text}.</p>`)}
+    ${report.notes.map((/** @type {string} */ text) => html`<p class="note" key=${text}>${text}.</p>`)}
+    ${
+      report.brokers.length > 0 &&
+      html`<h2>Brokers, now and afterwards</h2>
+      <${Table} label="Brokers" columns=${BROKERS.filter((it) => it.label !== "Decommission")} rows=${report.brokers} keyOf=${(/** @type {any} */ it) => it.id} />`
+    }
+    ${
+      report.moves.length > 0 &&
+      html`<h2>Planned moves</h2>
+      <${PagedTable} label="Planned moves" columns=${PARTITIONS.filter((it) => it.label !== "Left")} rows=${report.moves} what="listed move" size=${SECTION_ROWS}
+        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition}`} />`
+    }
+    ${report.partitions_left > 0 && html`<h2>How to start it</h2><pre>${command} --yes</pre>`}`;
+}

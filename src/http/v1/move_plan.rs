@@ -1,0 +1,51 @@
+//! `GET /v1/moves/plan`: the dry run of a decommission or a rebalance, for clients that send only reads.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Query, State};
+use serde::Deserialize;
+
+use super::moves::ask_leader;
+use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use crate::http::HttpContext;
+use crate::http::auth::authorization::HttpCaller;
+use crate::http::extractors::CheckedExtractor;
+use crate::http::legacy::endpoints::check_writes;
+use crate::http::openapi::Parameter;
+use crate::http::response::{HttpError, JsonReply};
+use crate::rules::moves::report::MovesReport;
+
+/// The parameters.
+pub(crate) const PARAMETERS: &[Parameter] = &[Parameter {
+    name: "decommission",
+    about: "The broker to empty; default: none, the plan is that of a rebalance.",
+    kind: r#"{"type": "integer", "minimum": 0, "maximum": 2147483647}"#,
+}];
+
+#[derive(Deserialize)]
+pub(crate) struct PlanQuery {
+    decommission: Option<String>,
+}
+
+/// `GET /v1/moves/plan`. It needs the same permissions as the dry runs.
+pub(crate) async fn plan(
+    State(context): State<HttpContext>,
+    Extension(client): Extension<Arc<HttpCaller>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
+) -> Result<JsonReply<MovesReport>, HttpError> {
+    check_writes(&client)?;
+    let action = match query.decommission.map(|id| id.parse()) {
+        None => MovesAction::Rebalance(Vec::new()),
+        Some(Ok(id)) => MovesAction::Decommission {
+            brokers: vec![id],
+            to: None,
+            allows_fewer_racks: false,
+            is_forced: false,
+        },
+        Some(Err(_)) => return Err(HttpError::bad("decommission must be the id of a broker.")),
+    };
+    let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
+    YaktRequest::Moves(request.clone()).check(&client.view(&context.now(), &context.settings))?;
+    ask_leader(&context, &client, request).await
+}

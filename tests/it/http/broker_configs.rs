@@ -1,0 +1,231 @@
+//! Values that depend on the configuration files of brokers: reported by the brokers, or marked as assumed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::BytesMut;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use kafka_protocol::messages::{
+    BrokerHeartbeatRequest, DescribeConfigsResponse, UnregisterBrokerRequest,
+};
+use kafka_protocol::protocol::Encodable;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use yakt::ids::{BrokerId, Uuid};
+use yakt::settings::Settings;
+
+use super::client::{Client, raw};
+use super::node::Node;
+use crate::requests::{self, BROKER, TOPIC, text};
+
+/// The sources of values.
+const FILE: i8 = 4;
+const DEFAULT: i8 = 5;
+const THREE_DAYS_MS: i64 = 259_200_000;
+
+/// The body of a DescribeConfigs response of a broker with these values.
+fn response(values: &[(&str, &str, i8)]) -> Vec<u8> {
+    let config = |(name, value, source): &(&str, &str, i8)| {
+        let synonym = DescribeConfigsSynonym::default().with_name(text(name)).with_source(*source);
+        DescribeConfigsResourceResult::default()
+            .with_name(text(name))
+            .with_synonyms(vec![synonym.with_value(Some(text(value)))])
+    };
+    let configs = values.iter().chain(&[("process.roles", "broker", FILE)]).map(config);
+    encoded(DescribeConfigsResult::default().with_configs(configs.collect()))
+}
+
+fn three_days() -> Vec<u8> {
+    response(&[("log.retention.hours", "72", FILE)])
+}
+
+fn encoded(result: DescribeConfigsResult) -> Vec<u8> {
+    let mut body = BytesMut::new();
+    let response = DescribeConfigsResponse::default().with_results(vec![result]);
+    response.encode(&mut body, 4).expect("it is valid");
+    body.to_vec()
+}
+
+/// Registers and unfences a broker that responds with these bodies in turn, and then with the last one. Without any it
+/// never responds. Returns the number of its requests.
+async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicUsize> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let port = listener.local_addr().expect("an address").port();
+    let count = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&count);
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = vec![0; stream.read_u32().await.expect("a frame") as usize];
+            stream.read_exact(&mut request).await.expect("a request");
+            let nth = counter.fetch_add(1, Ordering::SeqCst);
+            if let Some(body) = bodies.get(nth).or(bodies.last()) {
+                // The correlation id, and no tagged fields.
+                let frame = [&request[4..8], &[0], body].concat();
+                stream.write_u32(frame.len() as u32).await.expect("it is open");
+                stream.write_all(&frame).await.expect("it is open");
+            }
+            open.push(stream);
+        }
+    });
+    let mut registration = requests::registration(id, "a cluster", Uuid::from_u128(port.into()));
+    (registration.listeners[0].host, registration.listeners[0].port) = (text("127.0.0.1"), port);
+    node.write(registration, 4).await;
+    node.write(heartbeat(node, id), 1).await;
+    count
+}
+
+fn heartbeat(node: &Node, id: i32) -> BrokerHeartbeatRequest {
+    let image = &node.published.borrow().image;
+    BrokerHeartbeatRequest::default()
+        .with_broker_id(id.into())
+        .with_broker_epoch(image.broker(BrokerId(id)).expect("it is registered").epoch)
+        .with_current_metadata_offset(image.end_offset())
+}
+
+/// A controller whose own file has a retention of one day, and the topics `a` and `own`, which has one of an hour.
+async fn cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
+    let node = Node::with(|it| {
+        it.broker_session_timeout_ms = 3_600_000;
+        it.given.insert("log.retention.hours".to_owned(), "24".to_owned());
+        edit(it);
+    })
+    .await;
+    let client = Client::of(node.address()).await;
+    for name in ["a", "own"] {
+        assert_eq!(client.create_topic(name).await.status, 200);
+    }
+    node.write(requests::set_config(TOPIC, "own", "retention.ms", "3600000"), 1).await;
+    (node, client)
+}
+
+/// The retention of `a` in the list, or the reason why it is not known.
+async fn retention(client: &Client, query: &str) -> Value {
+    let topic = &client.get(&format!("/v1/topics?{query}")).await.json()["topics"][0];
+    topic["assumed"].get("retention_ms").unwrap_or(&topic["retention_ms"]).clone()
+}
+
+async fn config(client: &Client, of: &str, name: &str) -> Value {
+    let all = client.get(&format!("/v1/{of}/configs")).await.json();
+    let mut configs = all["configs"].as_array().expect("a list").iter();
+    configs.find(|it| it["name"] == name).cloned().unwrap_or_default()
+}
+
+#[tokio::test]
+async fn the_file_of_a_broker_is_requested_once_and_applies_to_topics() {
+    let (node, client) = cluster(|_| {}).await;
+    let file = response(&[
+        ("log.retention.hours", "72", FILE),
+        ("log.cleanup.policy", "compact", FILE),
+        ("ssl.key.password", "hunter2", FILE),
+        ("log.segment.bytes", "1000000000", DEFAULT),
+    ]);
+    let count = start_broker(&node, 1, vec![file]).await;
+    assert_eq!(retention(&client, "").await, THREE_DAYS_MS);
+    let csv = raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    assert!(csv.contains(",compact,259200000,") && csv.contains(",compact,3600000,"), "{csv}");
+    for (of, name, value, source) in [
+        ("topics/a", "retention.ms", json!("259200000"), "STATIC_BROKER_CONFIG"),
+        ("topics/own", "retention.ms", json!("3600000"), "DYNAMIC_TOPIC_CONFIG"),
+        ("topics/a", "segment.bytes", json!("1000000000"), "DEFAULT_CONFIG"),
+        ("topics/a", "segment.ms", json!("604800000"), "DEFAULT_CONFIG"),
+        ("brokers/1", "log.retention.hours", json!("72"), "STATIC_BROKER_CONFIG"),
+        ("brokers/1", "log.segment.bytes", json!("1000000000"), "DEFAULT_CONFIG"),
+        ("brokers/1", "ssl.key.password", json!(null), "STATIC_BROKER_CONFIG"),
+    ] {
+        let it = config(&client, of, name).await;
+        let expected = (&value, &json!(source), None);
+        assert_eq!((&it["value"], &it["source"], it.get("assumed")), expected, "{of} {name}");
+    }
+    assert_eq!(config(&client, "brokers/1", "num.io.threads").await, json!(null), "not reported");
+    node.write(requests::set_config(BROKER, "", "log.retention.ms", "5000"), 1).await;
+    assert_eq!(retention(&client, "").await, 5000);
+    assert_eq!(count.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
+async fn without_a_response_values_are_the_broker_default() {
+    let denied = ResponseError::ClusterAuthorizationFailed.code();
+    let denied = encoded(DescribeConfigsResult::default().with_error_code(denied));
+    let (node, client) = cluster(|_| {}).await;
+    assert_eq!(retention(&client, "").await, "broker default", "no broker");
+    let cases = [
+        (vec![denied], "needs DescribeConfigs on the cluster"),
+        // An array that claims four billion elements.
+        (vec![vec![0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]], "its response is invalid"),
+        (vec![encoded(DescribeConfigsResult::default())], "not that of a broker"),
+        (vec![], "respond"),
+    ];
+    for (id, (bodies, _)) in (1..).zip(cases.clone()) {
+        start_broker(&node, id, bodies).await;
+    }
+    let list = client.get("/v1/topics").await.json();
+    for (at, (_, reason)) in cases.into_iter().enumerate() {
+        assert!(list["unknown_files"][at]["reason"].to_string().contains(reason), "{list}");
+    }
+    assert_eq!(list["topics"][0]["assumed"]["retention_ms"], "broker default");
+    let csv = raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    for row in [",broker default,broker default,", ",broker default,3600000,"] {
+        assert!(csv.contains(row), "{csv}");
+    }
+    for order in ["asc", "desc"] {
+        let query = format!("sort=retention&order={order}");
+        assert_eq!(retention(&client, &query).await, 3_600_000, "known values come first");
+    }
+    for (of, name, assumed) in [
+        ("topics/a", "retention.ms", json!("broker default")),
+        ("topics/a", "segment.bytes", json!("broker default")),
+        ("topics/a", "remote.storage.enable", json!(null)),
+        ("topics/own", "retention.ms", json!(null)),
+        ("brokers/1", "log.retention.hours", json!("broker default")),
+        ("brokers/1", "node.id", json!(null)),
+    ] {
+        assert_eq!(config(&client, of, name).await["assumed"], assumed, "{of} {name}");
+    }
+    node.write(requests::set_config(BROKER, "1", "log.retention.ms", "4000"), 1).await;
+    assert_eq!(retention(&client, "").await, "broker default", "three brokers are unknown");
+    node.write(requests::set_config(BROKER, "", "log.retention.ms", "4000"), 1).await;
+    assert_eq!(retention(&client, "").await, 4000);
+}
+
+#[tokio::test]
+async fn a_failed_request_is_repeated() {
+    let (node, client) = cluster(|_| {}).await;
+    start_broker(&node, 1, vec![Vec::new(), three_days()]).await;
+    assert_eq!(retention(&client, "").await, "broker default");
+    let known = async {
+        while retention(&client, "").await != THREE_DAYS_MS {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), known).await.expect("a retry");
+}
+
+#[tokio::test]
+async fn a_file_is_valid_for_one_broker_and_one_registration() {
+    let (node, client) = cluster(|_| {}).await;
+    start_broker(&node, 1, vec![three_days()]).await;
+    start_broker(&node, 2, vec![response(&[("log.retention.minutes", "1", FILE)])]).await;
+    assert_eq!(retention(&client, "").await, "differs by broker");
+    let differing = config(&client, "topics/a", "retention.ms").await;
+    assert_eq!(differing["by_broker"], json!({"1": "259200000", "2": "60000"}));
+
+    node.write(heartbeat(&node, 2).with_want_shut_down(true), 1).await;
+    assert_eq!(retention(&client, "").await, THREE_DAYS_MS, "a fenced broker does not count");
+    assert_eq!(config(&client, "brokers/2", "log.retention.minutes").await["value"], "1");
+    node.write(UnregisterBrokerRequest::default().with_broker_id(2.into()), 0).await;
+    start_broker(&node, 2, vec![three_days()]).await;
+    assert_eq!(retention(&client, "").await, THREE_DAYS_MS);
+}
+
+#[tokio::test]
+async fn no_broker_gets_a_request_if_that_is_turned_off() {
+    let (node, client) = cluster(|it| it.yakt_moves_sizes = false).await;
+    let count = start_broker(&node, 1, vec![three_days()]).await;
+    assert_eq!(retention(&client, "").await, "broker default");
+    assert_eq!(count.load(Ordering::SeqCst), 0);
+}
