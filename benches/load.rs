@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `plan` | what each stage measures, and the order of the subjects |
 //! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing |
-//! | | and hostile, failover, broker_crash, backup, switch, moves, policy |
+//! | | and hostile, failover, broker_crash, backup, switch, moves, policy, maintenance |
 //! | `figures` `report` | the figures with their targets; medians and ratios as Markdown |
 //! | `chart` `growth` | a chart of each figure; how figures scale |
 //! | `write_docs` | `--write`: updates README and the sections of `docs/benchmarks.md` |

@@ -112,6 +112,7 @@ tests:
       - { series: 'yakt_problems{name="refused_brokers", severity="critical", job="a", instance="2"}', values: "2x20" }
       - { series: 'yakt_problems{name="under_min_isr_partitions", severity="critical", job="a", instance="1"}', values: "0x20" }
       - { series: 'yakt_problems{name="fenced_brokers", severity="warning", job="a", instance="1"}', values: "1x20" }
+      - { series: 'yakt_problems{name="demoted_brokers", severity="warning", job="a", instance="1"}', values: "1x20" }
       - { series: 'yakt_problems{name="offline_controllers", severity="warning", job="a", instance="1"}', values: "1x20" }
     alert_rule_test:
       - alertname: KafkaClusterHasProblem

@@ -56,6 +56,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} brokers are fenced and do not serve clients"
+      - alert: KafkaBrokerIsDemoted
+        expr: max by (job, cluster, namespace) (yakt_problems{name="demoted_brokers"}) > 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} brokers are demoted: after the maintenance, use yakt demote ID --cancel"
       - alert: KafkaBrokerIsAhead
         expr: max by (job, cluster, namespace) (yakt_replicas_ahead) > 0
         labels: { severity: critical }
@@ -66,7 +72,7 @@ groups:
         expr: |
           max by (job, cluster, namespace, name, severity) (
             yakt_problems{
-              name!~"offline_partitions|under_replicated_partitions|fenced_brokers",
+              name!~"offline_partitions|under_replicated_partitions|fenced_brokers|demoted_brokers",
               name!~"no_leader|offline_controllers|lagging_controllers|old_controllers_active",
               name!~"diverged_brokers|low_disk_space|expiring_certificates"
             }

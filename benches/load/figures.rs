@@ -201,4 +201,8 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::less("policy.list", "The list of violations among 100,000 topics, ms", 0),
     Figure::plain("policy.list.p50", "CreateTopics while that list is requested without a pause, 1 in flight: p50, times that without it", 2).target(1.2),
     Figure::plain("policy.list.p99", "The same, p99", 2),
+    Figure::plain("can_stop.1", "can-stop for one of 1,000 brokers with 1,000,000 partitions, ms", 1).target(200.0),
+    Figure::plain("can_stop.333", "The same for 333 of the brokers, ms", 0).target(200.0),
+    Figure::plain("can_stop.create.p50", "CreateTopics while the latter is repeated, 1 in flight: p50, times that without it", 2).target(1.2),
+    Figure::plain("can_stop.create.p99", "The same, p99", 2),
 ];

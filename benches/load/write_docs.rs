@@ -36,10 +36,11 @@ pub(crate) enum Section {
     Recovery,
     Moves,
     Policy,
+    CanStop,
 }
 
 impl Section {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Writes,
         Self::Crashes,
         Self::Size,
@@ -48,6 +49,7 @@ impl Section {
         Self::Recovery,
         Self::Moves,
         Self::Policy,
+        Self::CanStop,
     ];
 
     fn of(stage: Stage) -> Self {
@@ -68,6 +70,7 @@ impl Section {
             Stage::Backup | Stage::Switch => Self::Recovery,
             Stage::Moves => Self::Moves,
             Stage::Policy => Self::Policy,
+            Stage::CanStop => Self::CanStop,
         }
     }
 

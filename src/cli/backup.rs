@@ -113,7 +113,7 @@ pub(super) fn check_is_local(option: &str, directory: &Path) -> anyhow::Result<(
 }
 
 /// `10m`: a number and a unit.
-fn parse_time(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_time(text: &str) -> Result<Duration, String> {
     let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
     let found = units.into_iter().find_map(|(unit, seconds)| {
         let count: u32 = text.strip_suffix(unit)?.parse().ok()?;

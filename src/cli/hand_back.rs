@@ -41,6 +41,11 @@ pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
         if answer.has_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
         }
+        if answer.ends_demotions {
+            print_to_stderr(
+                "Warning: the migration ends all demotions, because Kafka's controllers do not know them.",
+            );
+        }
         ensure!(answer.obstacles.is_empty(), "{}", answer.obstacles.join("; "));
         if answer.ends_moves {
             print_line(

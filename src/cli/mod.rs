@@ -14,6 +14,7 @@ mod dump;
 mod export;
 mod grafana;
 mod hand_back;
+mod maintenance;
 mod moves;
 mod policy;
 mod migrate_in_place;
@@ -74,6 +75,16 @@ enum Command {
         #[command(flatten)]
         node: NodeFile,
     },
+    /// Show whether brokers or controllers can be stopped now. Exit status: 0 yes, 2 no, 1 no answer.
+    ///
+    /// They cannot if a partition would be offline or below min.insync.replicas, or if the quorum would lose its majority.
+    /// What the stop of any single node causes, as for a partition with one replica, is only a warning.
+    CanStop(maintenance::CanStopArgs),
+    /// Move leadership off brokers without moving data, and keep it off until --cancel.
+    ///
+    /// A demoted broker stays in sync, and leads only where no other replica is in sync. Exit status: 0 done, 2 the brokers
+    /// cannot be stopped or the time of --wait is over, 1 error.
+    Demote(maintenance::DemoteArgs),
     /// Move all replicas off brokers, so that they can be removed.
     ///
     /// Shows what would move, how long it takes and what prevents it. With --yes, the active controller carries it
@@ -285,6 +296,8 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Run(args)) => run::run(&args, log)?,
         Some(Command::Status(args)) => return status::status(&args),
         Some(Command::Doctor { node }) => return doctor::doctor(&node),
+        Some(Command::CanStop(args)) => return maintenance::can_stop(&args),
+        Some(Command::Demote(args)) => return maintenance::demote(&args),
         Some(Command::Decommission(args)) => moves::decommission(&args)?,
         Some(Command::Rebalance(args)) => moves::rebalance(&args)?,
         Some(Command::Moves(args)) => moves::moves(&args)?,

@@ -17,6 +17,7 @@ use futures::FutureExt;
 use tokio::sync::{oneshot, watch};
 
 use super::mailbox::Mailbox;
+use super::maintenance_command::MaintenanceCommand;
 use super::move_service::{LocalController, MoveService};
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
@@ -156,6 +157,8 @@ impl LeaderRouter {
                     YaktRequest::Moves(it) if !it.is_read() => {
                         self.remote_leader.send_unordered(key, body)
                     }
+                    // So can a report, and the wait for the voters.
+                    YaktRequest::Maintenance(_) => self.remote_leader.send_unordered(key, body),
                     _ => self.remote_leader.send(key, body),
                 };
                 self.await_leader(Box::new(change), answer, forwarded_request_codec::take_done)
@@ -170,6 +173,11 @@ impl LeaderRouter {
             let (moves, controller) = (Arc::clone(&self.moves), self.local_controller());
             let answer = async move { moves.answer(&controller, request, caller, source).await };
             return WriteReply::Remote(Box::pin(answer));
+        }
+        if let YaktRequest::Maintenance(request) = change {
+            let (controller, caller) = (self.local_controller(), caller.into());
+            let command = MaintenanceCommand { controller, request, caller, source };
+            return WriteReply::Remote(Box::pin(command.answer()));
         }
         if let YaktRequest::Policy(request) = &change
             && let Some(listing) = request.listing.clone()

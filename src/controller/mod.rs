@@ -11,6 +11,7 @@
 //! | [`read_context`] | what rules need to answer a read |
 //! | [`cluster_health_monitor`] | the problems of the cluster, exchanged between the nodes |
 //! | [`move_service`] | the task of decommissions and rebalances |
+//! | [`maintenance_command`] | the responses to `yakt can-stop` and `yakt demote` |
 //! | [`policy_command`] [`policy_log`] | the responses to `yakt policy`; the log of violations |
 //! | [`event_loop`] | waits for events, runs steps, carries out their effects |
 //! | [`batch_accumulator`] | the record batch of a step |
@@ -31,6 +32,7 @@ pub mod forwarded_request_codec;
 mod batch_accumulator;
 mod event_loop_metrics;
 mod operator_log;
+mod maintenance_command;
 mod policy_command;
 mod policy_log;
 pub mod refusal_log;

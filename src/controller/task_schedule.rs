@@ -1,7 +1,9 @@
 //! When periodic tasks are due. `rules/periodic_tasks.rs` decides what they do.
 
 use crate::controller::BackgroundTask;
-use crate::image::PartitionCursor;
+use crate::image::{Image, PartitionCursor};
+use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::maintenance::leader_transfer::TransferCursor;
 use crate::settings::Settings;
 use crate::time_and_random::Ticks;
 
@@ -11,6 +13,9 @@ const RESCHEDULE_MS: i64 = 10;
 
 /// How often internal topics that need more replicas are checked. There are at most three.
 const INTERNAL_TOPICS_MS: i64 = 5_000;
+
+/// How often the partitions of demoted and returning brokers are checked, while there are such brokers.
+const DEMOTIONS_MS: i64 = 500;
 
 /// A task that is due. Tasks that go through all partitions continue where the last run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +29,8 @@ pub(super) enum DueTask {
     Balance(PartitionCursor),
     /// Elect leaders from outside the ISR where the topic allows it.
     Unclean(PartitionCursor),
+    /// Move leadership off demoted brokers, and back to returning ones.
+    Demotions(TransferCursor),
     /// Remove expired delegation tokens.
     Tokens,
     /// Add the replicas that internal topics could not have when they were created.
@@ -39,6 +46,7 @@ impl DueTask {
             Self::Leaderless(_) => BackgroundTask::Leaderless,
             Self::Balance(_) => BackgroundTask::PreferredLeaders,
             Self::Unclean(_) => BackgroundTask::UncleanElection,
+            Self::Demotions(_) => BackgroundTask::Demotion,
             Self::Tokens => BackgroundTask::ExpiredTokens,
             Self::InternalTopics => BackgroundTask::InternalTopics,
             Self::Idle => BackgroundTask::Idle,
@@ -47,7 +55,10 @@ impl DueTask {
 
     /// Whether the task goes through all partitions, slice by slice.
     pub(super) fn walks(self) -> bool {
-        matches!(self, Self::Leaderless(_) | Self::Balance(_) | Self::Unclean(_))
+        matches!(
+            self,
+            Self::Leaderless(_) | Self::Balance(_) | Self::Unclean(_) | Self::Demotions(_)
+        )
     }
 }
 
@@ -57,6 +68,8 @@ pub(super) struct TaskSchedule {
     leaderless: Option<(Ticks, PartitionCursor)>,
     /// Whether a broker was unfenced in this step.
     unfenced: bool,
+    /// Due only while a broker is demoted or returning.
+    demotions: Option<(Ticks, TransferCursor)>,
     balance: Periodic,
     unclean: Periodic,
     tokens: Periodic,
@@ -78,6 +91,7 @@ impl TaskSchedule {
         let balance_ms = if settings.auto_leader_rebalance_enable { balance_ms } else { 0 };
         Self {
             leaderless: Some((now, PartitionCursor::default())),
+            demotions: None,
             balance: Periodic::new(balance_ms, now),
             unclean: Periodic::new(settings.unclean_leader_election_interval_ms, now),
             tokens: Periodic::new(settings.delegation_token_expiry_check_interval_ms, now),
@@ -122,6 +136,19 @@ impl TaskSchedule {
         self.unclean.checked_up_to(next, now);
     }
 
+    /// Begins a check of all demotions now, or ends the checks if there are no demotions.
+    pub(super) fn restart_demotions(&mut self, image: &Image, now: Ticks) {
+        let exist = !Demotions::of(image).brokers().is_empty();
+        self.demotions = exist.then(|| (now, TransferCursor::default()));
+    }
+
+    /// Notes that leaders were moved because of demotions. `next`: where to continue.
+    pub(super) fn transferred_leaders(&mut self, next: Option<TransferCursor>, now: Ticks) {
+        if let Some(from) = next {
+            self.demotions = Some((now.plus_ms(RESCHEDULE_MS), from));
+        }
+    }
+
     /// Notes that expired tokens were removed. `more`: the run reached its limit.
     pub(super) fn expired_tokens(&mut self, more: bool, now: Ticks) {
         self.tokens.done(more, now);
@@ -129,7 +156,12 @@ impl TaskSchedule {
 
     /// When the next task is due. `may_walk` includes those that go through all partitions.
     pub(super) fn next_due(&self, may_walk: bool) -> Option<Ticks> {
-        let walks = [self.balance.next(), self.unclean.next(), self.leaderless.map(|(at, _)| at)];
+        let walks = [
+            self.balance.next(),
+            self.unclean.next(),
+            self.leaderless.map(|(at, _)| at),
+            self.demotions.map(|(at, _)| at),
+        ];
         let walks = walks.into_iter().filter(|_| may_walk);
         let others = [self.tokens.next(), self.internal_topics.next(), self.idle.next()];
         walks.chain(others).flatten().min()
@@ -155,6 +187,10 @@ impl TaskSchedule {
     fn take_walk(&mut self, now: Ticks) -> Option<DueTask> {
         if let Some(due) = self.take_leaderless(now) {
             return Some(due);
+        }
+        if let Some((_, from)) = self.demotions.filter(|(at, _)| *at <= now) {
+            self.demotions = Some((now.plus_ms(DEMOTIONS_MS), TransferCursor::default()));
+            return Some(DueTask::Demotions(from));
         }
         let balance = self.balance.take(now).map(DueTask::Balance);
         balance.or_else(|| self.unclean.take(now).map(DueTask::Unclean))

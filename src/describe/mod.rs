@@ -20,6 +20,7 @@ use crate::records::control::ControlRecord;
 use crate::records::{AccessControlEntryRecord, PartitionChangeRecord, Record};
 use crate::rules::acls;
 use crate::rules::config_keys::{is_policy_key, is_secret};
+use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
 use crate::rules::policy::PROTECTED_PREFIX;
 
 use change_group::ChangeGroup;
@@ -230,6 +231,16 @@ impl<'a> ChangeDescriber<'a> {
             };
             let group = self.topic_group_by_name(action, topic);
             group.text = format!("{verb} {topic}");
+            return group;
+        }
+        if let Some(BrokerId(id)) = broker_of_key(resource, key) {
+            let (action, verb) = match DemotionState::of(value) {
+                DemotionState::Demoted => ("broker.demote", "demoted"),
+                DemotionState::Returning => ("broker.undemote", "cancelled the demotion of"),
+                DemotionState::None => ("broker.undemote", "ended the demotion of"),
+            };
+            let group = self.group(action, &id.to_string());
+            group.text = format!("{verb} broker {id}");
             return group;
         }
         let is_topic = *kind == ConfigKind::Topic;

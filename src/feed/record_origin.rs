@@ -56,6 +56,8 @@ pub enum BackgroundTask {
     InternalTopics,
     /// Moves of a decommission or a rebalance, and their throttles.
     PartitionMoves,
+    /// Elections that move leadership off demoted brokers, and back.
+    Demotion,
     /// A NoOp record, after nothing was written for some time.
     Idle,
 }

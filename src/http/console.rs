@@ -55,6 +55,7 @@ const ASSETS: &[Asset] = assets! {
     "icons.js" SCRIPT,
     "live.js" SCRIPT,
     "main.js" SCRIPT,
+    "maintenance.js" SCRIPT,
     "moves.js" SCRIPT,
     "observable.js" SCRIPT,
     "overview.js" SCRIPT,

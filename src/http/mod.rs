@@ -42,6 +42,8 @@ use tokio::task::JoinHandle;
 
 use crate::ids::ApiKey;
 use crate::rules::authorize::AclOperation::{Alter, ClusterAction, Describe, DescribeConfigs};
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
 use crate::rules::policy::report::PolicyReport;
 use crate::security::{ListenerSecurity, TokenValidator};
@@ -232,6 +234,24 @@ fn routes() -> Vec<Route> {
             .takes(history::state_at::AT)
             .answers::<v1::describe_configs::QuotasJson>()
             .or_csv(csv_format::QUOTAS),
+        Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
+            .describe("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
+            .answers::<StopReport>(),
+        Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
+            .describe("The same for controllers: whether a majority of the voters would remain.")
+            .answers::<StopReport>(),
+        Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::demotion))
+            .describe("Whether a broker is demoted, and how many leaders still have to move.")
+            .answers::<DemotionReport>(),
+        Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::demote))
+            .describe("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
+            .takes(v1::maintenance::IF_CAN_STOP)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<DemotionReport>(),
+        Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::demote))
+            .describe("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<DemotionReport>(),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
             .describe("The state of decommissions and rebalances: brokers, partitions, progress, and why anything waits.")
             .answers::<MovesReport>(),

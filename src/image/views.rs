@@ -77,6 +77,10 @@ impl<'a> PartitionView<'a> {
         let wide = if row.is_wide() { image.topics.partitions.wide(slot) } else { None };
         Some(Self { image, slot, row, wide })
     }
+    /// The image that it is part of.
+    pub fn image(self) -> &'a Image {
+        self.image
+    }
     /// Its topic.
     pub fn topic(self) -> TopicView<'a> {
         TopicView::at(self.image, self.row.topic).expect("a partition goes together with its topic")

@@ -19,6 +19,7 @@ use crate::feed::PublishedState;
 use crate::ids::{ApiKey, BrokerId, Endpoint};
 use crate::rules::Caller;
 use crate::rules::leader_eligibility::metadata_version;
+use crate::rules::maintenance::demotions::DEMOTION_FEATURE;
 use crate::rules::policy::SUPPORT_FEATURE;
 use crate::settings::{Settings, listeners};
 use crate::time_and_random::RandomSource;
@@ -90,13 +91,15 @@ fn request(settings: &Settings, end_points: &[Endpoint]) -> ControllerRegistrati
             .with_min_supported_version(feature.min)
             .with_max_supported_version(feature.max)
     });
-    // Other nodes see from this that the release enforces topic policies. Kafka ignores features that it does not know.
-    let policy = Feature::default().with_name(SUPPORT_FEATURE.into()).with_max_supported_version(1);
+    // Other nodes see from this that the release enforces topic policies and demotions. Kafka ignores features that it
+    // does not know.
+    let own_features = [SUPPORT_FEATURE, DEMOTION_FEATURE]
+        .map(|name| Feature::default().with_name(name.into()).with_max_supported_version(1));
     ControllerRegistrationRequest::default()
         .with_controller_id(settings.node_id.0)
         .with_incarnation_id(RandomSource::from_entropy().uuid())
         .with_listeners(listeners.collect())
-        .with_features(features.chain([policy]).collect())
+        .with_features(features.chain(own_features).collect())
 }
 
 /// Kafka's id of the listener's security protocol. The start has checked that there is one.

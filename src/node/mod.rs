@@ -63,6 +63,7 @@ pub use remote::change_moves::change_moves;
 pub use remote::change_policy::change_policy;
 pub(crate) use remote::deleted_topics::DeletedTopics;
 pub(crate) use remote::find_deleted_topic_replicas::RecordsToSave;
+pub use remote::maintain_nodes::{change_demotions, check_stop};
 pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};
 pub use remote::restore::{RecordHolder, RestorePlan, RestoreSelection};
 pub use remote::status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};

@@ -14,6 +14,7 @@
 use kafka_protocol::error::ResponseError;
 
 use super::leader_eligibility::LeaderEligibility;
+use super::maintenance::demotions::Demotions;
 use super::{BrokerChangePlan, Decision, DecisionContext, PlanKind, SoftStateChange};
 use crate::ids::{BrokerEpoch, BrokerId, Uuid};
 use crate::image::{self, BrokerRegistration, Partition, PartitionView, TopicView};
@@ -236,6 +237,9 @@ impl BrokerChangePlan {
         let mut records = before.to_vec();
         records.extend(changes);
         records.extend_from_slice(after);
+        if self.kind == PlanKind::Unregister {
+            records.extend(Demotions::of(ctx.image).remove(self.broker));
+        }
 
         let mut live = self.live.clone();
         let broker = self.broker;

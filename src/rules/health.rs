@@ -14,6 +14,7 @@ use crate::ids::{ApiKey, BrokerId, DivergedBroker, Millis, ReplicaState, Voter};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::kafka_3_9;
+use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
 use partition_problems::PartitionProblems;
@@ -219,6 +220,13 @@ const KINDS: &[ProblemKind] = {
             "Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.",
         ),
         kind(
+            "demoted_brokers",
+            Warning,
+            "broker",
+            "{n} demoted",
+            "It leads only where no other replica is in sync. After the maintenance, use `yakt demote ID --cancel`.",
+        ),
+        kind(
             "offline_controllers",
             Warning,
             "controller",
@@ -408,6 +416,7 @@ fn problems(cluster: &ClusterCondition<'_>) -> Vec<HealthProblem> {
         partitions.under_min_isr.problem("under_min_isr_partitions"),
         partitions.under_replicated.problem("under_replicated_partitions"),
         HealthProblem::of_nodes("fenced_brokers", brokers),
+        HealthProblem::of_nodes("demoted_brokers", Demotions::of(image).demoted()),
         HealthProblem::of_nodes("offline_controllers", cluster.voters_that(is_silent)),
         HealthProblem::of_nodes("lagging_controllers", cluster.voters_that(is_lagging)),
         HealthProblem::of_nodes("low_disk_space", cluster.nodes_that(is_short_of_disk_space)),

@@ -4,6 +4,7 @@
 use std::cell::{Cell, OnceCell};
 
 use super::configs::{ConfigLayers, overrides};
+use super::maintenance::demotions::Demotions;
 use super::partition_change::{Election, ElectionContext, PartitionChange};
 use super::placement::directory_of;
 use super::{DecisionContext, reassignment};
@@ -17,6 +18,7 @@ pub struct LeaderEligibility<'a> {
     ctx: &'a DecisionContext<'a>,
     metadata_version: i16,
     elr: bool,
+    demotions: Demotions<'a>,
     leaving: Option<BrokerId>,
     unfencing: Option<BrokerId>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
@@ -44,6 +46,7 @@ impl<'a> LeaderEligibility<'a> {
             ctx,
             metadata_version: metadata_version(ctx.image),
             elr: features.elr_enabled(),
+            demotions: Demotions::of(ctx.view.image),
             leaving: None,
             unfencing: None,
             ignores_plans: false,
@@ -88,6 +91,7 @@ impl<'a> LeaderEligibility<'a> {
             elr: self.elr,
             min_isr: terms.min_isr,
             acceptable: &|broker| self.accepts(broker, partition),
+            is_demoted: &|broker| self.demotions.is_demoted(broker),
             default_directory: &|broker| default_directory(self.ctx.image, broker),
         })
     }

@@ -321,6 +321,11 @@ impl LeaderSoftState {
         }
     }
 
+    /// The offset in the newest heartbeat of this broker; -1 if this leader has decided none.
+    pub fn metadata_offset(&self, broker: BrokerId) -> Option<Offset> {
+        self.brokers.get(&broker).map(|session| session.metadata_offset)
+    }
+
     /// Whether a heartbeat or a Fetch shows that one of these records is the last that this broker has received.
     pub fn has_received(&self, broker: BrokerId, offsets: &Range<Offset>) -> bool {
         self.brokers.get(&broker).is_some_and(|session| {

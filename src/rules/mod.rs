@@ -15,6 +15,7 @@
 //! | [`block_registration_on_divergence`] [`find_stray_replicas`] [`epoch_jump`] | diverged brokers, stray replicas, and epochs after a recovery |
 //! | [`periodic_tasks`] [`activation_records`] | the controller's own work, and the first records of a leader |
 //! | [`moves`] | decommissions and rebalances |
+//! | [`maintenance`] | demotion of brokers, and whether nodes can be stopped |
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
 //! | [`kafka_3_9`] | brokers of the oldest supported release, and their upgrade |
 //! | [`policy`] | rules for topics, and protection against deletion |
@@ -45,6 +46,7 @@ pub mod placement;
 pub mod epoch_jump;
 pub mod health;
 pub mod kafka_3_9;
+pub mod maintenance;
 pub mod moves;
 pub mod policy;
 pub mod reassignment;

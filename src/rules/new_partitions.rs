@@ -8,6 +8,7 @@ use kafka_protocol::error::ResponseError;
 
 use super::DecisionContext;
 use super::leader_eligibility::{default_directory, is_active, metadata_version};
+use super::maintenance::demotions::Demotions;
 use super::moves::intent::{MoveIntent, stored_decommissions, stored_epochs};
 use super::placement::{Racks, UsableBroker};
 use crate::features::gate;
@@ -146,8 +147,8 @@ pub fn none_active(replication_factor: usize) -> Refusal {
     )
 }
 
-/// The record of a new partition: the active replicas are the ISR, and the first of them leads. `None` if
-/// none is active.
+/// The record of a new partition: the active replicas are the ISR, and the first of them leads, unless it is
+/// demoted and another one is not. `None` if none is active.
 pub fn record(
     ctx: &DecisionContext<'_>,
     topic_id: TopicId,
@@ -156,7 +157,7 @@ pub fn record(
 ) -> Option<PartitionRecord> {
     let isr: Vec<BrokerId> =
         replicas.iter().copied().filter(|replica| is_active(ctx, *replica)).collect();
-    let leader = *isr.first()?;
+    let leader = Demotions::of(ctx.image).first_choice(&isr)?;
     let placed = placed(ctx, topic_id, partition_id, replicas);
     Some(PartitionRecord { isr, leader, leader_epoch: 0, partition_epoch: 0, ..placed })
 }

@@ -28,9 +28,11 @@ use crate::records::PartitionChangeRecord;
 /// The allowed type of election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// The first replica if it is in sync, otherwise as [`Election::Online`].
+    /// The first replica if it is in sync and not demoted, otherwise as [`Election::Online`].
     Preferred,
-    /// Keep the leader if it is in sync, otherwise the first replica that is.
+    /// The same for this replica.
+    Replica(BrokerId),
+    /// Keep the leader if it is in sync, otherwise the first replica that is. Demoted brokers come last.
     Online,
     /// As [`Election::Online`], but if no replica is in sync, the first one on an active broker. Records that
     /// it lacks are lost.
@@ -71,6 +73,8 @@ pub struct ElectionContext<'a> {
     pub min_isr: usize,
     /// Whether this replica can lead: its broker is active and its directory online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether this broker leads only if no other replica is in sync. It never makes a replica unacceptable.
+    pub is_demoted: &'a dyn Fn(BrokerId) -> bool,
     /// The directory of a new replica on this broker.
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
@@ -200,14 +204,20 @@ impl<'a> PartitionChange<'a> {
         let clean = |leader: BrokerId| Elected { leader: Some(leader), unclean: false };
         let unclean = |leader: BrokerId| Elected { leader: Some(leader), unclean: true };
 
-        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
-        if let Some(leader) = preferred.filter(|replica| in_sync(replica)) {
-            return clean(*leader);
+        let wanted = match self.election {
+            Election::Preferred => self.replicas.first().copied(),
+            Election::Replica(replica) => Some(replica),
+            Election::Online | Election::Unclean => None,
+        };
+        if let Some(leader) = wanted.filter(|it| in_sync(it) && !(terms.is_demoted)(*it)) {
+            return clean(leader);
         }
         if let Some(leader) = self.partition.leader.filter(|leader| in_sync(leader)) {
             return clean(leader);
         }
-        if let Some(leader) = self.replicas.iter().find(|replica| in_sync(replica)) {
+        let candidates = || self.replicas.iter().filter(|replica| in_sync(replica));
+        let not_demoted = candidates().find(|replica| !(terms.is_demoted)(**replica));
+        if let Some(leader) = not_demoted.or_else(|| candidates().next()) {
             return clean(*leader);
         }
         // No remaining replica certainly has all records. The last leader has the most, so it can lead again

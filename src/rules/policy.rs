@@ -164,11 +164,16 @@ pub fn stored_modes(image: &Image) -> BTreeMap<&str, PolicyMode> {
 /// The voters whose release does not enforce rules. `None` if the metadata.version has no registrations of controllers,
 /// so that their releases are unknown.
 pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
+    voters_without(view, SUPPORT_FEATURE)
+}
+
+/// The same for any of the features that only YAKt's controllers list.
+pub fn voters_without(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
     let has_registrations =
         view.image.features().metadata_version() >= Some(gate::CONTROLLER_REGISTRATION);
     let enforces = |id: &BrokerId| {
         *id == view.settings.node_id
-            || view.image.controller(*id).is_some_and(|it| it.supports(SUPPORT_FEATURE).is_some())
+            || view.image.controller(*id).is_some_and(|it| it.supports(feature).is_some())
     };
     let voters = view.quorum.voters.iter().map(|voter| voter.id);
     has_registrations.then(|| voters.filter(|id| !enforces(id)).collect())

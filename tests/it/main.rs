@@ -17,6 +17,7 @@ mod licenses;
 mod logins;
 mod tail_dump_diff;
 mod migrate_in_place;
+mod maintenance;
 mod manual;
 mod model;
 #[path = "../../benches/load/ports.rs"]

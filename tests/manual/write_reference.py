@@ -353,6 +353,7 @@ class Calls:
             return ""
         body, query = self.arguments(method, path, operation)
         url = path.replace("{name}", "orders").replace("/brokers/{id}/", "/brokers/2/") + query
+        url = url.replace("/controllers/{id}/", "/controllers/3000/")
         status, answer = self.node.ask(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")
         option = "" if method == "GET" else f"-X {method} "
@@ -399,6 +400,7 @@ class Calls:
             "/unregister_broker": f"?brokerId={self.broker}",
             "/v1/audit": "?action=topic.create&limit=1",
             "/v1/brokers/{id}/decommission": "?dry_run=true",
+            "/v1/brokers/{id}/demote": "?dry_run=true" if method == "POST" else "",
             "/v1/rebalance": "?dry_run=true",
             "/v1/deltas": "?after=0",
             "/v1/diff": "?from=0",

@@ -11,6 +11,7 @@ mod idle;
 pub(crate) mod image;
 mod load;
 mod tls_load;
+mod maintenance;
 mod moves;
 mod policy;
 mod propagate;
@@ -77,6 +78,8 @@ pub(crate) enum Stage {
     Moves,
     /// CreateTopics with 100 rules for topics, and writes beside the list of violations
     Policy,
+    /// can-stop with 1,000 brokers and a million partitions, and writes beside it
+    CanStop,
 }
 
 impl Stage {
@@ -98,7 +101,7 @@ impl Stage {
             (_, Subject::Yakt) | (Self::Load | Self::Propagate, _) => true,
             (Self::Three, _) | (Self::BrokerCrash, Subject::Apache) => is_first,
             (_, Subject::Tuned) | (Self::Image | Self::History | Self::Lan, _) => false,
-            (Self::Backup | Self::Switch | Self::Moves | Self::Policy, _) => false,
+            (Self::Backup | Self::Switch | Self::Moves | Self::Policy | Self::CanStop, _) => false,
             (Self::Scale | Self::Heartbeats | Self::Locked | Self::Fencing | Self::Failover, _) => {
                 is_first
             }
@@ -168,6 +171,7 @@ async fn measure_one(
         Stage::Switch => migration::measure(site, sheet).await,
         Stage::Moves => moves::measure(site, size, sheet).await,
         Stage::Policy => policy::measure(site, size, sheet).await,
+        Stage::CanStop => maintenance::measure(site, size, sheet).await,
         Stage::Idle => Ok(()),
     }
 }

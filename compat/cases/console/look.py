@@ -23,6 +23,7 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
     ("what did the setting change from", ["Changes", "Settings"], r"orders: retention\.ms 1 day → 1 hour", "/v1/audit?topic=orders&action=config&before=true", '"before":{"retention.ms":"86400000"}'),
     ("who created the topic", ["Topics", "orders", "History"], r"created orders[^\n]*\s+User:ANONYMOUS\s+terraform", "/v1/audit?topic=orders&order=asc&limit=1", "terraform"),
     ("which partitions does a broker host", ["Brokers", "103"], r"one-rack.*payments\.events", "/v1/partitions?broker=103", '"total":4'),
+    ("can a broker be stopped", ["Brokers", "103"], r"Maintenance\s+Can(not)? be stopped", "/v1/brokers/103/can-stop", '"brokers":[103]'),
     ("are leaders spread evenly", ["Brokers"], r"−\d+%", "/v1/brokers", '"leader_count":0'),
     ("what is being reassigned", ["Partitions", "Reassigning"], r"orders.*103 \(being added", "/v1/partitions?state=reassigning", '"adding":[103]'),
     ("who may read the topic", ["Topics", "payments.events", "ACLs"], r"Deny.*User:media.*all users.*topics with prefix payments\.", "/v1/acls?topic=payments.events", '"PREFIXED"'),

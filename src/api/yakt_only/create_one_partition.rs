@@ -10,6 +10,7 @@ use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
 use crate::records::PartitionRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::is_active;
+use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::{Decision, DecisionContext, new_partitions};
 
 /// The request.
@@ -23,7 +24,7 @@ pub struct CreateOnePartition {
     pub replicas: Vec<i32>,
     /// The in-sync replicas; empty: all unfenced replicas.
     pub isr: Vec<i32>,
-    /// The leader, which must be in the ISR; absent: the first ISR member.
+    /// The leader, which must be in the ISR; absent: the first ISR member that is not demoted.
     pub leader: Option<i32>,
 }
 
@@ -70,7 +71,7 @@ impl CreateOnePartition {
                     return no(format!("The ISR includes broker {}, which is fenced.", id.0));
                 }
             }
-            record.leader = isr[0];
+            record.leader = Demotions::of(ctx.image).first_choice(&isr).unwrap_or(isr[0]);
             record.isr = isr;
         }
         if let Some(leader) = self.leader.map(BrokerId) {

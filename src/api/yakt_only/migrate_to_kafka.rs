@@ -22,6 +22,7 @@ use super::YaktResponse;
 use crate::features::gate;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
+use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::{Decision, DecisionContext, moves, policy};
 
 /// Most controllers in a request.
@@ -66,14 +67,18 @@ impl MigrateToKafka {
         }
         let is_done = self.is_agreed && obstacles.is_empty();
         // Apache's controllers complete running reassignments, but would never remove their throttles.
-        let records = moves::removal_records(ctx.image);
+        let mut records = moves::removal_records(ctx.image);
         let ends_moves = !records.is_empty();
+        // They do not know demotions, which would take effect again after a later migration to YAKt.
+        let demotions = Demotions::of(ctx.image);
+        records.extend(demotions.brokers().into_iter().filter_map(|id| demotions.remove(id)));
         let decision = Decision::answer(YaktResponse::MigrationToKafka {
             successors,
             obstacles,
             is_done,
             ends_moves,
             has_policy: policy::is_in_use(ctx.image),
+            ends_demotions: !demotions.demoted().is_empty(),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }
@@ -253,6 +258,17 @@ mod tests {
         let Voter { id, directory_id, endpoints } = &voters[0];
         assert_eq!((id.0, *directory_id), (41, Uuid::from_u128(41)));
         assert_eq!((&*endpoints[0].name, &*endpoints[0].host), ("CONTROLLER", "c41"));
+    }
+
+    #[test]
+    fn the_migration_ends_all_demotions() {
+        let cluster = crate::ids::ConfigResource::cluster;
+        let fixture = fixture().config(cluster(), "yakt.demoted.1", "true");
+        let mut fixture = fixture.config(cluster(), "yakt.demoted.2", "returning");
+        let decision = MigrateToKafka { to: vec![41], is_agreed: true }.decide(&fixture.ctx(0));
+        let response = fixture.apply(decision);
+        assert!(matches!(response, YaktResponse::MigrationToKafka { ends_demotions: true, .. }));
+        assert!(Demotions::of(&fixture.image).brokers().is_empty());
     }
 
     #[track_caller]

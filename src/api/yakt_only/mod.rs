@@ -21,6 +21,7 @@ mod register_sessionless_broker;
 mod restore_scram_credential;
 mod change_moves;
 mod change_policy;
+mod maintain_nodes;
 
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,8 @@ use crate::image::{BrokerRegistration, Incarnation};
 use crate::records::BrokerEndpoint;
 use crate::refusal::{self, Refusal};
 use crate::rules::find_stray_replicas::ReplicasOnDisk;
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
 use crate::rules::policy::report::PolicyReport;
 use crate::rules::{Decision, DecisionContext};
@@ -51,6 +54,7 @@ pub use change_policy::{PolicyAction, PolicyRequest};
 pub use create_empty_topic::CreateEmptyTopic;
 pub use create_one_partition::CreateOnePartition;
 pub use dry_run::{DryRunRequest, DryRunResult};
+pub use maintain_nodes::{MaintenanceAction, MaintenanceRequest, NodeLiveness};
 pub use migrate_to_kafka::{MigrateToKafka, NewController};
 pub use register_sessionless_broker::RegisterSessionlessBroker;
 pub use required_acls::check_permission;
@@ -104,6 +108,8 @@ pub enum YaktRequest {
     Moves(MovesRequest),
     /// Shows or changes the rules for topics, and the protected topics.
     Policy(PolicyRequest),
+    /// Checks whether nodes can be stopped; shows or changes demotions.
+    Maintenance(MaintenanceRequest),
 }
 
 /// The result of a [`YaktRequest`].
@@ -156,6 +162,9 @@ pub enum YaktResponse {
         /// Whether the cluster has rules for topics, or protected topics.
         #[serde(default)]
         has_policy: bool,
+        /// Whether it ends the demotion of a broker.
+        #[serde(default)]
+        ends_demotions: bool,
     },
     /// The topic was restored.
     #[serde(rename = "BroughtBack")]
@@ -174,6 +183,12 @@ pub enum YaktResponse {
     },
     /// The topic policy after the request.
     Policy(Box<PolicyReport>),
+    /// Whether nodes can be stopped.
+    StopCheck(Box<StopReport>),
+    /// The demotions after the request.
+    Demotion(Box<DemotionReport>),
+    /// The input of the two reports above. It does not leave the active controller.
+    Liveness(NodeLiveness),
     /// The request was refused.
     Refused {
         /// Kafka's error code.
@@ -194,6 +209,7 @@ impl YaktRequest {
                 | Self::RestoreScramCredential(_)
                 | Self::Moves(MovesRequest { is_command: true, .. })
                 | Self::Policy(PolicyRequest { listing: Some(_), .. })
+                | Self::Maintenance(MaintenanceRequest { is_command: true, .. })
         )
     }
 
@@ -238,6 +254,7 @@ impl YaktRequest {
             Self::RestoreScramCredential(request) => request.decide(ctx),
             Self::Moves(request) => request.decide(ctx),
             Self::Policy(request) => request.decide(ctx),
+            Self::Maintenance(request) => request.decide(ctx),
         }
     }
 }

@@ -37,6 +37,10 @@ impl YaktRequest {
             // AlterConfigs alone would let everyone who tunes brokers end a protection.
             Self::Policy(_) => cluster(ApiKey::IncrementalAlterConfigs, Alter)
                 .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
+            Self::Maintenance(it) if it.is_read() => cluster(ApiKey::DescribeCluster, Describe),
+            // A demotion is a configuration with elections.
+            Self::Maintenance(_) => cluster(ApiKey::ElectLeaders, Alter)
+                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
             Self::CreateTopic(it) => {

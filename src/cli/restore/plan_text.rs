@@ -84,7 +84,9 @@ pub(super) fn format_plan(
             "credential.set" if wanted.users => restored.push(text.clone()),
             "config.set" | "quota.set" => other.push(values_text(change, "in the backup")),
             "topic.protect" if wanted.configs && wanted.covers(None) => restored.push(text.clone()),
-            "acl.add" | "credential.set" | "topic.protect" => other.push(text.clone()),
+            "acl.add" | "credential.set" | "topic.protect" | "broker.demote" => {
+                other.push(text.clone())
+            }
             "topic.delete" => new.push(without("deleted ")),
             "acl.remove" => new.push(without("deleted ACL: ")),
             _ => {}

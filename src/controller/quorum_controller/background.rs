@@ -6,6 +6,7 @@ use crate::api::internal_topics;
 use crate::controller::task_schedule::DueTask;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::refusal;
+use crate::rules::maintenance::leader_transfer::transfer_leaders;
 use crate::rules::{
     Decision, DisconnectedBroker, SoftStateChange, crashed_brokers, periodic_tasks,
 };
@@ -176,6 +177,11 @@ impl QuorumController {
             DueTask::Unclean(from) => {
                 let decision = periodic_tasks::elect_unclean(&ctx, from);
                 lead.schedule.elected_unclean(decision.response, now.ticks);
+                decision.map(drop)
+            }
+            DueTask::Demotions(from) => {
+                let decision = transfer_leaders(&ctx, from);
+                lead.schedule.transferred_leaders(decision.response, now.ticks);
                 decision.map(drop)
             }
             DueTask::Tokens => {

@@ -56,7 +56,8 @@ impl QuorumController {
 
     /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
     pub(super) fn begin_term(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &self.lead else { return };
+        let Some(lead) = &mut self.lead else { return };
+        lead.schedule.restart_demotions(&lead.ahead, now.ticks);
         if lead.ahead.last_epoch() == lead.epoch {
             self.write_voters(now, effects);
         } else {

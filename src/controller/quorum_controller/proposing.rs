@@ -6,6 +6,7 @@ use crate::controller::{Proposal, RecordOrigin, operator_log};
 use crate::ids::BrokerId;
 use crate::records::Record;
 use crate::refusal::{self, Refusal};
+use crate::rules::maintenance::demotions::is_demotion_record;
 
 impl QuorumController {
     /// Adds these records to the batch of this step and applies them to `ahead`.
@@ -31,6 +32,9 @@ impl QuorumController {
                 operator_log::brokers(records, origin.source);
                 records.iter().for_each(|record| effects.fences.count(record, origin.source));
                 operator_log::own_passwords(records, &self.node.settings);
+                if records.iter().any(is_demotion_record) {
+                    lead.schedule.restart_demotions(&lead.ahead, now.ticks);
+                }
                 if records.iter().any(unfences) {
                     lead.schedule.unfenced(now.ticks);
                 }

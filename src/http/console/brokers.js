@@ -3,6 +3,7 @@
 import { address, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
 import { exactly, hostAndPort, many, number, roughly, when } from "./format.js";
+import { Maintenance } from "./maintenance.js";
 import { BrokerPartitions } from "./partitions.js";
 import {
   Answer,
@@ -28,6 +29,7 @@ import { Settings } from "./settings.js";
 function state(it) {
   if (it.in_controlled_shutdown && !it.fenced) return ["attention", "shutting down"];
   if (it.status === "INIT") return ["attention", "starting (fenced)"];
+  if (it.demoted) return it.fenced ? ["bad", "down (fenced), demoted"] : ["attention", "up, demoted"];
   return it.fenced ? ["bad", "down (fenced)"] : ["good", "up"];
 }
 
@@ -159,6 +161,7 @@ export function Broker({ id }) {
           <div><dt>Log directories</dt><dd>${it.log_dirs.length}</dd></div>
           <div><dt>Broker epoch</dt><dd>${it.epoch}</dd></div>
         </dl>
+        <${Maintenance} broker=${it} brokers=${read.data.brokers} />
         <${Tabs} tabs=${[["", "Partitions", html`<${BrokerPartitions} id=${id} />`], ["settings", "Settings", settings], ["history", "History", history]]} />`;
     }}<//>`;
 }

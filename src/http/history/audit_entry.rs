@@ -149,6 +149,7 @@ fn reason(task: BackgroundTask) -> &'static str {
         BackgroundTask::ExpiredTokens => "delegation tokens expired",
         BackgroundTask::InternalTopics => "internal topics can have more replicas",
         BackgroundTask::PartitionMoves => "decommission or rebalance",
+        BackgroundTask::Demotion => "demotion of a broker",
         BackgroundTask::Idle => "periodic no-op record",
     }
 }

@@ -21,6 +21,7 @@ pub(in crate::http) use crate::describe::resource_name_format::{
     config_key, id, mechanism, quota_key, resource_type,
 };
 use crate::rules::config_keys::is_secret;
+use crate::rules::maintenance::demotions::Demotions;
 
 /// The name of a security protocol.
 pub(crate) fn protocol(number: i16) -> String {
@@ -124,6 +125,9 @@ pub(crate) struct BrokerJson {
     /// When its registration changed last, milliseconds since 1970: for a fenced broker, when it was fenced.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_at: Option<i64>,
+    /// Whether it leads only where no other replica is in sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    demoted: Option<bool>,
 }
 
 impl BrokerJson {
@@ -139,6 +143,7 @@ impl BrokerJson {
             leader_count: Some(image.leader_count(it.id)),
             out_of_sync_count: Some(out_of_sync),
             changed_at: Some(it.stamp.time),
+            demoted: Some(Demotions::of(image).is_demoted(it.id)),
             ..self
         }
     }
@@ -173,6 +178,7 @@ impl BrokerJson {
             leader_count: None,
             out_of_sync_count: None,
             changed_at: None,
+            demoted: None,
         }
     }
 }

@@ -11,6 +11,7 @@ pub(super) mod describe_topics;
 pub(super) mod describe_configs;
 pub(super) mod list_partitions;
 pub(super) mod list_topics;
+pub(super) mod maintenance;
 pub(super) mod move_plan;
 pub(super) mod moves;
 pub(super) mod policy;

@@ -26,6 +26,7 @@ use crate::format::{check_owner, kafka_start_guard};
 use crate::ids::{BrokerId, Uuid, listed};
 use crate::image::Image;
 use crate::quorum::{self, Quorum};
+use crate::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
 use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -202,6 +203,9 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
+        if !Demotions::of(copy.image()).demoted().is_empty() {
+            (self.tell)(&format!("Warning: {EXPORT_WARNING}."));
+        }
         if policy::is_in_use(copy.image()) {
             (self.tell)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
         }

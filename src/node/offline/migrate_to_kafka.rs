@@ -20,6 +20,7 @@ use crate::ids::{BrokerId, Endpoint, Epoch, Voter};
 use crate::quorum::Quorum;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
+use crate::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
 use crate::rules::policy;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_voters;
@@ -67,6 +68,9 @@ pub(crate) async fn write(
             "--controllers {controllers}: {} is a broker's id",
             voter.id.0
         );
+    }
+    if !Demotions::of(&cluster.published.image).demoted().is_empty() {
+        warn(EXPORT_WARNING);
     }
     if policy::is_in_use(&cluster.published.image) {
         warn(policy::MIGRATION_WARNING);

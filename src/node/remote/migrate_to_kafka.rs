@@ -30,6 +30,8 @@ pub struct MigrationOutcome {
     pub ends_moves: bool,
     /// Whether the cluster has rules for topics, or protected topics.
     pub has_policy: bool,
+    /// Whether the migration ends the demotion of a broker.
+    pub ends_demotions: bool,
 }
 
 /// Asks the leader what prevents a migration to these controllers, and with `is_agreed` to transfer the
@@ -47,7 +49,15 @@ pub async fn migrate_to_kafka(
             is_done,
             ends_moves,
             has_policy,
-        } => Ok(MigrationOutcome { successors, obstacles, is_done, ends_moves, has_policy }),
+            ends_demotions,
+        } => Ok(MigrationOutcome {
+            successors,
+            obstacles,
+            is_done,
+            ends_moves,
+            has_policy,
+            ends_demotions,
+        }),
         other => bail!("unexpected response from the leader: {other:?}"),
     }
 }

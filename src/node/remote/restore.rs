@@ -31,6 +31,7 @@ use crate::image::acls::LITERAL;
 use crate::image::{Image, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use crate::rules::config_keys::is_policy_key;
+use crate::rules::maintenance::demotions::broker_of_key;
 use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
@@ -262,6 +263,8 @@ impl RestorePlan {
             }
             let today = now.config(resource);
             let mut keys = configs.get(resource);
+            // A demotion belongs to a maintenance at the time of the backup.
+            keys.retain(|key, _| broker_of_key(resource, key).is_none());
             keys.retain(|key, value| today.and_then(|today| today.get(key)) != Some(value));
             if !keys.is_empty() {
                 self.configs.insert(resource.clone(), keys);

@@ -44,7 +44,7 @@ const HOSTS_SINCE: u8 = 2;
 /// The API number of an origin that came over HTTP.
 const API_HTTP: i16 = -2;
 const API_COMMAND: i16 = -11;
-const BACKGROUND_TASK_CODES: [(i16, BackgroundTask); 11] = [
+const BACKGROUND_TASK_CODES: [(i16, BackgroundTask); 12] = [
     (-1, BackgroundTask::Unknown),
     (-3, BackgroundTask::Term),
     (-4, BackgroundTask::SilentBroker),
@@ -56,6 +56,7 @@ const BACKGROUND_TASK_CODES: [(i16, BackgroundTask); 11] = [
     (-10, BackgroundTask::Idle),
     (-12, BackgroundTask::CrashedBroker),
     (-13, BackgroundTask::PartitionMoves),
+    (-14, BackgroundTask::Demotion),
 ];
 
 /// An entry as it is stored.
@@ -432,6 +433,7 @@ mod tests {
             (ChangeSource::BackgroundTask(BackgroundTask::Idle), "ffff", "fff6"),
             (ChangeSource::BackgroundTask(BackgroundTask::CrashedBroker), "ffff", "fff4"),
             (ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves), "ffff", "fff3"),
+            (ChangeSource::BackgroundTask(BackgroundTask::Demotion), "ffff", "fff2"),
         ] {
             let host = "h".into();
             let origins = [(

@@ -12,6 +12,7 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::records::{ClearElrRecord, ConfigRecord, Record};
 use crate::refusal::{Refusal, invalid_config};
 use crate::rules::config_keys::{self, is_policy_key};
+use crate::rules::maintenance::demotions::broker_of_key;
 use crate::rules::moves::intent::is_managed_key;
 use crate::rules::{DecisionContext, RECORDS_PER_DECISION_MAX};
 use crate::text_normalization::list;
@@ -85,7 +86,11 @@ fn written<'a>(
     let is_change = |(key, value): &(&str, Option<&str>)| {
         resource.kind == ConfigKind::Broker || existing.get(key).copied() != *value
     };
-    let is_kept = |key: &str| is_managed_key(resource, key) || is_policy_key(resource, key);
+    let is_kept = |key: &str| {
+        is_managed_key(resource, key)
+            || is_policy_key(resource, key)
+            || broker_of_key(resource, key).is_some()
+    };
     let unnamed = changes.unnamed.iter().filter(|key| !is_kept(key));
     let unnamed = unnamed.map(|key| (*key, None));
     named.filter(is_change).chain(unnamed).collect()
@@ -120,6 +125,9 @@ fn check_key(
     }
     if is_policy_key(resource, key) && existing.get(key).copied() != value {
         return Err(invalid_config(format!("{key} cannot be altered: use yakt policy.")));
+    }
+    if broker_of_key(resource, key).is_some() && existing.get(key).copied() != value {
+        return Err(invalid_config(format!("{key} cannot be altered: use yakt demote.")));
     }
     if is_broker && key == CORDONED_LOG_DIRS {
         check_cordoned(ctx, existing, value.unwrap_or_default())?;

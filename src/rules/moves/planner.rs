@@ -16,6 +16,7 @@ use super::{MoveContext, PartitionKey, balance, key_of, name_of, wait_reasons};
 use crate::ids::BrokerId;
 use crate::image::PartitionView;
 use crate::rules::configs::ConfigLayers;
+use crate::rules::maintenance::demotions::Demotions;
 
 /// Most partitions that an obstacle names.
 const NAMED_MAX: usize = 3;
@@ -102,7 +103,10 @@ fn plan_rebalance(
 /// Whether the preferred leader could lead but does not.
 pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
     let preferred = partition.preferred_leader();
-    partition.leader() != preferred && preferred.is_some_and(|it| partition.is_in_sync(it))
+    partition.leader() != preferred
+        && preferred.is_some_and(|it| {
+            partition.is_in_sync(it) && !Demotions::of(partition.image()).is_demoted(it)
+        })
 }
 
 fn plan_decommissions(ctx: &MoveContext<'_>) -> MovePlan {

@@ -58,6 +58,7 @@ impl Case {
             elr: self.elr,
             min_isr: self.min_isr,
             acceptable: &|broker| self.alive.contains(&broker.0),
+            is_demoted: &|_| false,
             default_directory: &|broker| Uuid::from_u128(100 + broker.0 as u128),
         };
         let mut change = PartitionChange::of(&self.partition);

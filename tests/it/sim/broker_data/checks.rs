@@ -22,6 +22,12 @@ pub(super) enum Invariant {
     LivingBrokerKeepsSession,
     /// A broker that was reported as empty has no replicas while it has the same disk.
     EmptyBrokerHoldsNothing,
+    /// A new leader comes from the ISR, else from the ELR, else it is the last known leader, as in Kafka.
+    ElectionIsSafe,
+    /// A demoted broker is not elected beside another healthy replica in sync, and soon ceases to lead beside one.
+    DemotedBrokerComesLast,
+    /// A broker may stop only if its partitions keep their minimum without all demoted brokers.
+    StopKeepsMinimum,
     /// After the faults all replicas get in sync, and all operations end.
     ClusterRecovers,
 }
@@ -132,6 +138,9 @@ impl Cluster {
         };
         let image = self.image.clone();
         let partition = image.partition(topic_id, index).expect("the record is applied");
+        if let Some(old) = before.partition(topic_id, index) {
+            self.check_election(old, partition);
+        }
         self.check_isr_change(partition, matches!(record, Record::Partition(_)));
         self.check_empty_brokers();
     }

@@ -23,6 +23,7 @@ use super::super::node::voter;
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};
 use super::connections::Connections;
+use super::maintenance::{Maintenance, MaintenanceStep};
 use super::operator::Operator;
 use super::schedule::{Fault, FaultEvent, Schedule};
 use crate::requests;
@@ -66,6 +67,8 @@ pub(super) enum Defect {
     TrustsRefusals,
     /// The decommission of an empty broker ends as soon as it is fenced.
     ForgetsDecommission,
+    /// `--if-can-stop` demotes without its check.
+    SkipsStopCheck,
 }
 
 pub(super) struct Cluster {
@@ -81,6 +84,7 @@ pub(super) struct Cluster {
     pub(super) brokers: Vec<Broker>,
     pub(super) connections: Connections,
     pub(super) operator: Operator,
+    pub(super) maintenance: Maintenance,
     pub(super) checks: Checks,
     /// The number of records that producers have sent.
     pub(super) produced: u32,
@@ -126,6 +130,7 @@ impl Cluster {
             brokers: (0..BROKERS).map(Broker::new).collect(),
             connections: Connections::default(),
             operator: Operator::default(),
+            maintenance: Maintenance::default(),
             checks: Checks::default(),
             produced: 0,
             history: Vec::new(),
@@ -191,6 +196,12 @@ impl Cluster {
             }
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
             Fault::Decommission => self.operator.decommission(broker),
+            Fault::Demotion => {
+                self.maintenance.begin(broker, MaintenanceStep::Demote, event.duration_ms)
+            }
+            Fault::Maintenance => {
+                self.maintenance.begin(broker, MaintenanceStep::DemoteIfCanStop, event.duration_ms)
+            }
             Fault::Restore => self.operator.delete_and_restore(until_ms),
             Fault::Failover => {
                 self.controller = None;
@@ -233,6 +244,7 @@ impl Cluster {
             }
             if self.now_ms % ROUND_MS == 0 {
                 self.run_operator();
+                self.run_maintenance();
                 self.fetch_metadata();
                 self.replicate();
             }
@@ -243,7 +255,8 @@ impl Cluster {
     fn obstacle_to_recovery(&self) -> Option<String> {
         let unhealthy = self.brokers.iter().find(|broker| !broker.is_healthy(self.now_ms));
         let unhealthy = unhealthy.map(|broker| format!("broker {} has not returned", broker.id.0));
-        let is_settled = self.controller.is_some() && self.operator.is_done();
+        let is_settled =
+            self.controller.is_some() && self.operator.is_done() && self.maintenance.is_done();
         let unsettled =
             (!is_settled).then(|| "an election or an operation is not complete".to_owned());
         unhealthy.or(unsettled).or_else(|| {

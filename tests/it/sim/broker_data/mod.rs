@@ -12,12 +12,14 @@
 //! | `connections` | what the controller sees of connections, as `wire/broker_watch.rs` reports it |
 //! | `replication` | partition logs: appends, truncation, acknowledgements, ISR expansion |
 //! | `operator` | a decommission, and the deletion and restore of a topic |
+//! | `maintenance` | demotions, restarts after `--if-can-stop`, and their invariants |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
 
 mod broker;
 mod checks;
 mod cluster;
 mod connections;
+mod maintenance;
 mod operator;
 mod replication;
 mod schedule;
@@ -114,6 +116,7 @@ fn the_invariants_find_each_defect() {
         (Defect::TrustsRefusals, Fault::Firewall, Invariant::LivingBrokerKeepsSession),
         (Defect::TrustsRefusals, Fault::LaterFirewallRule, Invariant::LivingBrokerKeepsSession),
         (Defect::ForgetsDecommission, Fault::Decommission, Invariant::EmptyBrokerHoldsNothing),
+        (Defect::SkipsStopCheck, Fault::Demotion, Invariant::StopKeepsMinimum),
     ];
     for (defect, first, invariant) in expected {
         let schedules = (0..4).flat_map(Schedule::pairs);

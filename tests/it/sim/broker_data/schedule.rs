@@ -37,6 +37,10 @@ pub(super) enum Fault {
     Restart,
     /// The broker is decommissioned.
     Decommission,
+    /// The broker is demoted.
+    Demotion,
+    /// The broker is demoted with `--if-can-stop`, and restarted.
+    Maintenance,
     /// Another controller becomes active.
     Failover,
     /// A topic is deleted, and restored from the disks of the brokers.
@@ -44,7 +48,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 14] = [
         Self::Crash,
         Self::NewDisk,
         Self::PowerLoss,
@@ -55,6 +59,8 @@ impl Fault {
         Self::LaterFirewallRule,
         Self::Restart,
         Self::Decommission,
+        Self::Demotion,
+        Self::Maintenance,
         Self::Failover,
         Self::Restore,
     ];

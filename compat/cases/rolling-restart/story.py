@@ -1,0 +1,131 @@
+"""A rolling restart of three brokers under load. The producer's longest waits are printed on standard error."""
+
+import collections
+import os
+import re
+import socket
+import subprocess
+import textwrap
+from pathlib import Path
+
+import clients
+from confluent_kafka import KafkaError, Message
+from moves import spread
+from stock import COMPAT, ON_YAKT, PATIENCE_SECONDS, YAKT, Cluster, dumped, note, say, until
+
+BROKERS = [1, 2, 3]
+PARTITIONS = 30
+MIN_ISR = 2
+TOPIC = "account"
+
+# Stands in for ssh: passes the host name to this test, and returns when the broker's new process is started.
+SSH = """#!{python}
+import socket, sys
+connection = socket.create_connection(("127.0.0.1", {port}))
+connection.sendall(sys.argv[1].encode() + b"\\n")
+sys.exit(connection.recv(1) != b"0")
+"""
+
+
+class TimedAccount(clients.Account):
+    """Keeps the longest time from the send of a record to its acknowledgement."""
+
+    longest = 0.0
+
+    def delivered(self, error: KafkaError | None, message: Message) -> None:
+        self.longest = max(self.longest, message.latency() or 0.0)
+        super().delivered(error, message)
+
+    def take_longest_ms(self) -> int:
+        """The longest wait since the last call, including that of the records that are sent now."""
+        self.goes_on(50)
+        longest, self.longest = self.longest, 0.0
+        return round(longest * 1000)
+
+
+class RollingRestart:
+    def __init__(self, cluster: Cluster, account: TimedAccount) -> None:
+        self.cluster, self.account = cluster, account
+        self.admin = clients.admin(cluster.at_brokers)
+        self.waits: list[int] = []
+
+    def restart(self, id: int) -> None:
+        """As `systemctl restart`: it returns when the new process exists."""
+        self.cluster.brokers[id].terminate()
+        self.waits.append(self.account.take_longest_ms())
+        self.cluster.brokers[id].start(wait=False)
+
+    def run_loop_of_the_manual(self) -> None:
+        page = Path(COMPAT, "../docs/maintain.md").read_text()
+        loop = textwrap.dedent(re.findall(r"(?ms)^ +for id in 1 2 3; do$.*?^ +done$", page)[0])
+        assert len(loop.splitlines()) == 5, loop
+        programs = Path(self.cluster.folder, "bin")
+        programs.mkdir()
+        (programs / "yakt").symlink_to(os.path.abspath(YAKT))
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            server.settimeout(PATIENCE_SECONDS)
+            (programs / "ssh").write_text(SSH.format(python=os.environ["PYTHON"], port=server.getsockname()[1]))
+            (programs / "ssh").chmod(0o755)
+            environment = {"PATH": f"{programs}:{os.environ['PATH']}", "CONTROLLERS": self.cluster.at_controllers}
+            shell = subprocess.Popen(["sh", "-c", loop], env=environment, stdout=2)
+            try:
+                for id in BROKERS:
+                    connection, _ = server.accept()
+                    with connection:
+                        assert connection.makefile().readline() == f"broker-{id}\n"
+                        until(f"broker {id} leads nothing", lambda id=id: id not in self.leaders().values(), 30)
+                        self.restart(id)
+                        connection.sendall(b"0")
+                assert shell.wait(PATIENCE_SECONDS) == 0
+            finally:
+                shell.kill()
+
+    def run_with_sigterm_alone(self) -> None:
+        """Each broker gets its leaders back before the next one stops, as in the loop of the manual."""
+        for id in BROKERS:
+            self.restart(id)
+            self.cluster.await_brokers()
+            until("all replicas are in sync", self.is_in_sync)
+            options = "--election-type preferred --all-topic-partitions"
+            self.cluster.tools(f"kafka-leader-election --bootstrap-server {self.cluster.at_brokers} {options}")
+
+    def is_in_sync(self) -> bool:
+        partitions = clients.described(self.admin, TOPIC).values()
+        return len(partitions) == PARTITIONS and all(len(it.isrs) == len(BROKERS) for it in partitions)
+
+    def leaders(self) -> dict[int, int]:
+        return until("the leaders are known", lambda: clients.leaders(self.admin, TOPIC))
+
+
+def main() -> None:
+    with Cluster("rolling-restart", controllers=1, brokers=len(BROKERS)) as cluster:
+        cluster.add_controllers(auto_leader_rebalance_enable="false")
+        for id in BROKERS:
+            cluster.add_broker(id, wait=False, log_index_size_max_bytes=65_536)
+        cluster.await_brokers()
+        clients.create_topic_at(cluster.at_brokers, TOPIC, spread(BROKERS, PARTITIONS, 3))
+        account = TimedAccount(cluster.at_brokers, TOPIC)
+        rolling = RollingRestart(cluster, account)
+        account.goes_on(1000)
+        account.take_longest_ms()
+        account.goes_on(1000)
+        before = account.take_longest_ms()
+        if ON_YAKT:
+            rolling.run_loop_of_the_manual()
+        else:
+            rolling.run_with_sigterm_alone()
+        cluster.await_brokers()
+        rolling.waits.append(account.take_longest_ms())
+        note(f"longest wait of the producer: {max(rolling.waits)} ms; without a restart: {before} ms")
+        note(f"  up to the end of each broker's process, and after the last one: {rolling.waits}")
+        say(f"leaders of each broker: {sorted(collections.Counter(rolling.leaders().values()).items())}")
+        say(f"records lost, repeated or out of order: {account.close()}")
+        records = dumped(cluster.dump_log())
+        say(f"registrations of brokers: {sum(kind == 'REGISTER_BROKER_RECORD' for kind, _ in records)}")
+        changes = [fields for kind, fields in records if kind == "PARTITION_CHANGE_RECORD"]
+        say(f"smallest ISR in the metadata log: {min(len(it['isr']) for it in changes if 'isr' in it)} of at least {MIN_ISR}")
+        say(f"changes that leave no leader: {sum(it.get('leader') == -1 for it in changes)}")
+        cluster.check_brokers()
+
+
+main()

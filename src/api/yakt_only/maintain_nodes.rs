@@ -1,0 +1,171 @@
+//! `yakt can-stop`, `yakt demote` and their HTTP routes: requests for `rules/maintenance`.
+//!
+//! Reports read many partitions, so `controller/maintenance_command.rs` makes them on another thread. The decision gives it what
+//! only the active controller knows, and stores demotions. Only [`MaintenanceAction::DemoteIfCanStop`] reads partitions here,
+//! because its check and its records must be one decision.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::error::ResponseError;
+use serde::{Deserialize, Serialize};
+
+use super::YaktResponse;
+use crate::ids::{BrokerId, Millis, Uuid};
+use crate::image::Image;
+use crate::records::Record;
+use crate::refusal::{self, Refusal, invalid_request};
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::demotions::{DemotionState, Demotions};
+use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker, is_controller};
+use crate::rules::maintenance::unresponsive_brokers;
+use crate::rules::{Decision, DecisionContext, ReadContext};
+
+/// Most nodes in one request.
+const NAMED_NODES_MAX: usize = 1_000;
+
+/// A request about the maintenance of nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MaintenanceRequest {
+    /// The ids of brokers; for [`MaintenanceAction::CanStop`] also of controllers.
+    pub nodes: Vec<i32>,
+    /// What to do.
+    pub action: MaintenanceAction,
+    /// Whether to return the result without changing anything.
+    pub is_dry_run: bool,
+    /// Whether a command sends it, and not the HTTP API.
+    pub is_command: bool,
+}
+
+/// What a [`MaintenanceRequest`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MaintenanceAction {
+    /// Checks whether the nodes can be stopped.
+    CanStop,
+    /// Shows the demotion of the brokers.
+    Show,
+    /// Demotes the brokers.
+    Demote,
+    /// Demotes the brokers if none of them is demoted, and they can be stopped together with all demoted brokers. The id
+    /// identifies the request, so that it succeeds again if it is repeated because its response was lost.
+    DemoteIfCanStop(Uuid),
+    /// Cancels the demotion of the brokers. One that is not demoted is no error, so that the request can be repeated.
+    Cancel,
+}
+
+/// What only the active controller knows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeLiveness {
+    /// The brokers that are down, or send no heartbeats.
+    pub unresponsive: Vec<i32>,
+    /// The time of the decision.
+    pub now: Millis,
+}
+
+impl MaintenanceRequest {
+    /// Whether its action only reads.
+    pub fn is_read(&self) -> bool {
+        matches!(self.action, MaintenanceAction::CanStop | MaintenanceAction::Show)
+    }
+
+    /// The nodes, each once.
+    pub fn node_ids(&self) -> BTreeSet<BrokerId> {
+        self.nodes.iter().copied().map(BrokerId).collect()
+    }
+
+    /// The result of the check that this request needs, if it needs one.
+    pub fn check_stop(
+        &self,
+        view: &ReadContext<'_>,
+        liveness: &NodeLiveness,
+    ) -> Option<StopReport> {
+        let (nodes, demotions) = (self.node_ids(), Demotions::of(view.image));
+        let demoted = match self.action {
+            MaintenanceAction::CanStop => Vec::new(),
+            MaintenanceAction::DemoteIfCanStop(request_id)
+                if !nodes.iter().all(|id| demotions.is_by_request(*id, request_id)) =>
+            {
+                demotions.demoted()
+            }
+            _ => return None,
+        };
+        let unresponsive = super::ids(&liveness.unresponsive);
+        let (nodes, began) = (&nodes, liveness.now);
+        Some(
+            StopCheck { nodes, unresponsive: &unresponsive, demoted: &demoted, began }.report(view),
+        )
+    }
+
+    /// The demotions as they would be after this request.
+    pub fn preview(&self, view: &ReadContext<'_>) -> Result<DemotionReport, Refusal> {
+        let (records, mut after) = (self.records(view.image), view.image.clone());
+        if !records.is_empty() {
+            let (offset, epoch, time) = (after.end_offset(), after.last_epoch(), after.last_time());
+            let applied = after.apply_records(offset, epoch, time, &records, &[]);
+            applied.map_err(|_| refusal::internal())?;
+        }
+        Ok(DemotionReport::of(&ReadContext { image: &after, ..*view }, &self.node_ids()))
+    }
+
+    /// The response is [`YaktResponse::StopCheck`] if a check refuses the demotion, and else [`YaktResponse::Liveness`].
+    pub(super) fn decide(
+        &self,
+        ctx: &DecisionContext<'_>,
+    ) -> Result<Decision<YaktResponse>, Refusal> {
+        self.check_nodes(ctx)?;
+        let unresponsive = unresponsive_brokers(ctx).iter().map(|id| id.0).collect();
+        let liveness = NodeLiveness { unresponsive, now: ctx.now };
+        if self.is_dry_run || self.is_read() {
+            return Ok(Decision::answer(YaktResponse::Liveness(liveness)));
+        }
+        Ok(match self.check_stop(ctx, &liveness).filter(|report| !report.can_stop) {
+            Some(report) => Decision::answer(YaktResponse::StopCheck(Box::new(report))),
+            None => Decision::write(self.records(ctx.image), YaktResponse::Liveness(liveness)),
+        })
+    }
+
+    fn check_nodes(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
+        if !(1..=NAMED_NODES_MAX).contains(&self.nodes.len()) {
+            return Err(invalid_request(format!(
+                "A request must name 1 to {NAMED_NODES_MAX} nodes."
+            )));
+        }
+        let (image, demotions) = (view.image, Demotions::of(view.image));
+        for id in self.node_ids() {
+            let is_known = image.broker(id).is_some()
+                || match self.action {
+                    MaintenanceAction::CanStop => is_broker(image, id) || is_controller(view, id),
+                    // An older release keeps the demotion when it unregisters the broker.
+                    MaintenanceAction::Show | MaintenanceAction::Cancel => {
+                        demotions.state(id) != DemotionState::None
+                    }
+                    MaintenanceAction::Demote | MaintenanceAction::DemoteIfCanStop(_) => false,
+                };
+            let text = match self.action {
+                _ if is_known => continue,
+                MaintenanceAction::CanStop => {
+                    format!("Node {} is neither a registered broker nor a controller.", id.0)
+                }
+                _ if is_controller(view, id) => {
+                    format!("Node {} is a controller: only brokers can be demoted.", id.0)
+                }
+                _ => format!("Broker {} is not registered.", id.0),
+            };
+            return Err(Refusal::new(ResponseError::BrokerIdNotRegistered, text));
+        }
+        Ok(())
+    }
+
+    fn records(&self, image: &Image) -> Vec<Record> {
+        let demotions = Demotions::of(image);
+        let record = |id| match self.action {
+            MaintenanceAction::CanStop | MaintenanceAction::Show => None,
+            MaintenanceAction::Demote => demotions.demote(id, None),
+            MaintenanceAction::DemoteIfCanStop(request_id) => {
+                demotions.demote(id, Some(request_id))
+            }
+            MaintenanceAction::Cancel if image.broker(id).is_none() => demotions.remove(id),
+            MaintenanceAction::Cancel => demotions.cancel(id),
+        };
+        self.node_ids().into_iter().filter_map(record).collect()
+    }
+}

@@ -1,0 +1,274 @@
+//! `yakt can-stop` and `yakt demote`.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use tokio::time::Instant;
+
+use super::backup::parse_time;
+use super::cluster_args::ClusterArgs;
+use super::stdout_lines::StdoutClosed;
+use super::{print_line, print_to_stderr, wait_for};
+use crate::api::yakt_only::MaintenanceAction;
+use crate::describe::many;
+use crate::ids::BrokerId;
+use crate::node;
+use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
+use crate::rules::maintenance::demotions::DemotionState;
+use crate::rules::maintenance::stop_check::{
+    AffectedPartition, StopEffect, StopReport, nodes_text,
+};
+use crate::time_and_random::RandomSource;
+
+/// Exit status for a no, and for a wait that has reached its limit; 1 means that no controller answered.
+const EXIT_REFUSED: u8 = 2;
+/// Most partitions that are listed without `--all`.
+const SHOWN_MAX: usize = 20;
+/// Pause between two requests of `--wait`.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub(super) struct CanStopArgs {
+    /// The ids of brokers or controllers that are stopped together, separated by commas.
+    #[arg(value_name = "ID,...", value_delimiter = ',', num_args = 1, required = true, action = clap::ArgAction::Set)]
+    nodes: Vec<i32>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Wait until they can be stopped, at most for this time, such as 10m.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    wait: Option<Option<Duration>>,
+    /// List up to 1,000 partitions instead of 20.
+    #[arg(long)]
+    all: bool,
+    /// Print JSON, as GET /v1/brokers/{id}/can-stop returns it.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").multiple(true).args(["yes", "if_can_stop", "cancel"])))]
+pub(super) struct DemoteArgs {
+    /// The ids of the brokers, separated by commas.
+    #[arg(value_name = "ID,...", value_delimiter = ',', num_args = 1, required = true, action = clap::ArgAction::Set)]
+    brokers: Vec<i32>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Demote the brokers. Without this option or --if-can-stop, only the effect is shown.
+    #[arg(long)]
+    yes: bool,
+    /// Demote the brokers only if none of them is demoted, and they can be stopped together with all demoted brokers.
+    #[arg(long, conflicts_with = "cancel")]
+    if_can_stop: bool,
+    /// End the demotion. The brokers are elected where they are the preferred leaders, as soon as they are in sync.
+    #[arg(long)]
+    cancel: bool,
+    /// Wait until the leaders have moved, and with --if-can-stop first until the brokers can be stopped; at most for this
+    /// time, such as 10m.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "change")]
+    wait: Option<Option<Duration>>,
+    /// List up to 1,000 partitions that prevent a stop instead of 20.
+    #[arg(long)]
+    all: bool,
+    /// Print JSON, as POST /v1/brokers/{id}/demote returns it.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The exit status is 0 if the nodes can be stopped, 2 if not, and 1 if no controller answers.
+pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
+    let controllers = args.cluster.bootstrap_controllers()?;
+    let check = async || node::check_stop(&controllers, &args.nodes).await;
+    let report = wait_for(async {
+        let first = check().await?;
+        Polling::new(args.wait).repeat(first, check, reasons).await
+    })??;
+    let text = match args.json {
+        true => serde_json::to_string_pretty(&report)?,
+        false => format_stop(&report, args.all),
+    };
+    finish(&text, report.can_stop)
+}
+
+/// The exit status is 2 if the brokers cannot be stopped, or if their leaders have not moved in time.
+pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
+    let controllers = args.cluster.bootstrap_controllers()?;
+    let action = match (args.cancel, args.if_can_stop) {
+        (true, _) => MaintenanceAction::Cancel,
+        (_, true) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
+        _ => MaintenanceAction::Demote,
+    };
+    let is_dry_run = action == MaintenanceAction::Demote && !args.yes;
+    let send = async |action| {
+        node::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
+    };
+    let report = wait_for(async {
+        let (polling, first) = (Polling::new(args.wait), send(action).await?);
+        let refusal = |it: &DemotionReport| reasons(it.refusal()?);
+        let changed = polling.repeat(first, async || send(action).await, refusal).await?;
+        if changed.refusal().is_some() {
+            return anyhow::Ok(changed);
+        }
+        let stop_check = changed.stop_check.clone();
+        let unsettled = |it: &DemotionReport| {
+            (!it.is_settled()).then(|| "The leaders have not moved yet".into())
+        };
+        let show = async || send(MaintenanceAction::Show).await;
+        Ok(DemotionReport { stop_check, ..polling.repeat(changed, show, unsettled).await? })
+    })??;
+    report.warnings.iter().for_each(|warning| print_to_stderr(&format!("Warning: {warning}.")));
+    let text = match args.json {
+        true => serde_json::to_string_pretty(&report)?,
+        false => format_demotion(&report, is_dry_run, args.all),
+    };
+    // Another operator may have cancelled the demotion meanwhile, or demoted the brokers again.
+    let is_as_requested =
+        report.brokers.iter().all(|it| (it.state == DemotionState::Demoted) != args.cancel);
+    let is_late = args.wait.is_some() && !report.is_settled();
+    finish(&text, report.refusal().is_none() && is_as_requested && !is_late)
+}
+
+fn reasons(report: &StopReport) -> Option<String> {
+    (!report.can_stop).then(|| report.reasons.join(". "))
+}
+
+/// A closed standard output does not change the exit status, because scripts stop a node after a 0.
+fn finish(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
+    match print_line(text) {
+        Err(error) if !error.is::<StdoutClosed>() => Err(error),
+        _ => Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) }),
+    }
+}
+
+/// The time limit of `--wait`.
+struct Polling {
+    began: Instant,
+    limit: Duration,
+}
+
+impl Polling {
+    fn new(wait: Option<Option<Duration>>) -> Self {
+        let limit = wait.map_or(Duration::ZERO, |limit| limit.unwrap_or(Duration::MAX));
+        Self { began: Instant::now(), limit }
+    }
+
+    /// Repeats a request while its response has an obstacle, and returns the last result. Errors are retried too: the request has
+    /// succeeded before, and the controllers may be restarting.
+    async fn repeat<T>(
+        &self,
+        first: T,
+        request: impl AsyncFn() -> anyhow::Result<T>,
+        obstacle: impl Fn(&T) -> Option<String>,
+    ) -> anyhow::Result<T> {
+        let (mut result, mut shown) = (anyhow::Ok(first), String::new());
+        while self.began.elapsed() < self.limit {
+            let found = result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
+            let Some(found) = found else { break };
+            if found != shown {
+                print_to_stderr(&format!("Waiting: {}.", found.trim_end_matches('.')));
+                shown = found;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            result = request().await;
+        }
+        result
+    }
+}
+
+fn format_stop(report: &StopReport, lists_all: bool) -> String {
+    let kinds = [("broker", &report.brokers), ("controller", &report.controllers)];
+    let named = kinds.into_iter().filter(|(_, ids)| !ids.is_empty());
+    let named: Vec<_> = named.map(|(noun, ids)| nodes_text(noun, &broker_ids(ids))).collect();
+    let named = named.join(" and ");
+    let mut lines = vec![match report.can_stop {
+        true => format!("Yes: {named} can be stopped."),
+        false => format!("No: {named} cannot be stopped now."),
+    }];
+    lines.extend(report.reasons.iter().map(|it| format!("  {it}.")));
+    lines.extend(report.warnings.iter().map(|it| format!("  Warning: {it}.")));
+    let shown = if lists_all { usize::MAX } else { SHOWN_MAX };
+    let rows: Vec<_> = report.partitions.iter().take(shown).map(partition_row).collect();
+    let more = (report.blocking_count + report.unavoidable_count).saturating_sub(rows.len());
+    if rows.is_empty() {
+        return lines.join("\n");
+    }
+    let has_more_listed = rows.len() < report.partitions.len();
+    let header = ["Partition", "Replicas", "In sync", "Remaining", "Minimum", "Would be"];
+    let table: Vec<_> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
+    let widths: [usize; 6] =
+        std::array::from_fn(|column| table.iter().map(|row| row[column].len()).max().unwrap_or(0));
+    lines.push(String::new());
+    for row in &table {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        lines.push(cells.collect::<Vec<_>>().join("  ").trim_end().to_owned());
+    }
+    let hint = if has_more_listed { ": use --all" } else { "" };
+    lines.extend((more > 0).then(|| format!("and {more} more{hint}")));
+    lines.join("\n")
+}
+
+fn partition_row(it: &AffectedPartition) -> [String; 6] {
+    let list = |ids: &[i32]| match ids {
+        [] => "-".to_owned(),
+        ids => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
+    };
+    let effect = match it.effect {
+        StopEffect::Offline => "offline",
+        StopEffect::UnderMinIsr => "below the minimum",
+    };
+    [
+        format!("{}-{}", it.topic, it.partition),
+        list(&it.replicas),
+        list(&it.isr),
+        list(&it.isr_after),
+        it.min_isr.to_string(),
+        format!("{effect}{}", if it.is_blocking { "" } else { " (at any stop)" }),
+    ]
+}
+
+fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -> String {
+    if let Some(refusal) = report.refusal() {
+        return format!("{}\n\nNothing was changed.", format_stop(refusal, lists_all));
+    }
+    let mut lines = Vec::from_iter(report.stop_check.iter().map(|it| format_stop(it, lists_all)));
+    lines.extend(report.brokers.iter().map(|it| format_broker(it, is_dry_run)));
+    let others = report.demoted.iter().filter(|id| report.brokers.iter().all(|it| it.id != **id));
+    let others: Vec<_> = others.copied().map(BrokerId).collect();
+    let others = (!others.is_empty()).then(|| nodes_text("broker", &others));
+    lines.extend(others.map(|others| format!("Also demoted: {others}.")));
+    lines.extend(is_dry_run.then(|| "Nothing was changed. With --yes, this begins.".to_owned()));
+    lines.join("\n")
+}
+
+fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
+    let BrokerDemotion { id, state, leaders, moving_count, waiting_count, waiting } = broker;
+    let (leads, moving) = (many(*leaders, "partition"), many(*moving_count, "leader"));
+    let (mut text, cause) = match state {
+        DemotionState::None => (format!("Broker {id} is not demoted, and leads {leads}."), ""),
+        DemotionState::Demoted => {
+            let summary = match (is_dry_run, moving_count) {
+                (true, _) => format!("Broker {id} leads {leads}; {moving} would move."),
+                (false, 0) => format!("Broker {id} is demoted, and leads {leads}."),
+                (false, _) => format!("Broker {id} is demoted; {moving} will move."),
+            };
+            (summary, "It remains the leader where no other replica is in sync")
+        }
+        DemotionState::Returning => {
+            let returning = many(moving_count + waiting_count, "leader");
+            let summary = format!("Broker {id} is not demoted; {returning} will return to it.");
+            (summary, "It is not in sync yet")
+        }
+    };
+    if *waiting_count > 0 {
+        text += &format!("\n  {cause}: {}", many(*waiting_count, "partition"));
+        let more = if waiting.len() < *waiting_count { ", …" } else { "" };
+        if !waiting.is_empty() {
+            text += &format!(" ({}{more})", waiting.join(", "));
+        }
+    }
+    text
+}
+
+fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}

@@ -1,0 +1,118 @@
+//! Answers `yakt can-stop`, `yakt demote` and their HTTP routes on the active controller. Reports are made from the published
+//! image on a blocking thread. So a client that waits for a yes does not delay writes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+
+use super::ChangeSource;
+use super::move_service::LocalController;
+use super::quorum_controller::{RequestResult, RequestTimes};
+use super::read_context::view;
+use crate::api::yakt_only::{
+    MaintenanceAction, MaintenanceRequest, NodeLiveness, YaktRequest, YaktResponse,
+};
+use crate::api::{AnyResponse, AnyWriteRequest};
+use crate::feed::PublishedState;
+use crate::ids::Offset;
+use crate::refusal::{self, Refusal};
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::stop_check::StopCheck;
+use crate::rules::{Caller, ReadContext};
+
+/// Most reports that are made at one time.
+const REPORTS_MAX: usize = 1;
+/// Longest wait for the other voters, beside two of Raft's heartbeats. The leader publishes their positions once a second.
+const VOTERS_WAIT_MAX: Duration = Duration::from_secs(2);
+
+static REPORT_PERMITS: Semaphore = Semaphore::const_new(REPORTS_MAX);
+
+/// One request, with the controller that answers it.
+pub(super) struct MaintenanceCommand {
+    pub(super) controller: LocalController,
+    pub(super) request: MaintenanceRequest,
+    pub(super) caller: Arc<Caller>,
+    pub(super) source: ChangeSource,
+}
+
+impl MaintenanceCommand {
+    /// The report, once the change, if there is one, is committed.
+    pub(super) async fn answer(self) -> RequestResult {
+        let (result, offset) = match self.execute().await {
+            Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
+            Err(refusal) => {
+                let response = YaktRequest::Nothing.refuse(&refusal);
+                (Err((refusal, response)), 0)
+            }
+        };
+        RequestResult { result, offset, times: RequestTimes::default() }
+    }
+
+    async fn execute(&self) -> Result<(YaktResponse, Offset), Refusal> {
+        // This checks the permissions, the ids and the leadership, and waits until earlier writes are committed.
+        let (YaktResponse::Liveness(liveness), _) = self.submit(true).await? else {
+            return Err(refusal::internal());
+        };
+        self.wait_for_voters(&liveness).await;
+        let mut stop_check =
+            self.report(move |request, view| request.check_stop(view, &liveness)).await?;
+        if self.request.action == MaintenanceAction::CanStop {
+            let report = stop_check.ok_or_else(refusal::internal)?;
+            return Ok((YaktResponse::StopCheck(Box::new(report)), 0));
+        }
+        let can_stop = stop_check.as_ref().is_none_or(|it| it.can_stop);
+        let mut offset = 0;
+        if can_stop && !self.request.is_dry_run && !self.request.is_read() {
+            match self.submit(false).await? {
+                (YaktResponse::StopCheck(refused), _) => stop_check = Some(*refused),
+                (_, written) => offset = written,
+            }
+        }
+        let is_preview = can_stop && self.request.is_dry_run;
+        let report = self.report(move |request, view| match is_preview {
+            true => request.preview(view),
+            false => Ok(DemotionReport::of(view, &request.node_ids())),
+        });
+        let report = DemotionReport { stop_check, ..report.await?? };
+        Ok((YaktResponse::Demotion(Box::new(report)), offset))
+    }
+
+    /// Waits until enough of the voters that stay have responded since the request arrived. An earlier response proves
+    /// nothing in a rolling restart: that voter may have been stopped since.
+    async fn wait_for_voters(&self, liveness: &NodeLiveness) {
+        let nodes = self.request.node_ids();
+        let check =
+            StopCheck { nodes: &nodes, unresponsive: &[], demoted: &[], began: liveness.now };
+        let heartbeat = Duration::from_millis(self.controller.settings.raft_heartbeat_ms);
+        let mut published = self.controller.published.clone();
+        let is_enough = |now: &Arc<PublishedState>| !check.is_refused_by_quorum(&now.quorum);
+        let time_limit = VOTERS_WAIT_MAX + 2 * heartbeat;
+        // The report names the voters that have not responded in time.
+        let _ = tokio::time::timeout(time_limit, published.wait_for(is_enough)).await;
+    }
+
+    async fn submit(&self, is_dry_run: bool) -> Result<(YaktResponse, Offset), Refusal> {
+        let request = MaintenanceRequest { is_dry_run, ..self.request.clone() };
+        let (request, caller) = (YaktRequest::Maintenance(request), Arc::clone(&self.caller));
+        let replied = self.controller.mailbox.submit(Box::new(request), caller, self.source, 0);
+        let replied = replied.await.map_err(|_| refusal::outcome_unknown())?;
+        YaktResponse::of(replied.result).map(|response| (response, replied.offset))
+    }
+
+    /// Reads the published state on a blocking thread.
+    async fn report<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&MaintenanceRequest, &ReadContext<'_>) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let permit = REPORT_PERMITS.acquire().await.map_err(|_| refusal::internal())?;
+        let now = Arc::clone(&self.controller.published.borrow());
+        let (request, caller) = (self.request.clone(), Arc::clone(&self.caller));
+        let settings = Arc::clone(&self.controller.settings);
+        let work = move || {
+            let _permit = permit;
+            read(&request, &view(&now, &settings, &caller, 0))
+        };
+        tokio::task::spawn_blocking(work).await.map_err(|_| refusal::internal())
+    }
+}

@@ -1,0 +1,121 @@
+//! `/v1/brokers/{id}/can-stop`, `/v1/controllers/{id}/can-stop` and `/v1/brokers/{id}/demote`. The leader answers all of them.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Query, State};
+use axum::http::{Method, StatusCode, Uri};
+use serde::Deserialize;
+
+use super::dry_run::DryRun;
+use super::moves::NoBody;
+use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktRequest, YaktResponse};
+use crate::http::HttpContext;
+use crate::http::auth::authorization::HttpCaller;
+use crate::http::extractors::CheckedExtractor;
+use crate::http::legacy::endpoints::check_writes;
+use crate::http::openapi::Parameter;
+use crate::http::response::{HttpError, JsonReply};
+use crate::refusal;
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::stop_check::StopReport;
+use crate::text_normalization::list;
+use crate::time_and_random::RandomSource;
+
+/// The parameter of a demotion.
+pub(crate) const IF_CAN_STOP: &[Parameter] = &[Parameter {
+    name: "if_can_stop",
+    about: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
+    kind: "boolean",
+}];
+
+/// The parameters of a change. An unknown one is refused: a misspelled `if_can_stop` would look like a yes.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DemoteQuery {
+    if_can_stop: Option<bool>,
+    #[serde(rename = "dry_run")]
+    _dry_run: Option<String>,
+    #[serde(rename = "consistent")]
+    _consistent: Option<String>,
+}
+
+type Client = Extension<Arc<HttpCaller>>;
+type DemotionReply = Result<JsonReply<DemotionReport>, HttpError>;
+
+/// `GET /v1/brokers/{id}/can-stop` and `GET /v1/controllers/{id}/can-stop`.
+pub(crate) async fn can_stop(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
+) -> Result<JsonReply<StopReport>, HttpError> {
+    let request = YaktRequest::Maintenance(request(parse_ids(&ids)?, MaintenanceAction::CanStop));
+    match context.read_at_leader(request, client.caller.clone()).await? {
+        (YaktResponse::StopCheck(report), now) => Ok(JsonReply::at_end(&now.image, *report)),
+        _ => Err(refusal::internal().into()),
+    }
+}
+
+/// `GET /v1/brokers/{id}/demote`.
+pub(crate) async fn demotion(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
+) -> DemotionReply {
+    send(&context, &client, request(parse_ids(&ids)?, MaintenanceAction::Show)).await
+}
+
+/// `POST` and `DELETE /v1/brokers/{id}/demote`.
+pub(crate) async fn demote(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
+    method: Method,
+    uri: Uri,
+    body: Result<NoBody, HttpError>,
+) -> DemotionReply {
+    check_writes(&client)?;
+    // All changes need the same permissions. They are checked before the parameters, as on other routes.
+    let any_change = YaktRequest::Maintenance(request(Vec::new(), MaintenanceAction::Demote));
+    any_change.check(&client.view(&context.now(), &context.settings))?;
+    body?;
+    let invalid = |rejection| HttpError::bad(format!("{rejection}."));
+    let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(invalid)?;
+    let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(invalid)?.is_meant()?;
+    let action = match (method, query.if_can_stop) {
+        (Method::DELETE, Some(_)) => return Err(HttpError::bad("if_can_stop requires POST.")),
+        (Method::DELETE, None) => MaintenanceAction::Cancel,
+        (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
+        _ => MaintenanceAction::Demote,
+    };
+    let request = MaintenanceRequest { is_dry_run, ..request(parse_ids(&ids)?, action) };
+    send(&context, &client, request).await
+}
+
+async fn send(
+    context: &HttpContext,
+    client: &HttpCaller,
+    request: MaintenanceRequest,
+) -> DemotionReply {
+    let writes = !request.is_dry_run && !request.is_read();
+    let (request, caller) = (YaktRequest::Maintenance(request), client.caller.clone());
+    let (response, now) = match writes {
+        true => context.write(request, caller).await?,
+        false => context.read_at_leader(request, caller).await?,
+    };
+    let YaktResponse::Demotion(report) = response else { return Err(refusal::internal().into()) };
+    if let Some(refusal) = report.refusal().filter(|_| writes) {
+        let text = format!("{}. Nothing was changed.", refusal.reasons.join(". "));
+        return Err(HttpError::new(StatusCode::CONFLICT, text));
+    }
+    Ok(JsonReply::at_end(&now.image, *report))
+}
+
+fn request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
+    MaintenanceRequest { nodes, action, is_dry_run: false, is_command: false }
+}
+
+fn parse_ids(text: &str) -> Result<Vec<i32>, HttpError> {
+    let ids = list(text).map(str::parse).collect::<Result<_, _>>();
+    ids.map_err(|_| HttpError::bad("The path must have node ids, separated by commas."))
+}

@@ -1,0 +1,130 @@
+//! What `yakt demote` and its HTTP routes show.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::demotions::{DEMOTION_FEATURE, DemotionState, Demotions};
+use super::leader_transfer::{awaits_return, successor};
+use super::stop_check::{StopReport, nodes_text};
+use crate::ids::{ApiKey, BrokerId};
+use crate::image::PartitionCursor;
+use crate::rules::ReadContext;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::policy::voters_without;
+
+/// Most partitions that are named for one broker.
+const NAMED_PARTITIONS_MAX: usize = 20;
+
+/// The demotion of brokers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DemotionReport {
+    /// The brokers of the request, in their state after it.
+    pub brokers: Vec<BrokerDemotion>,
+    /// All demoted brokers of the cluster after the request.
+    pub demoted: Vec<i32>,
+    /// The result of `if_can_stop`. If the brokers cannot be stopped, nothing was changed.
+    pub stop_check: Option<StopReport>,
+    /// What limits the effect of demotions, one sentence each.
+    pub warnings: Vec<String>,
+}
+
+/// The demotion of one broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BrokerDemotion {
+    /// Its id.
+    pub id: i32,
+    /// Whether it is demoted.
+    pub state: DemotionState,
+    /// Number of partitions that it leads.
+    pub leaders: usize,
+    /// Number of partitions whose leadership is about to move off it or, if it is returning, back to it.
+    pub moving_count: usize,
+    /// Number of partitions whose leadership cannot move yet: no other replica is in sync or, if it is returning, its own is
+    /// not.
+    pub waiting_count: usize,
+    /// Up to 20 of the latter, as `topic-0`. Topics that the caller may not describe are left out.
+    pub waiting: Vec<String>,
+}
+
+impl DemotionReport {
+    /// The state of these brokers. It reads all their partitions.
+    pub fn of(view: &ReadContext<'_>, brokers: &BTreeSet<BrokerId>) -> Self {
+        let demotions = Demotions::of(view.image);
+        let demoted = demotions.demoted();
+        let outdated = voters_without(view, DEMOTION_FEATURE).filter(|ids| !ids.is_empty());
+        let warning = outdated.map(|ids| {
+            format!(
+                "Demotions are not enforced while a controller of an older release leads: upgrade {}",
+                nodes_text("controller", &ids)
+            )
+        });
+        let row = |id: &BrokerId| BrokerDemotion::of(view, *id, demotions.state(*id), &demoted);
+        Self {
+            brokers: brokers.iter().map(row).collect(),
+            demoted: demoted.iter().map(|id| id.0).collect(),
+            stop_check: None,
+            warnings: Vec::from_iter(warning),
+        }
+    }
+
+    /// The check that has refused the demotion, if one has.
+    pub fn refusal(&self) -> Option<&StopReport> {
+        self.stop_check.as_ref().filter(|it| !it.can_stop)
+    }
+
+    /// Whether all leaderships have moved that can move off demoted brokers, and all have returned to the others.
+    pub fn is_settled(&self) -> bool {
+        self.brokers.iter().all(|it| it.state != DemotionState::Returning && it.moving_count == 0)
+    }
+}
+
+impl BrokerDemotion {
+    /// `demoted` is sorted.
+    fn of(
+        view: &ReadContext<'_>,
+        id: BrokerId,
+        state: DemotionState,
+        demoted: &[BrokerId],
+    ) -> Self {
+        let image = view.image;
+        let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
+        let is_candidate = |other| {
+            demoted.binary_search(&other).is_err()
+                && image.broker(other).is_some_and(|it| it.is_active())
+        };
+        let mut row = Self {
+            id: id.0,
+            state,
+            leaders: image.leader_count(id),
+            moving_count: 0,
+            waiting_count: 0,
+            waiting: Vec::new(),
+        };
+        for partition in image.partitions_on_broker(id, PartitionCursor::default()) {
+            let can_move = match state {
+                DemotionState::None => break,
+                DemotionState::Demoted if partition.leader() == Some(id) => {
+                    successor(image, partition, is_candidate).is_some()
+                }
+                DemotionState::Returning if awaits_return(image, partition, id) => {
+                    partition.is_in_sync(id) && is_candidate(id)
+                }
+                _ => continue,
+            };
+            if can_move {
+                row.moving_count += 1;
+                continue;
+            }
+            row.waiting_count += 1;
+            let topic = partition.topic_name();
+            if row.waiting.len() < NAMED_PARTITIONS_MAX
+                && authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
+            {
+                row.waiting.push(format!("{topic}-{}", partition.index()));
+            }
+        }
+        row
+    }
+}

@@ -1,0 +1,149 @@
+//! The demoted brokers, stored as cluster-wide broker configurations. Brokers, Apache's controllers, backups and older
+//! releases keep these keys without knowing them.
+//!
+//! | value of `yakt.demoted.ID` | meaning |
+//! |---|---|
+//! | `true` | the broker is demoted |
+//! | `true;request=UUID` | the same, by the request of `--if-can-stop` with this id, which can thus be repeated |
+//! | `returning` | the demotion is cancelled; the key is deleted when the broker leads its partitions again |
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset, Uuid};
+use crate::image::{ConfigurationImage, Image};
+use crate::records::{ConfigRecord, Record};
+
+/// The beginning of the keys.
+pub const DEMOTION_PREFIX: &str = "yakt.demoted.";
+/// Controllers that know demotions list this feature in their registration. It is never finalized.
+pub const DEMOTION_FEATURE: &str = "yakt.demotion.version";
+/// The warning for a migration to Apache's controllers that cannot write records.
+pub const EXPORT_WARNING: &str = "this cluster has demoted brokers. Kafka's controllers ignore that, but keep it in the \
+    metadata: the brokers are demoted again after a migration to YAKt";
+const DEMOTED: &str = "true";
+const RETURNING: &str = "returning";
+
+/// Whether a broker is demoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum DemotionState {
+    /// It is an ordinary broker.
+    None,
+    /// It leads only where no other replica is in sync.
+    Demoted,
+    /// It is an ordinary broker again, and is elected where it is the preferred leader as soon as it is in sync.
+    Returning,
+}
+
+impl DemotionState {
+    /// The state that this stored value stands for.
+    pub fn of(value: Option<&str>) -> Self {
+        match value {
+            None => Self::None,
+            Some(RETURNING) => Self::Returning,
+            Some(_) => Self::Demoted,
+        }
+    }
+}
+
+/// The demotions of an image.
+#[derive(Clone, Copy)]
+pub struct Demotions<'a> {
+    /// The cluster-wide configuration, if it has a demotion.
+    config: Option<&'a ConfigurationImage>,
+}
+
+impl<'a> Demotions<'a> {
+    /// Those of this image.
+    pub fn of(image: &'a Image) -> Self {
+        let config = image.config(&ConfigResource::cluster());
+        Self { config: config.filter(|it| it.with_prefix(DEMOTION_PREFIX).next().is_some()) }
+    }
+
+    /// The state of this broker.
+    pub fn state(self, broker: BrokerId) -> DemotionState {
+        DemotionState::of(self.value(broker))
+    }
+
+    /// Whether this broker leads only where no other replica is in sync.
+    pub fn is_demoted(self, broker: BrokerId) -> bool {
+        self.state(broker) == DemotionState::Demoted
+    }
+
+    /// Whether the request with this id has demoted this broker.
+    pub fn is_by_request(self, broker: BrokerId, request_id: Uuid) -> bool {
+        self.value(broker) == Some(&demoted_value(Some(request_id)))
+    }
+
+    /// The brokers that are demoted or returning, in the order of their ids.
+    pub fn brokers(self) -> Vec<BrokerId> {
+        let keys = self.config.into_iter().flat_map(|it| it.with_prefix(DEMOTION_PREFIX));
+        let mut brokers: Vec<_> = keys.filter_map(|(key, _)| parse_key(key)).collect();
+        brokers.sort_unstable();
+        brokers
+    }
+
+    /// The demoted brokers, in the order of their ids.
+    pub fn demoted(self) -> Vec<BrokerId> {
+        self.brokers().into_iter().filter(|it| self.is_demoted(*it)).collect()
+    }
+
+    /// The first of these replicas that is not demoted, or else the first one.
+    pub fn first_choice(self, replicas: &[BrokerId]) -> Option<BrokerId> {
+        replicas.iter().find(|it| !self.is_demoted(**it)).or_else(|| replicas.first()).copied()
+    }
+
+    /// A broker that has read this offset knows all demotions and cancellations.
+    pub(super) fn last_change_offset(self) -> Offset {
+        self.config.map_or(0, |it| it.stamp().offset)
+    }
+
+    /// The record that demotes a broker, unless it is demoted.
+    pub fn demote(self, broker: BrokerId, request_id: Option<Uuid>) -> Option<Record> {
+        (!self.is_demoted(broker)).then(|| record(broker, Some(demoted_value(request_id))))
+    }
+
+    /// The record that cancels the demotion of a broker, if it is demoted.
+    pub fn cancel(self, broker: BrokerId) -> Option<Record> {
+        self.is_demoted(broker).then(|| record(broker, Some(RETURNING.to_owned())))
+    }
+
+    /// The record that deletes the key of a broker, if it has one. No leader returns because of it.
+    pub fn remove(self, broker: BrokerId) -> Option<Record> {
+        self.value(broker).map(|_| record(broker, None))
+    }
+
+    fn value(self, broker: BrokerId) -> Option<&'a str> {
+        self.config?.get(&key(broker))
+    }
+}
+
+/// The broker whose demotion this key stores. Configuration requests can neither change nor delete such a key: AlterConfigs
+/// would suffice to move leaders, for which Kafka requires Alter.
+pub fn broker_of_key(resource: &ConfigResource, key: &str) -> Option<BrokerId> {
+    parse_key(key).filter(|_| resource.kind == ConfigKind::Broker && resource.name.is_empty())
+}
+
+/// Whether this record may change a demotion.
+pub fn is_demotion_record(record: &Record) -> bool {
+    matches!(record, Record::Config(it) if it.name.starts_with(DEMOTION_PREFIX))
+}
+
+fn key(broker: BrokerId) -> String {
+    format!("{DEMOTION_PREFIX}{}", broker.0)
+}
+
+fn parse_key(text: &str) -> Option<BrokerId> {
+    let broker = BrokerId(text.strip_prefix(DEMOTION_PREFIX)?.parse().ok()?);
+    (key(broker) == text).then_some(broker)
+}
+
+fn demoted_value(request_id: Option<Uuid>) -> String {
+    request_id.map_or_else(|| DEMOTED.to_owned(), |id| format!("{DEMOTED};request={id}"))
+}
+
+fn record(broker: BrokerId, value: Option<String>) -> Record {
+    let (resource_type, resource_name) = (ConfigKind::Broker as i8, String::new());
+    ConfigRecord { resource_type, resource_name, name: key(broker), value }.into()
+}

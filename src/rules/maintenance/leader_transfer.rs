@@ -1,0 +1,109 @@
+//! The periodic task that moves leadership off demoted brokers, and back after a cancellation.
+//!
+//! It holds the same elections as ElectLeaders: the new leader is in the ISR, its broker is active and its directory online,
+//! and only the leader changes. In addition the broker must send heartbeats, so that a working leader is not replaced by one
+//! that has failed and is not fenced yet. All state is in the image, so a new controller continues.
+
+use super::demotions::{DemotionState, Demotions};
+use super::is_responsive;
+use crate::ids::BrokerId;
+use crate::image::{Image, PartitionCursor, PartitionView};
+use crate::rules::broker_changes::PARTITIONS_PER_SLICE_MAX;
+use crate::rules::leader_eligibility::{LeaderEligibility, is_online};
+use crate::rules::partition_change::Election;
+use crate::rules::periodic_tasks::ELECTIONS_PER_RUN_MAX;
+use crate::rules::{Decision, DecisionContext};
+
+/// Where a run of the task begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransferCursor {
+    broker: i32,
+    at: PartitionCursor,
+    /// Whether an earlier partition still waits for this broker to return.
+    is_waiting: bool,
+}
+
+/// Elects other leaders for the partitions that demoted brokers lead, and returning brokers where they are preferred. The
+/// response is where to continue, or `None` at the end.
+pub fn transfer_leaders(
+    ctx: &DecisionContext<'_>,
+    from: TransferCursor,
+) -> Decision<Option<TransferCursor>> {
+    let (image, demotions) = (ctx.view.image, Demotions::of(ctx.view.image));
+    // While a broker's log has diverged, the stored ISRs may be outdated.
+    if !ctx.soft_state.is_followed(image) {
+        return Decision::answer(None);
+    }
+    let eligibility = LeaderEligibility::of(ctx);
+    let is_candidate = |id| !demotions.is_demoted(id) && is_responsive(ctx, demotions, id);
+    let (mut records, mut checked) = (Vec::new(), 0);
+    for broker in demotions.brokers().into_iter().filter(|it| it.0 >= from.broker) {
+        let is_returning = demotions.state(broker) == DemotionState::Returning;
+        if is_returning && image.broker(broker).is_none() {
+            records.extend(demotions.remove(broker));
+            continue;
+        }
+        let has_work =
+            if is_returning { is_candidate(broker) } else { image.leader_count(broker) > 0 };
+        if !has_work {
+            continue;
+        }
+        let first = TransferCursor { broker: broker.0, ..TransferCursor::default() };
+        let mut cursor = if broker.0 == from.broker { from } else { first };
+        for partition in image.partitions_on_broker(broker, cursor.at) {
+            if records.len() >= ELECTIONS_PER_RUN_MAX || checked >= PARTITIONS_PER_SLICE_MAX {
+                return Decision::write(records, Some(cursor));
+            }
+            checked += 1;
+            cursor.at = partition.next();
+            let elect = |leader| {
+                eligibility.change(partition.topic(), &partition.to_owned(), |change| {
+                    change.election = Election::Replica(leader);
+                })
+            };
+            let change = if is_returning && awaits_return(image, partition, broker) {
+                let change = partition.is_in_sync(broker).then(|| elect(broker)).flatten();
+                cursor.is_waiting |= change.is_none();
+                change
+            } else if !is_returning && partition.leader() == Some(broker) {
+                successor(image, partition, is_candidate).and_then(elect)
+            } else {
+                None
+            };
+            records.extend(change.map(Into::into));
+        }
+        if is_returning && !cursor.is_waiting {
+            records.extend(demotions.remove(broker));
+        }
+    }
+    Decision::write(records, None)
+}
+
+/// The first other replica that is in sync and a candidate.
+pub(super) fn successor(
+    image: &Image,
+    partition: PartitionView<'_>,
+    is_candidate: impl Fn(BrokerId) -> bool,
+) -> Option<BrokerId> {
+    partition.replicas().iter().copied().find(|id| {
+        partition.leader() != Some(*id)
+            && partition.is_in_sync(*id)
+            && is_candidate(*id)
+            && has_online_directory(image, partition, *id)
+    })
+}
+
+/// Whether this broker is the preferred leader, and does not lead. A replica that a reassignment is still copying, or whose
+/// directory has failed, is not waited for.
+pub(super) fn awaits_return(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
+    partition.leader() != Some(broker)
+        && partition.preferred_leader() == Some(broker)
+        && !partition.adding().contains(&broker)
+        && has_online_directory(image, partition, broker)
+}
+
+fn has_online_directory(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
+    let place = partition.replicas().iter().position(|it| *it == broker);
+    let directory = place.and_then(|place| partition.directories().get(place).copied());
+    image.broker(broker).is_some_and(|it| directory.is_none_or(|id| is_online(it, id)))
+}

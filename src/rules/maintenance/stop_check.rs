@@ -1,0 +1,279 @@
+//! Whether brokers and controllers can be stopped now.
+//!
+//! A stop is refused if it would take a partition offline or below `min.insync.replicas`, or leave the quorum without a
+//! majority. The exception is what the stop of any single node causes while all others are healthy, as for a partition with one
+//! replica. Waiting cannot help there, so it is a warning.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ids::{ApiKey, BrokerId, ConfigResource, Millis, QuorumView, Voter, listed};
+use crate::image::{Image, PartitionCursor, PartitionView};
+use crate::rules::ReadContext;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::configs::{ConfigLayers, overrides};
+
+/// Most partitions that a report lists.
+pub const AFFECTED_LISTED_MAX: usize = 1_000;
+/// If the brokers have more replicas than this part of all partitions, it is faster to read all partitions in their order.
+const FULL_SCAN_PART: usize = 4;
+
+/// Whether nodes can be stopped now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StopReport {
+    /// The brokers that were checked.
+    pub brokers: Vec<i32>,
+    /// The controllers that were checked.
+    pub controllers: Vec<i32>,
+    /// Whether all of them can be stopped together.
+    pub can_stop: bool,
+    /// What prevents the stop, one sentence each.
+    pub reasons: Vec<String>,
+    /// What the stop causes at any time, one sentence each. It does not prevent the stop.
+    pub warnings: Vec<String>,
+    /// Number of partitions that prevent the stop.
+    pub blocking_count: usize,
+    /// Number of partitions that the stop of any one of their brokers affects.
+    pub unavoidable_count: usize,
+    /// Up to 1,000 of both kinds, the blocking ones first. Topics that the caller may not describe are left out.
+    pub partitions: Vec<AffectedPartition>,
+}
+
+/// A partition that a stop would affect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AffectedPartition {
+    /// The name of its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// What would happen.
+    pub effect: StopEffect,
+    /// Whether it prevents the stop.
+    pub is_blocking: bool,
+    /// Its replicas.
+    pub replicas: Vec<i32>,
+    /// The replicas that are in sync now.
+    pub isr: Vec<i32>,
+    /// Those that would remain.
+    pub isr_after: Vec<i32>,
+    /// `min.insync.replicas`, but at most the number of replicas.
+    pub min_isr: usize,
+}
+
+/// What a stop does to a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StopEffect {
+    /// No replica in sync remains.
+    Offline,
+    /// Fewer than `min.insync.replicas` remain.
+    UnderMinIsr,
+}
+
+/// The input of a check.
+pub struct StopCheck<'a> {
+    /// The brokers and controllers to stop.
+    pub nodes: &'a BTreeSet<BrokerId>,
+    /// Brokers that count as stopped because they send no heartbeats.
+    pub unresponsive: &'a [BrokerId],
+    /// Brokers that count as stopped because they are demoted. None of them can be among the nodes to stop.
+    pub demoted: &'a [BrokerId],
+    /// A voter counts as running if it has had the whole log since this time.
+    pub began: Millis,
+}
+
+/// The partitions that a stop would affect.
+#[derive(Default)]
+struct StopImpact {
+    blocking: AffectedPartitions,
+    unavoidable: AffectedPartitions,
+    /// The brokers that count as stopped and are in the ISR of a blocking partition.
+    discounted: BTreeSet<BrokerId>,
+}
+
+#[derive(Default)]
+struct AffectedPartitions {
+    offline: usize,
+    under_min_isr: usize,
+    listed: Vec<AffectedPartition>,
+}
+
+impl StopCheck<'_> {
+    /// The result. It reads all partitions of the brokers.
+    pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
+        let nodes = self.nodes.iter().copied();
+        let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
+        let StopImpact { blocking, unavoidable, discounted } = self.impact(view, &brokers);
+        let mut report = StopReport {
+            brokers: numbers(&brokers),
+            controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
+            blocking_count: blocking.offline + blocking.under_min_isr,
+            unavoidable_count: unavoidable.offline + unavoidable.under_min_isr,
+            ..StopReport::default()
+        };
+        for id in self.demoted.iter().filter(|id| self.nodes.contains(*id)) {
+            report.reasons.push(format!(
+                "Broker {0} is demoted already, so another operation may be stopping it. If none is, use `yakt demote {0} --cancel`",
+                id.0
+            ));
+        }
+        report.reasons.extend(blocking.sentences("", ""));
+        let (demoted, silent): (Vec<_>, Vec<_>) =
+            discounted.into_iter().partition(|id| self.demoted.contains(id));
+        for (ids, cause) in [(demoted, "demoted"), (silent, "no recent heartbeat")] {
+            let text = format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids));
+            report.reasons.extend((!ids.is_empty()).then_some(text));
+        }
+        report.warnings =
+            unavoidable.sentences(": only one replica", ": no more replicas than the minimum");
+        self.check_voters(view.quorum, &mut report);
+        report.can_stop = report.reasons.is_empty();
+        for mut partitions in [blocking.listed, unavoidable.listed] {
+            partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            report.partitions.extend(partitions);
+        }
+        report.partitions.truncate(AFFECTED_LISTED_MAX);
+        report
+    }
+
+    /// Whether the voters prevent the stop. That can change as soon as the leader publishes newer positions.
+    pub fn is_refused_by_quorum(&self, quorum: &QuorumView) -> bool {
+        let mut report = StopReport::default();
+        self.check_voters(quorum, &mut report);
+        !report.reasons.is_empty()
+    }
+
+    fn check_voters(&self, quorum: &QuorumView, report: &mut StopReport) {
+        let is_running = |voter: &&Voter| {
+            let mut rows = quorum.replicas.iter().filter(|it| voter.is_replica(it));
+            voter.id == quorum.node_id || rows.any(|it| it.last_caught_up_ms >= self.began)
+        };
+        let others = quorum.voters.iter().filter(|it| !self.nodes.contains(&it.id));
+        let (running, behind): (Vec<_>, Vec<_>) = others.partition(is_running);
+        let (voters, left) = (quorum.voters.len(), running.len());
+        let majority = voters / 2 + 1;
+        if left + behind.len() == voters || left >= majority {
+            return;
+        }
+        let text = format!(
+            "Metadata writes would be unavailable: {left} of {voters} voters would remain, and a majority is {majority}"
+        );
+        if left + 1 == voters {
+            return report.warnings.push(text);
+        }
+        report.reasons.push(text);
+        if !behind.is_empty() {
+            let ids: Vec<_> = behind.iter().map(|it| it.id).collect();
+            let ids = nodes_text("controller", &ids);
+            report.reasons.push(format!("Counted as stopped (down or behind the leader): {ids}"));
+        }
+    }
+
+    /// `brokers` is sorted.
+    fn impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
+        let image = view.image;
+        let is_named = |id: &BrokerId| brokers.binary_search(id).is_ok();
+        let mut stopped = [brokers, self.unresponsive, self.demoted].concat();
+        stopped.sort_unstable();
+        let remains = |id: &&BrokerId| stopped.binary_search(id).is_err();
+        let (layers, authorizer) =
+            (ConfigLayers::of(view), RequestAuthorizer::of(view, ApiKey::Metadata));
+        // The partitions of a topic mostly follow each other.
+        let mut last_topic: Option<(&str, usize, Option<bool>)> = None;
+        let mut impact = StopImpact::default();
+        for partition in partitions_in_sync_on(image, brokers) {
+            let topic = partition.topic_name();
+            last_topic.take_if(|(name, ..)| *name != topic);
+            let (_, min_isr, is_visible) = last_topic.get_or_insert_with(|| {
+                let own = overrides(image, &ConfigResource::topic(topic));
+                (topic, usize::try_from(layers.min_insync_replicas(&own)).unwrap_or(1), None)
+            });
+            let (isr, replica_count) = (partition.isr(), partition.replica_count());
+            // `Partition.effectiveMinIsr`, 4.3.1.
+            let min_isr = (*min_isr).min(replica_count).max(1);
+            let left = isr.iter().filter(remains).count();
+            if left >= min_isr || partition.leader().is_none() {
+                continue;
+            }
+            let is_blocking = left + 1 < replica_count;
+            impact.discounted.extend(isr.iter().filter(|id| !remains(id) && !is_named(id)));
+            let kind = if is_blocking { &mut impact.blocking } else { &mut impact.unavoidable };
+            let (effect, count) = match left {
+                0 => (StopEffect::Offline, &mut kind.offline),
+                _ => (StopEffect::UnderMinIsr, &mut kind.under_min_isr),
+            };
+            *count += 1;
+            let may_describe =
+                || authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
+            if kind.listed.len() < AFFECTED_LISTED_MAX
+                && *is_visible.get_or_insert_with(may_describe)
+            {
+                kind.listed.push(AffectedPartition {
+                    topic: topic.to_owned(),
+                    partition: partition.index(),
+                    effect,
+                    is_blocking,
+                    replicas: numbers(&partition.replicas()),
+                    isr: numbers(&isr),
+                    isr_after: isr.iter().filter(remains).map(|id| id.0).collect(),
+                    min_isr,
+                });
+            }
+        }
+        impact
+    }
+}
+
+impl AffectedPartitions {
+    fn sentences(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
+        let kinds = [
+            (self.offline, "offline", offline_cause),
+            (self.under_min_isr, "below min.insync.replicas", under_min_isr_cause),
+        ];
+        let sentence = |(count, effect, cause)| {
+            let plural = if count == 1 { "" } else { "s" };
+            (count > 0).then(|| format!("{count} partition{plural} would be {effect}{cause}"))
+        };
+        kinds.into_iter().filter_map(sentence).collect()
+    }
+}
+
+/// The partitions that have one of these brokers in their ISR, each once. `brokers` is sorted.
+fn partitions_in_sync_on<'a>(
+    image: &'a Image,
+    brokers: &'a [BrokerId],
+) -> Box<dyn Iterator<Item = PartitionView<'a>> + 'a> {
+    let first_named = move |partition: &PartitionView<'_>| {
+        partition.isr().iter().copied().find(|id| brokers.binary_search(id).is_ok())
+    };
+    let replicas: usize = brokers.iter().map(|id| image.replica_count(*id)).sum();
+    if brokers.len() > 1 && replicas > image.counts().partitions / FULL_SCAN_PART {
+        return Box::new(image.partitions().filter(move |it| first_named(it).is_some()));
+    }
+    Box::new(brokers.iter().flat_map(move |id| {
+        let partitions = image.partitions_on_broker(*id, PartitionCursor::default());
+        partitions.filter(move |it| first_named(it) == Some(*id))
+    }))
+}
+
+/// Whether this id is that of a broker. One that was unregistered can still have replicas.
+pub fn is_broker(image: &Image, id: BrokerId) -> bool {
+    image.broker(id).is_some() || image.replica_count(id) > 0
+}
+
+/// Whether this id is that of a voter, or of another controller that is not a broker by now.
+pub fn is_controller(view: &ReadContext<'_>, id: BrokerId) -> bool {
+    view.quorum.voters.iter().any(|voter| voter.id == id)
+        || view.image.controller(id).is_some() && !is_broker(view.image, id)
+}
+
+/// `broker 1`, or `brokers 1, 2`.
+pub fn nodes_text(noun: &str, ids: &[BrokerId]) -> String {
+    format!("{noun}{} {}", if ids.len() == 1 { "" } else { "s" }, listed(ids.iter().copied()))
+}
+
+fn numbers(ids: &[BrokerId]) -> Vec<i32> {
+    ids.iter().map(|id| id.0).collect()
+}

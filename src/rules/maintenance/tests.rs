@@ -1,0 +1,395 @@
+//! Demotions and checks of stops on a cluster in memory.
+
+use kafka_protocol::messages::ElectLeadersRequest;
+
+use super::demotions::{DemotionState, Demotions};
+use super::leader_transfer::{TransferCursor, transfer_leaders};
+use super::stop_check::{AFFECTED_LISTED_MAX, StopReport};
+use crate::api::yakt_only::{
+    MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest, YaktRequest, YaktResponse,
+};
+use crate::features::ELR_VERSION;
+use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter};
+use crate::image::{BrokerRegistration, PartitionCursor};
+use crate::records::RegisterControllerRecord;
+use crate::refusal::Refusal;
+use crate::rules::configs::MIN_INSYNC_REPLICAS;
+use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::moves::MoveContext;
+use crate::rules::moves::intent::MoveIntent;
+use crate::rules::moves::scheduler::MoveScheduler;
+use crate::rules::periodic_tasks::{ELECTIONS_PER_RUN_MAX, elect_preferred};
+use crate::rules::test_cluster::{NODE, TestCluster, ids, topic_id};
+use crate::rules::{
+    BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, broker_changes, new_partitions,
+};
+
+const NONE: [&str; 0] = [];
+
+fn three() -> TestCluster {
+    let cluster = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 3, 1], &[1, 3, 2]]);
+    cluster.config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").begin()
+}
+
+fn request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
+    MaintenanceRequest { nodes: nodes.to_vec(), action, is_dry_run: false, is_command: true }
+}
+
+fn send(
+    cluster: &mut TestCluster,
+    nodes: &[i32],
+    action: MaintenanceAction,
+) -> Result<YaktResponse, Refusal> {
+    let decision = YaktRequest::Maintenance(request(nodes, action)).decide(&cluster.ctx(0))?;
+    let response = cluster.apply(decision);
+    cluster.written();
+    Ok(response)
+}
+
+fn demoted(mut cluster: TestCluster, brokers: &[i32]) -> TestCluster {
+    send(&mut cluster, brokers, MaintenanceAction::Demote).unwrap();
+    cluster
+}
+
+fn state(cluster: &TestCluster, broker: i32) -> DemotionState {
+    Demotions::of(&cluster.image).state(BrokerId(broker))
+}
+
+/// Runs the task over all partitions, and returns its changes of partitions.
+fn transfer(cluster: &mut TestCluster) -> Vec<String> {
+    let mut next = Some(TransferCursor::default());
+    while let Some(from) = next {
+        let decision = transfer_leaders(&cluster.ctx(0), from);
+        assert!(decision.records.len() <= ELECTIONS_PER_RUN_MAX + 1);
+        next = cluster.apply(decision);
+    }
+    cluster.written().into_iter().filter(|it| !it.starts_with("Config")).collect()
+}
+
+fn carry_out(
+    cluster: &mut TestCluster,
+    broker: i32,
+    plan: fn(&BrokerRegistration) -> BrokerChangePlan,
+) -> Vec<String> {
+    let plan = plan(cluster.image.broker(BrokerId(broker)).unwrap());
+    let decision = broker_changes::add_plan(Decision::answer(()), &cluster.ctx(0), plan);
+    cluster.apply(decision);
+    cluster.written()
+}
+
+fn can_stop(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
+    let Ok(YaktResponse::Liveness(liveness)) = send(cluster, nodes, MaintenanceAction::CanStop)
+    else {
+        panic!("the request is refused")
+    };
+    request(nodes, MaintenanceAction::CanStop).check_stop(&cluster.ctx(0), &liveness).unwrap()
+}
+
+/// The reasons for a refusal of `--if-can-stop`.
+fn reserve(cluster: &mut TestCluster, broker: i32, request_id: u128) -> Vec<String> {
+    let action = MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(request_id));
+    match send(cluster, &[broker], action).unwrap() {
+        YaktResponse::StopCheck(report) => report.reasons,
+        _ => Vec::new(),
+    }
+}
+
+#[test]
+fn only_the_leaders_change_and_a_partition_without_another_replica_in_sync_waits() {
+    let cluster = three().topic("b", &[&[1], &[1, 2]]).partition("b", 1, &[1], 1, &[2]);
+    let mut cluster = demoted(cluster, &[1]);
+    let report = request(&[1], MaintenanceAction::Show).preview(&cluster.ctx(0)).unwrap();
+    assert_eq!((report.brokers[0].moving_count, report.is_settled()), (2, false));
+    assert_eq!(report.brokers[0].waiting, ["b-0", "b-1"]);
+    assert_eq!(transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
+    assert_eq!(transfer(&mut cluster), NONE, "a replica in the ELR is not elected");
+    let mut cluster = cluster.partition("b", 1, &[1, 2], 1, &[]).begin();
+    assert_eq!(transfer(&mut cluster), ["b-1 leader=2"]);
+}
+
+#[test]
+fn leadership_does_not_move_between_demoted_brokers() {
+    let mut cluster = demoted(three().topic("b", &[&[1, 2]]), &[1, 2]);
+    assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3", "a-1 leader=3"]);
+    assert_eq!(transfer(&mut cluster), NONE);
+}
+
+#[test]
+fn leadership_does_not_move_to_a_silent_or_crashed_broker() {
+    let mut cluster = demoted(three(), &[1]);
+    cluster.advance_ms(4_501);
+    cluster.receive_heartbeat(1);
+    assert_eq!(transfer(&mut cluster), NONE, "both are silent, and not fenced yet");
+    cluster.receive_heartbeat(2);
+    cluster.receive_heartbeat(3);
+    let epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
+    let crash = DisconnectedBroker { broker: BrokerId(2), epoch, at: cluster.ticks, refuses: true };
+    cluster.live.disconnect(&crash);
+    assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
+}
+
+#[test]
+fn a_new_controller_waits_for_heartbeats_and_continues() {
+    let mut cluster = demoted(three(), &[1]);
+    cluster.live = LeaderSoftState::begin(&cluster.image, cluster.ticks);
+    assert_eq!(transfer(&mut cluster), NONE);
+    assert!(!can_stop(&mut cluster, &[1]).can_stop);
+    (2..=3).for_each(|id| cluster.receive_heartbeat(id));
+    assert_eq!(transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
+    assert!(can_stop(&mut cluster, &[1]).can_stop);
+}
+
+/// After a recovery from a backup, the stored ISR may name replicas that lack records.
+#[test]
+fn no_leader_moves_while_the_log_of_a_broker_has_diverged() {
+    let mut cluster = demoted(three(), &[1]);
+    cluster.live.broker_logs.diverged.push(DivergedBroker {
+        broker: BrokerId(1),
+        directory_id: Uuid::from_u128(1),
+        end_offset: 900,
+        last_epoch: 7,
+        divergence_offset: 5,
+    });
+    assert_eq!(transfer(&mut cluster), NONE);
+}
+
+#[test]
+fn a_demoted_broker_comes_last_in_the_isr_and_before_any_other_candidate() {
+    for elr in [0, 1] {
+        let cluster = TestCluster::new().feature(ELR_VERSION, elr).brokers(3);
+        let mut cluster = demoted(cluster.topic("a", &[&[1, 2, 3]]), &[2]);
+        let fence = BrokerChangePlan::fence;
+        assert_eq!(carry_out(&mut cluster, 1, fence)[0], "a-0 isr=[2, 3] leader=3");
+        assert_eq!(carry_out(&mut cluster, 3, fence)[0], "a-0 isr=[2] leader=2");
+    }
+    let cluster = three().partition("a", 0, &[2, 1], 2, &[]).partition("a", 2, &[1], 1, &[3]);
+    let mut cluster = demoted(cluster, &[1]);
+    let written = carry_out(&mut cluster, 2, BrokerChangePlan::shut_down);
+    assert_eq!(written[1], "a-0 isr=[1] leader=1 elr=[2]");
+    assert_eq!(transfer(&mut cluster), NONE);
+}
+
+#[test]
+fn preferred_elections_do_not_elect_a_demoted_broker() {
+    let mut cluster = demoted(three().partition("a", 1, &[2, 3, 1], 3, &[]), &[1]);
+    transfer(&mut cluster);
+    let response = cluster.send(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
+    let results = &response.replica_election_results[0].partition_result;
+    assert_eq!(results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [80, 0, 80]);
+    assert_eq!(cluster.written(), ["a-1 leader=2"]);
+    assert!(elect_preferred(&cluster.ctx(0), PartitionCursor::default()).records.is_empty());
+}
+
+#[test]
+fn a_new_partition_keeps_its_order_and_gets_another_leader() {
+    let cluster = demoted(three(), &[1]).fenced(&[3]);
+    let leader = |replicas: &[i32]| {
+        let record = new_partitions::record(&cluster.ctx(0), topic_id("a"), 9, ids(replicas));
+        let record = record.unwrap();
+        assert_eq!(record.replicas, ids(replicas));
+        record.leader.0
+    };
+    assert_eq!([leader(&[1, 3, 2]), leader(&[1, 3]), leader(&[1])], [2, 1, 1]);
+}
+
+#[test]
+fn the_end_of_a_reassignment_does_not_elect_a_demoted_broker() {
+    let mut cluster = demoted(three(), &[3]);
+    let (ctx, view) = (cluster.ctx(0), cluster.image.partition(topic_id("a"), 0).unwrap());
+    let record =
+        LeaderEligibility::of(&ctx).reassign(view.topic(), &view.to_owned(), &ids(&[3, 2]));
+    cluster.write(record);
+    assert_eq!(cluster.image.partition(topic_id("a"), 0).unwrap().leader(), Some(BrokerId(2)));
+}
+
+#[test]
+fn a_rebalance_ends_and_gives_a_demoted_broker_no_leader() {
+    let replicas: Vec<&[i32]> = [vec![&[2, 1, 3][..]; 8], vec![&[1, 2, 3][..]]].concat();
+    let mut cluster = demoted(TestCluster::new().brokers(3).topic("a", &replicas), &[1]);
+    transfer(&mut cluster);
+    let action = MovesAction::Rebalance(Vec::new());
+    let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+    let decision = YaktRequest::Moves(request).decide(&cluster.ctx(0)).unwrap();
+    cluster.apply(decision);
+    let mut scheduler = MoveScheduler::default();
+    for _ in 0..20 {
+        cluster.advance_ms(100);
+        let (view, intent) = (cluster.ctx(0).view, MoveIntent::of(&cluster.image));
+        let ctx =
+            MoveContext { view, intent: &intent, sizes: &Default::default(), now: cluster.now };
+        let decision = scheduler.next_round(&ctx).0.decide(&cluster.ctx(0));
+        cluster.apply(decision);
+        assert_eq!(cluster.image.leader_count(BrokerId(1)), 0);
+    }
+    assert!(MoveIntent::of(&cluster.image).is_idle());
+    assert!(cluster.image.leader_count(BrokerId(3)) > 0);
+}
+
+#[test]
+fn leaders_return_after_a_heartbeat_and_as_they_get_in_sync() {
+    let mut cluster = demoted(three(), &[1]);
+    transfer(&mut cluster);
+    let mut cluster = cluster.partition("a", 2, &[3, 2], 3, &[]);
+    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    assert_eq!(transfer(&mut cluster), NONE, "its process may have been killed");
+    assert_eq!(
+        reserve(&mut cluster, 2, 1)[1],
+        "Counted as stopped (no recent heartbeat): broker 1"
+    );
+    cluster.receive_heartbeat(1);
+    assert_eq!(transfer(&mut cluster), ["a-0 leader=1"]);
+    assert_eq!(state(&cluster, 1), DemotionState::Returning);
+    let mut cluster = cluster.partition("a", 2, &[3, 2, 1], 3, &[]).begin();
+    assert_eq!(transfer(&mut cluster), ["a-2 leader=1"]);
+    assert_eq!(state(&cluster, 1), DemotionState::None);
+}
+
+#[test]
+fn many_leaders_move_and_return_in_several_runs() {
+    let count = 2 * ELECTIONS_PER_RUN_MAX + 5;
+    let cluster = TestCluster::new().brokers(2).topic("a", &vec![&[1, 2][..]; count]);
+    let mut cluster = demoted(cluster, &[1]);
+    assert_eq!(transfer(&mut cluster).len(), count);
+    let mut cluster = cluster.partition("a", 0, &[2], 2, &[]);
+    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    cluster.receive_heartbeat(1);
+    assert_eq!(transfer(&mut cluster).len(), count - 1);
+    assert_eq!(state(&cluster, 1), DemotionState::Returning, "the first run has left a partition");
+}
+
+#[test]
+fn a_demotion_ends_with_the_registration() {
+    let mut cluster = demoted(three(), &[1, 2]);
+    carry_out(&mut cluster, 1, BrokerChangePlan::unregister);
+    assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(2)]);
+    // An older release leaves the key.
+    let mut cluster = cluster.config(ConfigResource::cluster(), "yakt.demoted.1", "true");
+    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    assert_eq!(state(&cluster, 1), DemotionState::None);
+}
+
+#[test]
+fn a_broker_cannot_stop_while_another_replica_is_out_of_sync() {
+    let mut cluster = three();
+    assert!(can_stop(&mut cluster, &[1]).can_stop);
+    let both = can_stop(&mut cluster, &[1, 2]);
+    assert_eq!(both.reasons, ["3 partitions would be below min.insync.replicas"]);
+    assert_eq!(can_stop(&mut cluster, &[1, 2, 3]).reasons, ["3 partitions would be offline"]);
+    let mut cluster = cluster.partition("a", 1, &[2, 1], 2, &[]);
+    assert_eq!([1, 2, 3].map(|id| can_stop(&mut cluster, &[id]).can_stop), [false, false, true]);
+    let report = can_stop(&mut cluster, &[1]);
+    let [partition] = &report.partitions[..] else { panic!("{report:?}") };
+    assert_eq!(
+        (partition.partition, &partition.isr_after[..], partition.min_isr),
+        (1, &[2][..], 2)
+    );
+    let mut cluster = cluster.config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "1");
+    assert!(can_stop(&mut cluster, &[1]).can_stop);
+}
+
+#[test]
+fn a_silent_broker_counts_as_stopped() {
+    let mut cluster = three();
+    cluster.advance_ms(4_501);
+    (1..=2).for_each(|id| cluster.receive_heartbeat(id));
+    let reasons = can_stop(&mut cluster, &[1]).reasons;
+    assert_eq!(reasons[1], "Counted as stopped (no recent heartbeat): broker 3");
+    assert!(can_stop(&mut cluster, &[3]).can_stop);
+}
+
+#[test]
+fn what_any_stop_causes_is_only_a_warning() {
+    let mut cluster = three().topic("one", &[&[1]]).topic("two", &[&[1, 2]]);
+    let report = can_stop(&mut cluster, &[1]);
+    let warnings = [
+        "1 partition would be offline: only one replica",
+        "1 partition would be below min.insync.replicas: no more replicas than the minimum",
+    ];
+    assert_eq!((report.can_stop, report.unavoidable_count), (true, 2));
+    assert_eq!(report.warnings, warnings);
+    let mut cluster = cluster.partition("two", 0, &[1], 1, &[2]);
+    assert_eq!(can_stop(&mut cluster, &[1]).reasons, ["1 partition would be offline"]);
+}
+
+#[test]
+fn each_partition_is_counted_once_and_the_list_is_limited() {
+    let count = AFFECTED_LISTED_MAX + 1;
+    for others in [0, 8 * count] {
+        let cluster = TestCluster::new().brokers(3).topic("a", &vec![&[2, 1][..]; count]);
+        let report = can_stop(&mut cluster.topic("b", &vec![&[3][..]; others]), &[1, 2, 2]);
+        assert_eq!((report.blocking_count, report.partitions.len()), (count, AFFECTED_LISTED_MAX));
+    }
+}
+
+#[test]
+fn topics_that_the_caller_may_not_describe_are_counted_and_not_named() {
+    let mut cluster = demoted(three().topic("one", &[&[1]]), &[1]);
+    cluster.settings.authorizer_is_set = true;
+    let report = can_stop(&mut cluster, &[1, 2]);
+    assert_eq!((report.blocking_count, report.partitions.len()), (3, 0));
+    let report = request(&[1], MaintenanceAction::Show).preview(&cluster.ctx(0)).unwrap();
+    assert_eq!((report.brokers[0].waiting_count, report.brokers[0].waiting.len()), (1, 0));
+    for action in [MaintenanceAction::CanStop, MaintenanceAction::Demote] {
+        assert!(YaktRequest::Maintenance(request(&[1], action)).check(&cluster.ctx(0)).is_err());
+    }
+}
+
+#[test]
+fn only_one_request_gets_a_yes_and_it_can_be_repeated() {
+    let mut cluster = three();
+    assert_eq!(reserve(&mut cluster, 1, 7), NONE);
+    assert_eq!(reserve(&mut cluster, 2, 8)[1], "Counted as stopped (demoted): broker 1");
+    assert!(reserve(&mut cluster, 1, 8)[0].starts_with("Broker 1 is demoted already"));
+    assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(1)]);
+    let mut cluster = demoted(cluster, &[1]);
+    assert_eq!(reserve(&mut cluster, 1, 7), NONE);
+}
+
+#[test]
+fn a_controller_can_stop_if_a_majority_has_responded_since_the_request() {
+    let mut cluster = three();
+    let alone = can_stop(&mut cluster, &[NODE.0]);
+    assert!(alone.can_stop && alone.warnings[0].contains("0 of 1 voters"), "{alone:?}");
+    let voter = |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
+    let row = |id, at| ReplicaState {
+        id: BrokerId(id),
+        directory_id: Uuid::nil(),
+        end_offset: 0,
+        last_fetch_ms: cluster.now,
+        last_caught_up_ms: at,
+    };
+    cluster.quorum.voters = [3000, 3001, 3002].map(voter).to_vec().into();
+    cluster.quorum.replicas = vec![row(3001, cluster.now), row(3002, cluster.now - 1)].into();
+    let results = [3000, 3001, 3002, 1].map(|id| can_stop(&mut cluster, &[id]).can_stop);
+    assert_eq!(results, [false, false, true, true]);
+    assert!(can_stop(&mut cluster, &[3001]).reasons[1].ends_with("controller 3002"));
+    assert!(!can_stop(&mut cluster, &[3001, 3002]).can_stop);
+
+    cluster
+        .write([RegisterControllerRecord { controller_id: BrokerId(3001), ..Default::default() }]);
+    let report = request(&[1], MaintenanceAction::Demote).preview(&cluster.ctx(0)).unwrap();
+    assert!(report.warnings[0].ends_with("upgrade controllers 3001, 3002"), "{report:?}");
+}
+
+#[test]
+fn an_unknown_id_changes_nothing() {
+    let mut cluster = three();
+    for (nodes, action, expected) in [
+        (&[1, 9][..], MaintenanceAction::Demote, "Broker 9 is not registered."),
+        (&[9], MaintenanceAction::Cancel, "Broker 9 is not registered."),
+        (
+            &[3000],
+            MaintenanceAction::Demote,
+            "Node 3000 is a controller: only brokers can be demoted.",
+        ),
+        (
+            &[-1],
+            MaintenanceAction::CanStop,
+            "Node -1 is neither a registered broker nor a controller.",
+        ),
+        (&[], MaintenanceAction::CanStop, "A request must name 1 to 1000 nodes."),
+    ] {
+        assert_eq!(send(&mut cluster, nodes, action).unwrap_err().text, expected);
+    }
+    assert!(Demotions::of(&cluster.image).brokers().is_empty());
+}

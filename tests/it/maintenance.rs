@@ -1,0 +1,221 @@
+//! `yakt can-stop` and `yakt demote` on running nodes: commands, HTTP, failover, backups and upgrades.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::cli::{directory, printed, yakt};
+use crate::process::{Node, YAKT, three_voters};
+use crate::requests;
+
+const BROKER_RESOURCE: i8 = 4;
+
+/// The status and the body of a response.
+fn call(node: &Node, method: &str, path: &str, body: &str) -> (u16, Value) {
+    let response = node.http(method, path, body);
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
+}
+
+/// Brokers 101 to 103, each the leader of one partition of `orders`, which needs two replicas in sync.
+fn populate(node: &Node) {
+    let post = |path, name, fields| {
+        let (status, body) =
+            call(node, "POST", path, &json!({"name": name, "fields": fields}).to_string());
+        assert_eq!(status, 200, "{body}");
+        body
+    };
+    for id in 101..=103 {
+        post("/register_broker", "RegisterBrokerRecord", json!({"brokerId": id}));
+    }
+    let id = post("/create_topic", "TopicRecord", json!({"name": "orders"}))["topicUUID"].clone();
+    for (index, replicas) in [[101, 102, 103], [102, 103, 101], [103, 101, 102]].iter().enumerate()
+    {
+        let fields = json!({"topicUUID": id, "partitionId": index, "replicas": replicas});
+        post("/create_partition", "PartitionRecord", fields);
+    }
+    let request = requests::set_config(requests::TOPIC, "orders", "min.insync.replicas", "2");
+    assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+}
+
+fn leaders(node: &Node) -> Vec<i64> {
+    let topic = node.json("/v1/topics/orders?consistent=true");
+    topic["partitions"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["leader"].as_i64().unwrap())
+        .collect()
+}
+
+/// The exit status and the output of a command. The address follows the first two words.
+fn run(root: &Path, node: &Node, line: &str) -> (i32, String) {
+    let words: Vec<_> = line.split(' ').collect();
+    let output = yakt(root, &words[..2]).arg(node.kafka()).args(&words[2..]).output().unwrap();
+    let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
+    (output.status.code().unwrap(), String::from_utf8(text).unwrap())
+}
+
+#[test]
+fn the_commands_check_demote_and_cancel() {
+    let root = directory();
+    let node = Node::start(root.path(), "info", "");
+    populate(&node);
+    let run = |line| run(root.path(), &node, line);
+    assert_eq!(run("can-stop 101"), (0, "Yes: broker 101 can be stopped.\n".to_owned()));
+    let (status, text) = run("can-stop 101,102 --wait 1s");
+    assert_eq!(status, 2);
+    expect_test::expect![[r#"
+        No: brokers 101, 102 cannot be stopped now.
+          3 partitions would be below min.insync.replicas.
+
+        Partition  Replicas     In sync      Remaining  Minimum  Would be
+        orders-0   101,102,103  101,102,103  103        2        below the minimum
+        orders-1   102,103,101  102,103,101  103        2        below the minimum
+        orders-2   103,101,102  103,101,102  103        2        below the minimum
+    "#]]
+    .assert_eq(&text);
+    let as_json: Value = run("can-stop 101,102 --json").1.parse().unwrap();
+    assert_eq!(as_json, node.json("/v1/brokers/101,102/can-stop"));
+    assert_eq!((run("can-stop 9").0, run("demote 101 --wait").0), (1, 1));
+
+    let plan = "Broker 101 leads 1 partition; 1 leader would move.\nNothing was changed. With --yes, this begins.\n";
+    assert_eq!(run("demote 101"), (0, plan.to_owned()));
+    assert_eq!(node.json("/v1/health")["problems"], json!([]));
+    let done = "Yes: broker 101 can be stopped.\nBroker 101 is demoted, and leads 0 partitions.\n";
+    assert_eq!(run("demote 101 --if-can-stop --wait"), (0, done.to_owned()));
+    assert_eq!(leaders(&node), [102, 102, 103]);
+    assert_eq!((run("demote 101 --if-can-stop").0, run("demote 102 --if-can-stop").0), (2, 2));
+    let status = yakt(root.path(), &["status", node.kafka()]).output().unwrap();
+    assert!(String::from_utf8(status.stdout).unwrap().contains("1 broker is demoted: 101"));
+    assert_eq!(node.json("/v1/brokers")["brokers"][0]["demoted"], true);
+    let entry = &node.json("/v1/audit?action=broker.demote")["entries"][0];
+    assert_eq!(entry["changes"][0]["text"], "demoted broker 101", "{entry}");
+    for key in ["yakt.demoted.101", "yakt.demoted.102"] {
+        let response = node.ask(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
+        assert!(response.responses[0].error_message.as_ref().unwrap().contains("use yakt demote"));
+    }
+    let mut hand_back = yakt(root.path(), &["hand-back", node.kafka(), "--to", "4001"]);
+    let stderr = String::from_utf8(hand_back.output().unwrap().stderr).unwrap();
+    assert!(stderr.contains("the migration ends all demotions"), "{stderr}");
+
+    let done = "Broker 101 is not demoted, and leads 1 partition.\n";
+    assert_eq!(run("demote 101 --cancel --wait 1m"), (0, done.to_owned()));
+    assert_eq!(leaders(&node), [101, 102, 103]);
+    assert_eq!(run("demote 101 --cancel").0, 0, "it can be repeated");
+}
+
+#[test]
+fn one_of_many_concurrent_requests_gets_a_yes() {
+    let root = directory();
+    let node = Node::start(root.path(), "info", "");
+    populate(&node);
+    for (path, status) in [
+        ("101/demote?if_can_stop=true&dry_run=true", 200),
+        ("101/demote?ifCanStop=true", 400),
+        ("101,x/demote", 400),
+        ("101,9/demote", 404),
+    ] {
+        assert_eq!(call(&node, "POST", &format!("/v1/brokers/{path}"), "").0, status, "{path}");
+    }
+    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([]));
+    let mut statuses: Vec<u16> = std::thread::scope(|scope| {
+        let node = &node;
+        let path = |nth| format!("/v1/brokers/{}/demote?if_can_stop=true", 101 + nth % 3);
+        let clients: Vec<_> =
+            (0..24).map(|nth| scope.spawn(move || call(node, "POST", &path(nth), "").0)).collect();
+        clients.into_iter().map(|client| client.join().unwrap()).collect()
+    });
+    statuses.sort_unstable();
+    assert_eq!((statuses[0], &statuses[1..]), (200, &[409; 23][..]));
+    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"].as_array().unwrap().len(), 1);
+    assert_eq!(call(&node, "DELETE", "/v1/brokers/101,102,103/demote", "").1["demoted"], json!([]));
+}
+
+fn leader_index(node: &Node) -> usize {
+    node.json("/v1/cluster?consistent=true")["controller"].as_u64().unwrap() as usize - 1
+}
+
+#[test]
+fn a_demotion_survives_a_failover_and_two_voters_of_three_must_stay() {
+    let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
+    let start = |nth: usize| Node::of(Path::new(YAKT), roots[nth].path(), "info", &lines[nth]);
+    let mut nodes: Vec<_> = (0..3).map(start).collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    let leader = leader_index(&nodes[0]);
+    let (follower_id, root) = ((leader + 1) % 3 + 1, roots[0].path());
+    let follower = &nodes[follower_id - 1];
+    populate(follower);
+    assert_eq!(call(follower, "POST", "/v1/brokers/101/demote", "").0, 200);
+    assert_eq!(run(root, follower, &format!("can-stop {} --wait 1m", leader + 1)).0, 0);
+
+    nodes.remove(leader).kill();
+    nodes[0].wait_for("/v1/brokers/101/demote", "\"leaders\":0");
+    assert_eq!(nodes[0].ask(&requests::create_topic("new", 6, 3), 7).topics[0].error_code, 0);
+    assert_eq!(nodes[0].json("/v1/brokers/101/demote")["brokers"][0]["leaders"], 0);
+    let report = nodes[0].json(&format!("/v1/controllers/{follower_id}/can-stop"));
+    assert_eq!(
+        (&report["can_stop"], &report["controllers"]),
+        (&json!(false), &json!([follower_id]))
+    );
+    let _returned = start(leader);
+    assert_eq!(run(root, &nodes[0], &format!("can-stop {follower_id} --wait 1m")).0, 0);
+    assert_eq!(run(root, &nodes[0], "demote 101 --cancel --wait 1m").0, 0);
+    assert_eq!(leaders(&nodes[0]), [101, 102, 103]);
+}
+
+#[test]
+fn a_recovery_keeps_a_demotion_and_a_restore_does_not_repeat_it() {
+    let root = directory();
+    let node = Node::start(root.path(), "info", "");
+    populate(&node);
+    let command = |args: &[&str]| printed(yakt(root.path(), args).output().unwrap());
+    command(&["demote", "101", node.kafka(), "--yes", "--wait"]);
+    command(&["backup", node.kafka(), "-o", "kept"]);
+    command(&["demote", "101", node.kafka(), "--cancel", "--wait"]);
+    let plan = command(&["restore", node.kafka(), "--from", "kept", "--configs", "--yes"]);
+    assert!(plan.contains("not restored:\n  demoted broker 101"), "{plan}");
+    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([]));
+
+    node.stop();
+    std::fs::remove_dir_all(root.path().join("data")).unwrap();
+    let recover = ["recover", "-c", "node.properties", "--from", "kept"];
+    let plan = command(&recover);
+    command(&[&recover[..], &["--confirm", plan.split_whitespace().next_back().unwrap()]].concat());
+    let node = Node::start(root.path(), "info", "");
+    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([101]));
+}
+
+/// `YAKT_RELEASED` names a release without demotions; the default is the current build.
+#[test]
+fn a_quorum_in_the_middle_of_an_upgrade_keeps_a_demotion() {
+    let released = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
+    let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
+    let start = |program: Option<&Path>, nth: usize| {
+        Node::of(program.unwrap_or(Path::new(YAKT)), roots[nth].path(), "info", &lines[nth])
+    };
+    let mut nodes: Vec<_> = (0..3).map(|nth| start(released.as_deref(), nth)).collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    populate(&nodes[0]);
+    let root = roots[0].path();
+    if released.is_some() {
+        let (status, error) = run(root, &nodes[0], "demote 101 --yes");
+        assert!(status == 1 && error.contains("older release"), "{error}");
+    }
+    let restart = |nodes: &mut Vec<Node>, program: Option<&Path>, nth: usize| {
+        nodes.remove(nth).stop();
+        nodes.insert(nth, start(program, nth));
+        nodes.iter().for_each(Node::wait_until_ready);
+    };
+    (0..2).for_each(|nth| restart(&mut nodes, None, nth));
+    if leader_index(&nodes[0]) == 2 {
+        restart(&mut nodes, released.as_deref(), 2);
+    }
+    let report: Value = run(root, &nodes[0], "demote 101 --yes --wait --json").1.parse().unwrap();
+    let warns = report["warnings"].to_string().contains("older release leads: upgrade controller");
+    assert!(warns || released.is_none(), "{report}");
+    assert_eq!(leaders(&nodes[2]), [102, 102, 103]);
+    restart(&mut nodes, None, 2);
+    nodes[2].wait_for("/v1/brokers/101/demote", "\"warnings\":[]");
+    assert_eq!(nodes[2].json("/v1/brokers")["brokers"][0]["demoted"], true);
+}
