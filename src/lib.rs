@@ -12,7 +12,7 @@
 //!
 //! | modules | contents |
 //! |---|---|
-//! | [`ids`] [`text_normalization`] [`time_and_random`] [`features`] [`refusal`] [`settings`] [`locks`] [`metrics`] [`sockets`] | what all modules may use |
+//! | [`ids`] [`text_normalization`] [`text_escaping`] [`time_and_random`] [`features`] [`refusal`] [`settings`] [`input_grammar`] [`locks`] [`metrics`] [`sockets`] | what all modules may use |
 //! | [`tls`] | Kafka's `ssl.*` stores as rustls configurations; the principal of a certificate |
 //! | [`records`] | Kafka's metadata records and record batches |
 //! | [`image`] | the metadata state, changed only by records |
@@ -35,10 +35,12 @@
 
 pub mod ids;
 pub mod text_normalization;
+pub mod text_escaping;
 pub mod time_and_random;
 pub mod features;
 pub mod refusal;
 pub mod settings;
+pub mod input_grammar;
 pub mod locks;
 pub mod metrics;
 pub mod sockets;

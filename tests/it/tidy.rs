@@ -9,6 +9,8 @@ use std::process::Command;
 const VOCABULARY: &[&str] = &[
     "ids",
     "text_normalization",
+    "text_escaping",
+    "input_grammar",
     "time_and_random",
     "features",
     "refusal",
@@ -99,6 +101,8 @@ const RESERVED: &[(&str, &[&str])] = &[
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("ids", &[]),
     ("text_normalization", &[]),
+    ("text_escaping", &[]),
+    ("input_grammar", &[]),
     ("time_and_random", &[]),
     ("features", &[]),
     ("refusal", &[]),
@@ -121,7 +125,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("backup", &["client", "feed", "format", "security", "image", "records"]),
     ("takeover", &["backup", "client", "feed", "format", "security", "image", "records"]),
     // The trait by which the controller asks for replication is the controller's own.
-    ("controller", &["feed", "api", "rules", "image", "records"]),
+    ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
     ("quorum", &["controller", "feed", "security", "image", "records"]),
     ("wire", &["controller", "feed", "api", "security", "sasl", "rules", "image", "records"]),
     (

@@ -1,0 +1,92 @@
+//! Makes users' text safe to print: names, racks, client ids and values can contain any character.
+//!
+//! The escapes are those of JSON, so that a line of JSON has the same value after [`escape_line`].
+
+use std::borrow::Cow;
+use std::fmt::{Display, Write};
+
+/// Escapes all characters that end a line, control a terminal, or change the direction of text.
+pub fn escape_line(text: &str) -> Cow<'_, str> {
+    escape(text, &[])
+}
+
+/// The same for output of several lines: line feeds and tabs stay. Users' text must have passed [`escape_line`]
+/// before it becomes a part of such output.
+pub fn escape_lines(text: &str) -> Cow<'_, str> {
+    escape(text, &['\n', '\t'])
+}
+
+fn escape<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
+    let is_escaped = |letter: char| is_unsafe(letter) && !kept.contains(&letter);
+    if !text.contains(is_escaped) {
+        return text.into();
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            _ if !is_escaped(letter) => escaped.push(letter),
+            '\n' | '\r' | '\t' => escaped.extend(letter.escape_default()),
+            _ => write!(escaped, "\\u{:04x}", u32::from(letter)).expect("a string takes any text"),
+        }
+    }
+    escaped.into()
+}
+
+/// Control characters, Unicode's line and paragraph separators, and its bidirectional controls.
+fn is_unsafe(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// One argument of a command line that is printed for copying, quoted if a shell would change or split it.
+pub fn shell_word(word: impl Display) -> String {
+    let word = word.to_string();
+    let is_plain = |letter: char| letter.is_alphanumeric() || "%+,-./:=@_".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word;
+    }
+    if !word.contains(is_unsafe) {
+        return format!("'{}'", word.replace('\'', r"'\''"));
+    }
+    format!("$'{}'", word.as_bytes().escape_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_and_other_text_stays() {
+        assert_eq!(escape_line("a\nb\r\t\x1b[2J\u{9b}\u{202e}"), r"a\nb\r\t\u001b[2J\u009b\u202e");
+        assert_eq!(escape_lines("a\n\tb\r\x7f"), "a\n\tb\\r\\u007f");
+        assert_eq!(escape_line(r#"Zürich "東京" C:\ 😀"#), r#"Zürich "東京" C:\ 😀"#);
+    }
+
+    proptest! {
+        #[test]
+        fn json_keeps_its_value(text in "[\\x00-\\xff\u{2028}\u{202e}😀]{0,20}") {
+            let json = serde_json::to_string(&text).unwrap();
+            let escaped = escape_line(&json);
+            prop_assert!(!escaped.contains(is_unsafe));
+            prop_assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn a_shell_reads_quoted_words_unchanged() {
+        let words =
+            ["/etc/a.properties", "", "a b", "it's", "$(id) `id` \\ ~ * ;", "a\n'\"\x1b1ü\u{9b}"];
+        let line = words.map(shell_word).join(" ");
+        assert!(
+            line.starts_with("/etc/a.properties '' 'a b' ") && !line.contains(is_unsafe),
+            "{line}"
+        );
+        let script = format!("printf '%s|' {line}");
+        let output = Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("|") + "|");
+    }
+}
