@@ -33,6 +33,9 @@ pub type Millis = i64;
 
 /// The client id in requests of YAKt's own commands.
 pub const COMMAND_CLIENT_ID: &str = "yakt";
+/// The tagged field of DescribeCluster with which commands request a node's `yakt.http.listeners`. Kafka's own tags are
+/// small numbers.
+pub const HTTP_LISTENERS_TAG: i32 = 20_101;
 /// The topic that holds the metadata log.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Its id (`AAAAAAAAAAAAAAAAAAAAAQ`).

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluster
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::{ReadRequest, authorized_operations, message};
-use crate::ids::{ApiKey, NO_BROKER};
+use crate::ids::{ApiKey, HTTP_LISTENERS_TAG, NO_BROKER};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, RequestAuthorizer};
 use crate::rules::client_endpoints;
@@ -41,7 +41,13 @@ impl ReadRequest for DescribeClusterRequest {
         let is_asked = self.include_cluster_authorized_operations;
         let operations = authorized_operations::on_cluster(&authorizer, is_asked);
         let known = nodes.iter().any(|node| node.id == controller);
+        let http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG).then(|| {
+            let listeners: Vec<_> =
+                view.settings.yakt_http_listeners.iter().map(ToString::to_string).collect();
+            (HTTP_LISTENERS_TAG, listeners.join(",").into())
+        });
         DescribeClusterResponse::default()
+            .with_unknown_tagged_fields(http.into_iter().collect())
             .with_endpoint_type(self.endpoint_type)
             .with_cluster_id(view.settings.cluster_id.clone().into())
             .with_controller_id(if known { controller } else { NO_BROKER })

@@ -7,6 +7,7 @@ use clap::Args;
 use super::{print_line, wait_for};
 use crate::ids::base64;
 use crate::node::{self, AdmissionPlan};
+use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
 pub(super) struct LetGoArgs {
@@ -21,7 +22,7 @@ pub(super) struct LetGoArgs {
 /// Shows the topics. The broker may register if it loses nothing, or if the operator agrees.
 pub(super) fn let_go(args: &LetGoArgs) -> anyhow::Result<()> {
     let plan = wait_for(node::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
-    print_line(&format_plan(&plan, &args.config.display().to_string()))
+    print_line(&format_plan(&plan, &shell_word(args.config.display())))
 }
 
 fn format_plan(plan: &AdmissionPlan, file: &str) -> String {

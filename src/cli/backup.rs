@@ -13,11 +13,14 @@ use super::{print_line, wait_for};
 use crate::backup::backup_directory::{Backup, BackupDirectory};
 use crate::backup::fetch_cluster_state::ClusterState;
 use crate::ids::Millis;
+use crate::input_grammar::parse_duration_ms;
 use crate::node::BootstrapControllers;
 use crate::time_and_random::{Clock, SystemClock};
 
 /// The lowest priority, so that brokers and controllers on the same machine come first.
 const NICENESS: i32 = 19;
+/// The longest value of an option.
+const DURATION_MAX: Duration = Duration::from_secs(u32::MAX as u64 * 86_400);
 
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
@@ -112,12 +115,10 @@ pub(super) fn check_is_local(option: &str, directory: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// `10m`: a number and a unit.
 pub(super) fn parse_time(text: &str) -> Result<Duration, String> {
-    let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
-    let found = units.into_iter().find_map(|(unit, seconds)| {
-        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
-        Some(Duration::from_secs(u64::from(count) * seconds)).filter(|it| !it.is_zero())
-    });
-    found.ok_or_else(|| "it must be a number followed by s, m, h or d, for example 10m".to_owned())
+    let duration = Duration::from_millis(parse_duration_ms(text)?.unsigned_abs());
+    let is_in_range = (Duration::from_secs(1)..=DURATION_MAX).contains(&duration);
+    is_in_range
+        .then_some(duration)
+        .ok_or_else(|| "it must be from 1 second to 4 billion days".to_owned())
 }

@@ -1,18 +1,21 @@
 //! Arguments that select a cluster, and the login for it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::thread;
 
 use clap::Args;
 
-use super::load;
+use super::{load, wait_for};
+use crate::client::cluster_address::ClusterAddress;
+use crate::locks::lock;
 use crate::node::{BootstrapControllers, HttpClient};
 use crate::settings::Settings;
-use crate::settings::listeners::parse_servers;
 
 #[derive(Debug, Args)]
 pub(super) struct ClusterArgs {
-    /// Addresses of controllers, or the properties file of a controller or a broker; by default the node that the
-    /// environment variables configure, or a node with default settings on this machine.
+    /// Addresses of controllers or of their HTTP listeners, or the properties file of a controller or a broker; by
+    /// default the node that the environment variables configure, or a node with default settings on this machine.
     #[arg(value_name = "HOST:PORT,...|FILE")]
     at: Option<String>,
     /// The properties file.
@@ -22,33 +25,49 @@ pub(super) struct ClusterArgs {
     /// properties file.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// What `http_client` has found instead of an HTTP listener, so that the addresses are probed only once.
+    #[arg(skip)]
+    identified: Mutex<Option<BootstrapControllers>>,
 }
 
 impl ClusterArgs {
     /// A client for the given address, if it is that of an HTTP listener.
     pub(super) fn http_client(&self) -> anyhow::Result<Option<HttpClient>> {
-        let at = self.at.as_deref().filter(|at| at.contains("://"));
-        let web =
-            |at| HttpClient::at(Some(at), self.command_config.as_deref(), &Settings::default());
-        at.map(web).transpose()
+        let Some(at) = self.addresses() else { return Ok(None) };
+        Ok(match resolve(|| ClusterAddress::identify(at, self.command_config.as_deref()))? {
+            ClusterAddress::Http(web) => Some(web),
+            ClusterAddress::Controllers(controllers) => {
+                *lock(&self.identified) = Some(controllers);
+                None
+            }
+        })
     }
 
-    /// Reads the given files.
+    /// The controller listeners, from the given addresses or files.
     pub(super) fn bootstrap_controllers(&self) -> anyhow::Result<BootstrapControllers> {
-        let at = self.at.as_deref();
-        let is_file = |at: &&str| Path::new(at).exists() || !at.contains(':');
-        let file = self.config.clone().or_else(|| at.filter(is_file).map(PathBuf::from));
-        let addresses = at.filter(|_| file.is_none());
-        let addresses = addresses.map(parse_servers).transpose().map_err(anyhow::Error::msg)?;
-        let here = match file.is_some() || addresses.is_some() {
-            true => Settings::default(),
-            false => load(None, &[])?,
-        };
-        BootstrapControllers::find(
-            addresses,
-            file.as_deref(),
-            self.command_config.as_deref(),
-            &here,
-        )
+        if let Some(controllers) = lock(&self.identified).take() {
+            return Ok(controllers);
+        }
+        let login = self.command_config.as_deref();
+        if let Some(at) = self.addresses() {
+            return resolve(|| async {
+                ClusterAddress::identify(at, login).await?.into_controllers(login).await
+            });
+        }
+        let file = self.config.clone().or_else(|| self.at.as_ref().map(PathBuf::from));
+        let here = if file.is_some() { Settings::default() } else { load(None, &[])? };
+        BootstrapControllers::find(None, file.as_deref(), login, &here)
     }
+
+    fn addresses(&self) -> Option<&str> {
+        self.at.as_deref().filter(|at| !ClusterAddress::is_path(at))
+    }
+}
+
+/// Runs requests on a thread of their own, because the caller may be in a runtime.
+fn resolve<T: Send, F: Future<Output = anyhow::Result<T>>>(
+    requests: impl FnOnce() -> F + Send,
+) -> anyhow::Result<T> {
+    let ended = thread::scope(|scope| scope.spawn(|| wait_for(requests())?).join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

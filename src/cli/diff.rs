@@ -1,17 +1,23 @@
 //! `yakt diff`: shows the differences between two states.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
+use serde_json::Value;
 
+use super::history_source::{HistorySource, TimeOption, warn};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed};
 use super::{load, run_to_end};
+use crate::client::http_client;
 use crate::describe::diff_states;
+use crate::http::OffsetOrTime;
 use crate::image::Image;
-use crate::node::MetadataSource;
+use crate::node::{HttpClient, MetadataSource};
+use crate::text_escaping::shell_word;
+use crate::time_and_random::utc;
 
 /// The status with which `diff` ends if it cannot compare.
 const EXIT_ERROR: u8 = 2;
@@ -19,16 +25,23 @@ const EXIT_ERROR: u8 = 2;
 #[derive(Debug, Args)]
 pub(super) struct DiffArgs {
     /// The older state: a .checkpoint or .log file of Kafka's, a controller's directory, a node's properties file, or
-    /// addresses of running controllers.
-    #[arg(value_name = "FROM")]
-    from: String,
+    /// addresses of running controllers. With --since: the cluster whose history is read; by default this machine's node.
+    #[arg(value_name = "FROM", required_unless_present = "since")]
+    from: Option<String>,
     /// The newer state; by default that of the node that the environment variables configure, or of a node with
     /// default settings on this machine.
-    #[arg(value_name = "TO")]
+    #[arg(value_name = "TO", conflicts_with = "since")]
     to: Option<String>,
+    /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset,
+    /// with the present one.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    since: Option<TimeOption>,
+    /// With --since: the time or offset of the newer state.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse, requires = "since")]
+    until: Option<TimeOption>,
     /// Include frequent changes made by brokers, for example of the ISR.
-    #[arg(long)]
-    chatter: bool,
+    #[arg(long, alias = "chatter")]
+    routine: bool,
     /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
@@ -51,26 +64,118 @@ pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode>
     }
 }
 
+/// Returns whether the states are the same.
 fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
-    let from = image(args, Some(&args.from))?;
-    let to = image(args, args.to.as_deref())?;
-    let mut lines = Lines::new();
-    let mut is_same = true;
-    for change in diff_states(&from, &to) {
-        if change.is_routine() && !args.chatter {
-            continue;
-        }
+    let (mut lines, mut is_same) = (Lines::new(), true);
+    let mut print = |change: &Value| {
         is_same = false;
         match args.json {
-            true => lines.write_line(serde_json::to_string(&change)?)?,
-            false => lines.write_line(&change.text)?,
+            true => lines.write_line(change),
+            false => lines.write_line(change["text"].as_str().unwrap_or_default()),
+        }
+    };
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_of_zone);
+    let until = args.until.as_ref().filter(|it| !it.is_now());
+    let states = match &args.since {
+        None => Some((image(args, args.from.as_deref())?, image(args, args.to.as_deref())?)),
+        Some(since) => match run_to_end(HistorySource::open(
+            args.from.as_deref(),
+            args.command_config.as_deref(),
+        ))?? {
+            HistorySource::Http(web) => {
+                run_to_end(read_from_node(&web, since, until, args.routine, &mut print))??;
+                None
+            }
+            HistorySource::Log(source) => {
+                let states = states_in_log(&source, since, until);
+                source.close();
+                Some(states?)
+            }
+        },
+    };
+    for change in states.iter().flat_map(|(from, to)| diff_states(from, to)) {
+        if args.routine || !change.is_routine() {
+            print(&serde_json::to_value(change)?)?;
         }
     }
     lines.flush()?;
     Ok(is_same)
 }
 
+/// Passes on all pages of `/v1/diff`.
+async fn read_from_node(
+    web: &HttpClient,
+    since: &TimeOption,
+    until: Option<&TimeOption>,
+    routine: bool,
+    print: &mut impl FnMut(&Value) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut query = vec![("from", since.query_value())];
+    query.extend(until.map(|until| ("to", until.query_value())));
+    let (mut printed, mut left) = (0, u64::MAX);
+    while left > 0 {
+        let parameters =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
+        let response =
+            web.get(&format!("/v1/diff?limit=10000&chatter={routine}&{parameters}")).await?;
+        http_client::warnings(&response).iter().for_each(|it| warn(it));
+        let page = http_client::json(response).await?;
+        let more = page["more"].as_u64().unwrap_or_default();
+        ensure!(
+            more < left,
+            "{left} differences are missing: the release of {web} returns only the first ones"
+        );
+        for change in page["changes"].as_array().into_iter().flatten() {
+            print(change)?;
+            printed += 1;
+        }
+        let offset = |state: &str| page[state]["offset"].to_string();
+        query =
+            vec![("from", offset("from")), ("to", offset("to")), ("skip", format!("{printed}"))];
+        left = more;
+    }
+    Ok(())
+}
+
+fn states_in_log(
+    source: &MetadataSource,
+    since: &TimeOption,
+    until: Option<&TimeOption>,
+) -> anyhow::Result<(Image, Image)> {
+    let last = source.image()?;
+    let state_at = |option: &TimeOption| {
+        let position = option.position(last.end_offset())?;
+        let is_reached = |end_offset, time| match position {
+            OffsetOrTime::Offset(wanted) => end_offset <= wanted,
+            OffsetOrTime::Time(wanted) => time <= wanted,
+        };
+        let mut state = source.first_state()?;
+        let (first, time) = (state.end_offset(), state.last_time());
+        ensure!(
+            is_reached(first, time),
+            "this log has no state before offset {first} ({})",
+            utc(time)
+        );
+        source.batches(first, &mut |logged| match is_reached(
+            logged.batch.next_offset(),
+            logged.batch.time(),
+        ) {
+            true => Ok(state.apply_batch(&logged.batch, &logged.sessionless)?),
+            false => Ok(()),
+        })?;
+        Ok(state)
+    };
+    Ok((state_at(since)?, until.map_or_else(|| Ok(last.clone()), state_at)?))
+}
+
 fn image(args: &DiffArgs, place: Option<&str>) -> anyhow::Result<Image> {
+    if let Some(time) = place.filter(|it| !Path::new(it).exists() && TimeOption::parse(it).is_ok())
+    {
+        bail!(
+            "there is no file {time}. To compare with that time, use --since {}",
+            shell_word(time)
+        );
+    }
     let here = if place.is_some() { Default::default() } else { load(None, &[])? };
     let source = run_to_end(MetadataSource::open(place, args.command_config.as_deref(), &here))?;
     let source = source.with_context(|| place.unwrap_or("this machine's node").to_owned())?;

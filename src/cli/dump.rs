@@ -39,7 +39,11 @@ pub(super) struct DumpArgs {
 pub(super) fn dump(args: &DumpArgs) -> anyhow::Result<()> {
     let place = args.at.as_deref().or(args.config.as_deref());
     let here = if place.is_some() { Default::default() } else { load(None, &[])? };
-    let source = run_to_end(MetadataSource::open(place, args.command_config.as_deref(), &here))??;
+    let login = args.command_config.as_deref();
+    let source = match args.log {
+        true => run_to_end(MetadataSource::open_log(place, login, &here))??,
+        false => run_to_end(MetadataSource::open(place, login, &here))??,
+    };
     let mut lines = Lines::new();
     let dumped = if args.log || source.is_file() {
         source.batches(0, &mut |logged| {

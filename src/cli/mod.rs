@@ -15,6 +15,7 @@ mod export;
 mod grafana;
 mod hand_back;
 mod maintenance;
+mod history_source;
 mod moves;
 mod policy;
 mod migrate_in_place;
@@ -47,6 +48,7 @@ use crate::node;
 use crate::rules::config_keys;
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
+use crate::text_escaping::{escape_lines, shell_word};
 use crate::text_normalization;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use nonblocking_stderr::StderrLog;
@@ -267,7 +269,10 @@ pub fn main() -> ExitCode {
             if error.kind() == ErrorKind::InvalidSubcommand
                 && let Some(file) = std::env::args().nth(1).filter(|name| Path::new(name).exists())
             {
-                print_to_stderr(&format!("\nTo start a node from a file: yakt run {file}"));
+                print_to_stderr(&format!(
+                    "\nTo start a node from a file: yakt run {}",
+                    shell_word(file)
+                ));
             }
             return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         }
@@ -302,7 +307,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Rebalance(args)) => moves::rebalance(&args)?,
         Some(Command::Moves(args)) => moves::moves(&args)?,
         Some(Command::Policy(args)) => policy::policy(&args)?,
-        Some(Command::Tail(args)) => tail::tail(&args, log)?,
+        Some(Command::Tail(args)) => tail::tail(&args)?,
         Some(Command::Dump(args)) => dump::dump(&args)?,
         Some(Command::Diff(args)) => return diff::diff(&args, log),
         Some(Command::Grafana(args)) => print_line(args.file().trim_end())?,
@@ -430,14 +435,15 @@ fn run_to_end<T>(asking: impl Future<Output = T>) -> anyhow::Result<T> {
     Ok(runtime.context("cannot start the worker threads")?.block_on(asking))
 }
 
-/// Prints a line, or several.
+/// Prints a line, or several. Control characters are escaped, but line feeds are not: pass text from the cluster
+/// through `escape_line` or `escape_strings` first.
 fn print_line(text: &str) -> anyhow::Result<()> {
-    stdout_lines::written(writeln!(io::stdout(), "{text}"))
+    stdout_lines::written(writeln!(io::stdout(), "{}", escape_lines(text)))
 }
 
 /// Prints a line to standard error. A write error is ignored.
 fn print_to_stderr(text: &str) {
-    writeln!(io::stderr(), "{text}").ok();
+    writeln!(io::stderr(), "{}", escape_lines(text)).ok();
 }
 
 #[cfg(test)]

@@ -124,6 +124,7 @@ fn send(args: &SharedMoveArgs, action: MovesAction, is_dry_run: bool) -> anyhow:
     if args.json {
         print_line(&serde_json::to_string_pretty(&report)?)?;
     } else {
+        let report = super::stdout_lines::escape_strings(&report)?;
         let listed = if args.all { usize::MAX } else { LISTED_MAX };
         print_line(&format_response(&action, &report, is_dry_run || refusal.is_some(), listed))?;
     }

@@ -18,6 +18,7 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::locks::lock;
+use crate::text_escaping::escape_lines;
 
 /// Maximum size of the buffer; a single line may be longer.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -107,7 +108,7 @@ impl StderrLog {
     /// The text as a line of the log.
     fn line(&self, text: &str) -> String {
         if !self.0.is_json.load(Ordering::Relaxed) {
-            return text.to_owned();
+            return escape_lines(text).into_owned();
         }
         let line = json!({"level": "ERROR", "message": text.trim_end(), "target": "yakt"});
         format!("{line}\n")

@@ -82,8 +82,9 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
     if args.json {
         return print_line(&serde_json::to_string_pretty(&report)?);
     }
+    let (file, report) = (report.file.trim_end(), super::stdout_lines::escape_strings(&report)?);
     let text = match &action {
-        PolicyAction::Show if args.choice.export => report.file.trim_end().to_owned(),
+        PolicyAction::Show if args.choice.export => file.to_owned(),
         PolicyAction::Protect(topics) => topics
             .iter()
             .map(|it| format!("Topic {it} is protected."))

@@ -9,6 +9,7 @@ use super::{NodeFile, load, print_line, wait_for};
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
 use crate::node::{self, LogCopy, MissingTopic, RecoveryPlan};
+use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -137,13 +138,13 @@ fn named(what: &str, ids: impl Iterator<Item = BrokerId>) -> String {
 fn command_line(args: &RecoverArgs, code: &str) -> String {
     let mut words = String::new();
     if let Some(file) = args.node.path() {
-        words += &format!(" -c {}", file.display());
+        words += &format!(" -c {}", shell_word(file.display()));
     }
     for from in &args.from {
-        words += &format!(" --from {}", from.display());
+        words += &format!(" --from {}", shell_word(from.display()));
     }
     if let Some(take) = &args.take {
-        words += &format!(" --take {}", take.display());
+        words += &format!(" --take {}", shell_word(take.display()));
     }
     format!(
         "Nothing has changed yet. To carry out this plan:\n  yakt recover{words} --confirm {code}"

@@ -7,6 +7,7 @@ use clap::Args;
 use super::{print_line, wait_for};
 use crate::ids::listed;
 use crate::node::{self, RoleRemovalPlan};
+use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
 pub(super) struct BrokerOnlyArgs {
@@ -41,7 +42,7 @@ pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
     print_line(&format!(
         "Done; the old files are in {}. Start the broker with {}. To undo this before that: yakt broker-only -c {1} --undo",
         old.display(),
-        args.config.display()
+        shell_word(args.config.display())
     ))
 }
 

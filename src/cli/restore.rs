@@ -17,6 +17,7 @@ use crate::describe::{ChangeDescription, diff_states};
 use crate::format::meta_properties::date;
 use crate::image::{Image, TopicView};
 use crate::node::{BootstrapControllers, DeletedTopics, RestorePlan, RestoreSelection};
+use crate::text_escaping::shell_word;
 use crate::time_and_random::{Clock, SystemClock};
 use plan_text::{format_plan, listed, records_to_save};
 
@@ -199,6 +200,7 @@ impl OlderObjects<'_> {
     fn text(&self) -> String {
         let (directory, taken) = (self.backup.directory.display(), date(self.backup.taken));
         let title = format!("Deleted earlier, and still in {directory}, taken {taken}:");
+        let directory = shell_word(directory);
         let how = match self.topics.first() {
             Some(topic) => format!(
                 "  To restore them: --topic {topic}, or all of a kind with --from {directory}"

@@ -11,6 +11,7 @@ use clap::Args;
 use crate::format::meta_properties::MetaProperties;
 use crate::settings::split_combined_mode;
 use crate::settings::split_combined_mode::{NewNodeId, SplitConfig};
+use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
 pub(super) struct SplitArgs {
@@ -43,15 +44,13 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
     }
     write(&controller, &halves.controller)?;
     write(&broker, &halves.broker)?;
-    let (controller, broker) = (controller.display(), broker.display());
+    let (controller, broker) = (shell_word(controller.display()), shell_word(broker.display()));
     let told = format!(
         "{controller} is for YAKt, node {}; {broker} for the broker beside it, node {}:\n",
         halves.controller_id, halves.broker_id
     );
     Ok(match data {
-        Some((_, meta)) if continues => {
-            told + &migration(&halves, &meta, &controller.to_string(), &broker.to_string())
-        }
+        Some((_, meta)) if continues => told + &migration(&halves, &meta, &controller, &broker),
         data => {
             let warning = data.map(|(directory, meta)| {
                 format!(
@@ -78,13 +77,13 @@ fn migration(
     controller: &str,
     broker: &str,
 ) -> String {
-    let directory = halves.metadata_dir.display();
-    let cluster_id = &meta.cluster_id;
+    let directory = shell_word(halves.metadata_dir.display());
+    let cluster_id = shell_word(&meta.cluster_id);
     let take_over = if halves.controllers.contains(',') {
         format!(
             "\x20 yakt take-over -c {controller} --follow {}    (on one server; it says which ones to stop)\n\
              \x20 yakt run {controller} --cluster-id {cluster_id}    (on that server first)\n",
-            halves.controllers
+            shell_word(&halves.controllers)
         )
     } else {
         format!(

@@ -1,12 +1,12 @@
 //! The text that a node prints at its start.
 
 use std::net::SocketAddr;
-use std::path::Path;
 
 use super::local_broker::{self, LocalBroker};
 use crate::ids::Endpoint;
 use crate::node::StartedNode;
 use crate::settings::listeners::join;
+use crate::text_escaping::shell_word;
 
 /// The addresses of the node, its cluster, and the commands for a first broker.
 pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> String {
@@ -17,10 +17,7 @@ pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> Stri
     let (node, cluster) = (up.settings.node_id.0, &up.settings.cluster_id);
     // Earlier versions kept the line break at the end of a variable as part of the id. Brokers need the same
     // id.
-    let cluster = match cluster.contains(char::is_control) {
-        true => format!("$'{}'", cluster.escape_debug()),
-        false => cluster.clone(),
-    };
+    let cluster = shell_word(cluster);
     let servers = format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(up));
     let commands = match broker {
         Some(broker) => local_broker_commands(broker, &cluster, &servers),
@@ -46,10 +43,13 @@ pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> Stri
 
 /// The commands that format and start the broker. They can be repeated after a restart.
 fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> String {
-    let file = quote_path(&broker.file);
+    let file = shell_word(broker.file.display());
     let mut lines = Vec::new();
     if let Some(data) = &broker.foreign_data {
-        lines.push(format!("{} belongs to another cluster: move it away first.", quote_path(data)));
+        lines.push(format!(
+            "{} belongs to another cluster: move it away first.",
+            shell_word(data.display())
+        ));
     }
     let address = if broker.is_changed {
         lines.push(format!("{file} differs from the default, and is kept. It needs {servers}."));
@@ -63,14 +63,6 @@ fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> 
          \x20 kafka-server-start.sh {file}"
     ));
     lines.join("\n")
-}
-
-fn quote_path(path: &Path) -> String {
-    let path = path.to_string_lossy();
-    if path.chars().all(|char| char.is_ascii_alphanumeric() || "/._-".contains(char)) {
-        return path.into_owned();
-    }
-    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// The address of the console on the first HTTP listener; `None` if it is off.

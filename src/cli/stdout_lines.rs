@@ -1,11 +1,16 @@
-//! Standard output for commands that print a lot, or run for long.
+//! Standard output for commands that print a lot, or run for long, and the escaping of responses.
 
 use std::fmt;
 use std::io::{self, BufWriter, Write};
 use std::os::fd::AsFd;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
+
+use crate::text_escaping::escape_line;
 
 /// Size of the output buffer.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -23,15 +28,30 @@ impl Lines {
         Self(BufWriter::with_capacity(PIECE_BYTES, io::stdout()))
     }
 
-    /// Prints a line. It may stay in the buffer for a while.
+    /// Prints one line, with control characters escaped. It may stay in the buffer for a while.
     pub(super) fn write_line(&mut self, line: impl fmt::Display) -> anyhow::Result<()> {
-        written(writeln!(self.0, "{line}"))
+        written(writeln!(self.0, "{}", escape_line(&line.to_string())))
     }
 
     /// Writes the rest of the buffer.
     pub(super) fn flush(&mut self) -> anyhow::Result<()> {
         written(self.0.flush())
     }
+}
+
+/// A copy of a response in which every string is escaped, for output of several lines.
+pub(super) fn escape_strings<T: Serialize + DeserializeOwned>(response: &T) -> anyhow::Result<T> {
+    fn escape(value: &mut Value) {
+        match value {
+            Value::String(text) => *text = escape_line(text).into_owned(),
+            Value::Array(items) => items.iter_mut().for_each(escape),
+            Value::Object(fields) => fields.values_mut().for_each(escape),
+            _ => {}
+        }
+    }
+    let mut value = serde_json::to_value(response)?;
+    escape(&mut value);
+    Ok(serde_json::from_value(value)?)
 }
 
 /// Returns when the reader has closed standard output. Only a pipe reports that.

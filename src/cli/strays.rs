@@ -11,6 +11,7 @@ use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
 use crate::node::{FoundStray, StrayOptions, StrayReplicas, StrayState};
 use crate::replica_dirs::replica_dir_on_disk::end_offset;
+use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
 pub(super) struct StraysArgs {
@@ -60,7 +61,7 @@ pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
 }
 
 fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
-    let (broker, file) = (strays.owner.node_id.0, args.config.display());
+    let (broker, file) = (strays.owner.node_id.0, shell_word(args.config.display()));
     if strays.found.is_empty() {
         let of = if args.topic.is_empty() {
             String::new()
@@ -100,7 +101,8 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
         (false, true) => "keep the broker from deleting these replicas after its start",
         (false, false) => return lines.join("\n"),
     };
-    let mut options: String = args.topic.iter().map(|it| format!(" --topic {it}")).collect();
+    let mut options: String =
+        args.topic.iter().map(|it| format!(" --topic {}", shell_word(it))).collect();
     options.extend(args.separate.then_some(" --separate"));
     options.extend(args.unclean.then_some(" --unclean"));
     lines.push(format!(

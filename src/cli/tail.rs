@@ -1,95 +1,211 @@
 //! `yakt tail`: prints each change with its origin as it happens, one per line.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::Context;
 use clap::Args;
 use serde_json::Value;
 
-use super::nonblocking_stderr::StderrLog;
+use super::history_source::{HistorySource, TimeOption, warn};
+use super::run_to_end;
 use super::stdout_lines::{Lines, wait_until_closed};
-use super::{load, run_to_end};
 use crate::describe::ResourceNames;
-use crate::http::{OffsetOrTime, audit_entries, parse_offset_or_time};
-use crate::node::{HttpClient, MetadataSource, WatchEvent};
-use crate::settings::Settings;
-use crate::time_and_random::{Clock, SystemClock, utc};
+use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
+use crate::ids::Stamp;
+use crate::node::{ChangeQuery, ChangesEnd, HttpClient, MetadataSource, WatchEvent};
+use crate::records::batch::Batch;
+use crate::time_and_random::utc;
 
 #[derive(Debug, Args)]
 pub(super) struct TailArgs {
-    /// The HTTP listener of a running node, or a controller's directory, or a .log file of Kafka's, which is printed
-    /// to its end; by default the node that the environment variables configure, or a node with default settings on
-    /// this machine.
-    #[arg(value_name = "http://HOST:PORT|FILE|DIR")]
+    /// An address or the properties file of a node; or a controller's directory or a .log file of Kafka's, which is
+    /// printed to its end. By default the node that the environment variables configure, or a node with default
+    /// settings on this machine.
+    #[arg(value_name = "HOST:PORT,...|FILE|DIR")]
     at: Option<String>,
     /// The node's properties file.
     #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
-    config: Option<PathBuf>,
-    /// Start with the changes since a time like 2026-11-24T08:10:00Z, a relative time like -15m, -2h or -3d, or an
-    /// offset of the log.
-    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true)]
-    since: Option<String>,
+    config: Option<String>,
+    /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset of the log.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    since: Option<TimeOption>,
+    /// End at this time or offset, at the latest at the present: --until now. Without --since, the whole history is
+    /// printed up to there.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    until: Option<TimeOption>,
     /// Print JSON as /v1/audit returns it, one object per line.
     #[arg(long)]
     json: bool,
-    /// Client properties file with the trust store for an https:// listener, as for Kafka's tools.
+    /// Client properties file with security settings, as for Kafka's tools.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Filters (a* matches a prefix, *a* a part)")]
+struct FilterArgs {
+    /// Only these actions, like topic.delete or config.
+    #[arg(long, value_name = "ACTION,...")]
+    action: Option<String>,
+    /// Only changes of this topic.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Only changes of the resource with this key, like broker:101.
+    #[arg(long)]
+    key: Option<String>,
+    /// Only changes by this principal, like User:alice.
+    #[arg(long, value_name = "NAME")]
+    principal: Option<String>,
+    /// Only changes by this client id.
+    #[arg(long, value_name = "ID")]
+    client: Option<String>,
+    /// Only changes from this address.
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+    /// Only changes by this API, like DeleteTopics; HTTP; or yakt.
+    #[arg(long, value_name = "NAME")]
+    api: Option<String>,
+    /// Only changes by users and their programs, or only those by brokers and controllers.
+    #[arg(long, value_name = "WHO", value_parser = ["people", "cluster"])]
+    by: Option<String>,
+    /// Only entries that contain this text.
+    #[arg(short = 'q', long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Include frequent changes made by brokers, for example of the ISR.
+    #[arg(long, alias = "chatter")]
+    routine: bool,
+}
+
+impl FilterArgs {
+    /// The parameters of `/v1/audit`.
+    fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let Self { action, topic, key, principal, client, host, api, by, search, routine } = self;
+        let all = [
+            ("action", action),
+            ("topic", topic),
+            ("key", key),
+            ("principal", principal),
+            ("client", client),
+            ("host", host),
+            ("api", api),
+            ("by", by),
+            ("q", search),
+        ];
+        let given = all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        // All releases know this name.
+        given.chain(routine.then_some(("chatter", "true")))
+    }
+
+    fn query(&self) -> String {
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(self.parameters()).finish()
+    }
 }
 
 /// Prints changes until it is stopped; those of a file or of a stopped node to their end.
-pub(super) fn tail(args: &TailArgs, log: &StderrLog) -> anyhow::Result<()> {
-    let at = args.at.as_deref();
-    let here = match at {
-        None => load(args.config.as_deref(), &[])?,
-        Some(_) => Default::default(),
-    };
+pub(super) fn tail(args: &TailArgs) -> anyhow::Result<()> {
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_of_zone);
     let mut printer = Printer { lines: Lines::new(), json: args.json };
-    if at.map_or_else(|| MetadataSource::is_stopped(&here), |at| Path::new(at).exists()) {
-        return from_files(args, &here, &mut printer);
+    let at = args.at.as_deref().or(args.config.as_deref());
+    match run_to_end(HistorySource::open(at, args.command_config.as_deref()))?? {
+        HistorySource::Http(web) => from_node(args, &web, &mut printer),
+        HistorySource::Log(source) => {
+            let printed = from_log(args, &source, &mut printer);
+            source.close();
+            printer.lines.flush()?;
+            printed
+        }
     }
-    let web = HttpClient::at(at, args.command_config.as_deref(), &here)?;
+}
+
+fn from_node(args: &TailArgs, web: &HttpClient, printer: &mut Printer) -> anyhow::Result<()> {
+    let query = ChangeQuery {
+        since: args.since.as_ref().map(TimeOption::query_value),
+        until: match &args.until {
+            None => ChangesEnd::Never,
+            Some(until) if until.is_now() => ChangesEnd::Now,
+            Some(until) => ChangesEnd::At(until.fixed_query_value()),
+        },
+        parameters: format!("before=true&{}", args.filter.query()),
+    };
     let mut tell = |news| match news {
         WatchEvent::Change(entry) => {
             printer.entry(&entry)?;
             printer.lines.flush()
         }
         WatchEvent::Warning(text) => {
-            log.end_with(&format!("yakt: {text}\n"));
+            warn(&text);
             Ok(())
         }
     };
     run_to_end(async {
         tokio::select! {
-            ended = web.follow(args.since.as_deref(), &mut tell) => ended,
+            ended = web.read_changes(&query, &mut tell) => ended,
             () = wait_until_closed() => Ok(()),
         }
     })?
 }
 
-fn from_files(args: &TailArgs, here: &Settings, printer: &mut Printer) -> anyhow::Result<()> {
-    let since = args.since.as_deref().map(|since| {
-        let now = SystemClock::new().now();
-        parse_offset_or_time(since, now)
-            .with_context(|| format!("--since {since}: it must be a time or an offset"))
-    });
-    let (from, time) = match since.transpose()? {
-        None => (0, 0),
-        Some(OffsetOrTime::Offset(offset)) => (offset, 0),
-        Some(OffsetOrTime::Time(time)) => (0, time),
-    };
-    let source = run_to_end(MetadataSource::open(args.at.as_deref(), None, here))??;
+fn from_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
+    args.filter
+        .parameters()
+        .filter_map(|(name, value)| ChangeFilter::unknown_value(name, value))
+        .for_each(|it| warn(&it));
+    let filter = ChangeFilter::from_query(&args.filter.query())?;
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
-    let names = ResourceNames::new(source.image().unwrap_or_default());
-    let told = source.batches(from, &mut |logged| {
-        if logged.batch.time() < time {
-            return Ok(());
+    let last = source.image().unwrap_or_default();
+    let end = Stamp { offset: last.end_offset(), time: last.last_time() };
+    let names = ResourceNames::new(last);
+    let position =
+        |option: Option<&TimeOption>| option.map(|it| it.position(end.offset)).transpose();
+    let (since, until) =
+        (position(args.since.as_ref())?, position(args.until.as_ref().filter(|it| !it.is_now()))?);
+    let mut state = source.first_state().ok();
+    let mut is_first = true;
+    source.batches(0, &mut |logged| {
+        let batch = &logged.batch;
+        if std::mem::take(&mut is_first) {
+            warn_of_start(since, Stamp { offset: batch.base_offset(), time: batch.time() });
         }
-        audit_entries(&logged, &names)?.iter().try_for_each(|entry| printer.entry(entry))
-    });
-    source.close();
-    printer.lines.flush()?;
-    told
+        let is_known = state.as_ref().is_some_and(|it| it.end_offset() == batch.base_offset());
+        if since.is_none_or(|it| !is_before(batch, it))
+            && until.is_none_or(|it| is_before(batch, it))
+        {
+            let before = state.as_ref().filter(|_| is_known);
+            let entries = matching_audit_entries(&logged, &names, &filter, before)?;
+            entries.iter().try_for_each(|entry| printer.entry(entry))?;
+        }
+        // Without a state, changes are printed without old values.
+        state.take_if(|it| is_known && it.apply_batch(batch, &logged.sessionless).is_err());
+        Ok(())
+    })?;
+    if is_first {
+        warn_of_start(since, end);
+    }
+    Ok(())
+}
+
+fn is_before(batch: &Batch, position: OffsetOrTime) -> bool {
+    match position {
+        OffsetOrTime::Offset(offset) => batch.next_offset() <= offset,
+        OffsetOrTime::Time(time) => batch.time() < time,
+    }
+}
+
+/// Warns if the log begins after the requested start.
+fn warn_of_start(since: Option<OffsetOrTime>, first: Stamp) {
+    let is_earlier = match since {
+        Some(OffsetOrTime::Time(time)) => time <= first.time,
+        Some(OffsetOrTime::Offset(offset)) => offset < first.offset,
+        None => true,
+    };
+    if is_earlier && first.offset > 0 {
+        warn(&format!(
+            "this log has no changes before offset {} ({})",
+            first.offset,
+            utc(first.time)
+        ));
+    }
 }
 
 struct Printer {
@@ -109,6 +225,7 @@ impl Printer {
             let text = change["text"].as_str().unwrap_or_default();
             self.lines.write_line(format_args!("{time}  {who}{text}"))?;
         }
+        // Nodes of older releases send only the first changes of an entry.
         match entry["more"].as_u64() {
             None | Some(0) => Ok(()),
             Some(more) => self.lines.write_line(format_args!("{time}  {who}{more} more changes")),

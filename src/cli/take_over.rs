@@ -8,11 +8,11 @@ use clap::Args;
 
 use super::{NodeFile, load, print_line, run_to_end};
 use crate::features;
+use crate::input_grammar::parse_addresses;
 use crate::node;
 use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
-use crate::settings::listeners::parse_servers;
 use crate::takeover::KafkaQuorumCopies;
 use crate::takeover::log_copy_writer::LogCopyWriter;
 use crate::takeover::log_follower::LogFollower;
@@ -67,7 +67,8 @@ async fn from_directories(settings: Settings, from: &[PathBuf], check: bool) -> 
 }
 
 async fn from_running(settings: Settings, servers: &str, check: bool) -> anyhow::Result<()> {
-    let servers = parse_servers(servers).map_err(anyhow::Error::msg).context("--follow")?;
+    let servers = parse_addresses(servers).map_err(anyhow::Error::msg).context("--follow")?;
+    let servers: Vec<_> = servers.into_iter().map(|it| (it.host, it.port)).collect();
     let security = ConnectionSecurity::load(&settings)?;
     let directory = settings.metadata_log_dir.join(FOLLOWED);
     let followed = LogCopyWriter::begin(&directory)?;

@@ -74,6 +74,11 @@ impl HttpClient {
         Self { listener, security, proof }
     }
 
+    /// The same client without user and token.
+    pub(super) fn without_login(self) -> Self {
+        Self { proof: None, ..self }
+    }
+
     /// Sends a GET request. A refusal becomes an error with its reason.
     pub(crate) async fn get(&self, path: &str) -> Result<Response<Incoming>> {
         self.send(Method::GET, path).await
@@ -136,6 +141,12 @@ impl HttpClientCredentials {
             Self::ServiceAccount(token) => [b"Bearer ", &**token].concat(),
         })
     }
+}
+
+/// The warnings of a response about its query.
+pub(crate) fn warnings(answer: &Response<Incoming>) -> Vec<String> {
+    let headers = answer.headers().get_all("yakt-warning");
+    headers.iter().map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()).collect()
 }
 
 /// Parses a response as JSON.

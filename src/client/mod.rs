@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_client;
 pub mod single_controller_connection;
+pub mod cluster_address;
 pub mod http_client;
 mod configure_http_client;
 pub mod kafka_client;

@@ -258,7 +258,7 @@ impl ControllerLoop {
             lock(&self.mutations).put(owner, bucket);
         }
         if let Some((ticket, outcome)) = ended {
-            self.operator_log.ended(ticket, outcome);
+            self.operator_log.ended(ticket, outcome, now.ticks);
         }
         if let Some(epoch) = barrier {
             self.propose.barrier(epoch);

@@ -1,18 +1,29 @@
-//! Log lines of the leader for operators: elections, state changes of brokers, and one line for each batch
-//! with its origins.
+//! Log lines of the leader for operators: elections, state changes of brokers, and the changes of each batch
+//! with their origins.
 
 use std::collections::VecDeque;
 use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
+use crate::describe::{PreviousState, ResourceNames, describe_changes};
 use crate::ids::{BrokerId, Epoch, Millis, Offset};
+use crate::image::Image;
 use crate::records::Record;
+use crate::records::batch::Batch;
 use crate::rules::derive_scram_keys::ScramHash;
 use crate::settings::Settings;
 use crate::settings::sasl::Mechanism;
+use crate::text_escaping::escape_line;
+use crate::time_and_random::Ticks;
 
 /// Most origins that the line of a batch names.
 const NAMED_MAX: usize = 3;
+/// Most changes, and characters of them, in the line of one origin.
+const CHANGES_MAX: usize = 10;
+const CHANGES_CHARS_MAX: usize = 2_000;
+/// Most records that are described in a second, because requests wait meanwhile. Further batches get a line with their
+/// origins only.
+const DESCRIBED_RECORDS_MAX: i64 = 2_000;
 
 /// If the newest timestamp of the log is further ahead of this node's clock than this, it is logged. Small
 /// clock differences are normal.
@@ -122,57 +133,123 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
 /// Requested batches in flight. Each is logged after it is committed and its responses are sent, because
 /// writing the log can be slow.
 #[derive(Default)]
-pub(super) struct OperatorLog(VecDeque<(u64, BatchLogLine)>);
+pub(super) struct OperatorLog {
+    in_flight: VecDeque<(u64, BatchLogLine)>,
+    /// The state after the last proposal, with its epoch and run.
+    ahead: Option<(Epoch, u32, Image)>,
+    /// When the current second began, and how many records were described in it.
+    described: (Ticks, i64),
+}
 
 /// The log line of a batch.
 struct BatchLogLine {
     first: Offset,
     last: Offset,
-    named: Vec<(u32, RecordOrigin)>,
-    more: usize,
+    origins: Vec<(u32, RecordOrigin)>,
+    /// The batch and the state before it; `None`: that is not known.
+    content: Option<(Batch, Image)>,
 }
 
 impl OperatorLog {
-    /// Notes a batch for the log. Skipped if the log level is off, and for the controller's own work: an idle
-    /// controller writes a record every half second.
+    /// Notes a batch for the log. Skipped if the log level is off, and for the controller's own work, unless it moves
+    /// replicas: an idle controller writes a record every half second.
     pub(super) fn proposed(&mut self, proposal: &Proposal) {
-        let mut origins = proposal.origins.iter();
-        if tracing::enabled!(tracing::Level::INFO)
-            && origins.any(|(_, origin)| !matches!(origin.source, ChangeSource::BackgroundTask(_)))
-        {
-            self.0.push_back((proposal.ticket, BatchLogLine::of(proposal)));
+        if !tracing::enabled!(tracing::Level::INFO) {
+            return self.forget();
+        }
+        let Proposal { ticket, epoch, run, batch, origins, after, .. } = proposal;
+        let before = self.ahead.replace((*epoch, *run, after.clone()));
+        if origins.iter().any(|(_, origin)| is_logged(origin.source)) {
+            let (first, last) = (batch.base_offset(), batch.next_offset() - 1);
+            let before =
+                before.filter(|it| (it.0, it.1, it.2.end_offset()) == (*epoch, *run, first));
+            let content = before.map(|(.., image)| (batch.clone(), image));
+            self.in_flight.push_back((
+                *ticket,
+                BatchLogLine { first, last, origins: origins.clone(), content },
+            ));
         }
     }
 
     /// Logs the batch of this proposal if it was committed.
-    pub(super) fn ended(&mut self, ticket: u64, outcome: ProposalOutcome) {
-        if let Some(line) = self.take(ticket).filter(|_| outcome == ProposalOutcome::Applied) {
-            tracing::info!("{line}");
+    pub(super) fn ended(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
+        let Some(line) = self.take(ticket).filter(|_| outcome == ProposalOutcome::Applied) else {
+            return;
+        };
+        match self
+            .may_describe(line.last - line.first + 1, now)
+            .then(|| line.with_changes())
+            .flatten()
+        {
+            Some(lines) => lines.iter().for_each(|line| tracing::info!("{line}")),
+            None => tracing::info!("{line}"),
         }
+    }
+
+    fn may_describe(&mut self, records: i64, now: Ticks) -> bool {
+        if now.ms_since(self.described.0) >= 1_000 {
+            self.described = (now, 0);
+        }
+        let fits = self.described.1 + records <= DESCRIBED_RECORDS_MAX;
+        self.described.1 += if fits { records } else { 0 };
+        fits
     }
 
     /// Removes the line of this proposal and all earlier ones, which have ended too.
     fn take(&mut self, ticket: u64) -> Option<BatchLogLine> {
-        while self.0.pop_front_if(|(noted, _)| *noted < ticket).is_some() {}
-        let taken = self.0.pop_front_if(|(noted, _)| *noted == ticket);
+        while self.in_flight.pop_front_if(|(noted, _)| *noted < ticket).is_some() {}
+        let taken = self.in_flight.pop_front_if(|(noted, _)| *noted == ticket);
         taken.map(|(_, line)| line)
     }
 
     /// Forgets all batches in flight, because their outcomes will not be reported.
     pub(super) fn forget(&mut self) {
-        self.0.clear();
+        self.in_flight.clear();
+        self.ahead = None;
+    }
+}
+
+fn is_logged(source: ChangeSource) -> bool {
+    match source {
+        ChangeSource::BackgroundTask(task) => {
+            matches!(task, BackgroundTask::PartitionMoves | BackgroundTask::InternalTopics)
+        }
+        _ => true,
     }
 }
 
 impl BatchLogLine {
-    fn of(proposal: &Proposal) -> Self {
-        let (batch, origins) = (&proposal.batch, &proposal.origins);
-        Self {
-            first: batch.base_offset(),
-            last: batch.next_offset() - 1,
-            named: origins.iter().take(NAMED_MAX).cloned().collect(),
-            more: origins.len().saturating_sub(NAMED_MAX),
+    /// One line for each origin, with its changes in the words of `yakt tail`.
+    fn with_changes(&self) -> Option<Vec<String>> {
+        let (batch, before) = self.content.as_ref()?;
+        let records = batch.decode().ok()?;
+        let (names, mut previous) =
+            (ResourceNames::new(before.clone()), PreviousState::new(before));
+        let (mut lines, mut rest, mut first) = (Vec::new(), &*records, self.first);
+        for (count, origin) in &self.origins {
+            let own;
+            (own, rest) = rest.split_at_checked(*count as usize)?;
+            let since = if origin.source == ChangeSource::Http { first } else { 0 };
+            let changes = describe_changes(since, own, &names, Some(&mut previous));
+            let last = first + i64::from(*count) - 1;
+            let mut line =
+                Self { first, last, origins: vec![(*count, origin.clone())], content: None }
+                    .to_string();
+            let texts: Vec<_> =
+                changes.iter().take(CHANGES_MAX).map(|it| it.text.as_str()).collect();
+            let text = texts.join("; ");
+            let shown: String = text.chars().take(CHANGES_CHARS_MAX).collect();
+            if !shown.is_empty() {
+                line += &format!(": {}", escape_line(&shown));
+            }
+            if shown.len() < text.len() || texts.len() < changes.len() {
+                line +=
+                    &format!(" ... (all changes: yakt tail --since {first} --until {})", last + 1);
+            }
+            lines.push(line);
+            first = last + 1;
         }
+        Some(lines)
     }
 }
 
@@ -182,12 +259,12 @@ impl fmt::Display for BatchLogLine {
             (first, last) if first == last => write!(f, "offset {first}:")?,
             (first, last) => write!(f, "offsets {first} to {last}:")?,
         }
-        for (nth, (records, origin)) in self.named.iter().enumerate() {
+        for (nth, (records, origin)) in self.origins.iter().take(NAMED_MAX).enumerate() {
             let separator = if nth == 0 { "" } else { "," };
             write!(f, "{separator} {records} by {}", OriginText(origin))?;
         }
-        if self.more > 0 {
-            write!(f, " and {} more", self.more)?;
+        if self.origins.len() > NAMED_MAX {
+            write!(f, " and {} more", self.origins.len() - NAMED_MAX)?;
         }
         Ok(())
     }
@@ -206,9 +283,9 @@ impl fmt::Display for OriginText<'_> {
             ChangeSource::Command => write!(f, "a yakt command")?,
             ChangeSource::BackgroundTask(_) => return write!(f, "the controller itself"),
         }
-        write!(f, " of {}", principal.escape_debug())?;
+        write!(f, " of {}", escape_line(principal))?;
         if !client_id.is_empty() {
-            write!(f, " ({})", client_id.escape_debug())?;
+            write!(f, " ({})", escape_line(client_id))?;
         }
         Ok(())
     }
@@ -258,11 +335,11 @@ mod tests {
             };
             clients.iter().map(|it| (2, origin(it))).collect::<Vec<_>>()
         };
-        let line = |last, clients: &[&str]| {
-            let origins = origins(clients);
-            let more = origins.len().saturating_sub(NAMED_MAX);
-            let named = origins.into_iter().take(NAMED_MAX).collect();
-            BatchLogLine { first: 7, last, named, more }
+        let line = |last, clients: &[&str]| BatchLogLine {
+            first: 7,
+            last,
+            origins: origins(clients),
+            content: None,
         };
         let one = "offset 7: 2 by CreateTopics of User:bob (a)";
         assert_eq!(line(7, &["a"]).to_string(), one);
@@ -274,13 +351,21 @@ mod tests {
 
     #[test]
     fn a_line_goes_with_its_own_proposal() {
-        let line = |first| BatchLogLine { first, last: first, named: Vec::new(), more: 0 };
+        let line = |first| BatchLogLine { first, last: first, origins: Vec::new(), content: None };
         let noted = [(1, line(10)), (2, line(20)), (5, line(50))];
-        let mut log = OperatorLog(noted.into());
+        let mut log = OperatorLog { in_flight: noted.into(), ..OperatorLog::default() };
         let mut taken = |ticket| log.take(ticket).map(|line| line.first);
         assert_eq!(taken(2), Some(20), "the one before it is over");
         assert_eq!([taken(1), taken(3)], [None, None]);
         assert_eq!([taken(5), taken(5)], [Some(50), None]);
+    }
+
+    #[test]
+    fn the_records_that_are_described_in_a_second_are_limited() {
+        let mut log = OperatorLog::default();
+        let mut may = |records, ms| log.may_describe(records, Ticks(0).plus_ms(ms));
+        assert!(!may(DESCRIBED_RECORDS_MAX + 1, 0) && may(DESCRIBED_RECORDS_MAX, 0));
+        assert!(!may(1, 999) && may(1, 1_000));
     }
 
     #[test]

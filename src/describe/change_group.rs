@@ -1,13 +1,12 @@
 //! Groups records that did the same to the same object, and describes each group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChangeDescription, NO_LEADER};
+use super::ChangeDescription;
+use super::partition_changes::NO_LEADER;
 
 /// Up to this many partitions are listed one by one.
 const NAMED_MAX: usize = 8;
-/// Maximum number of partitions of a topic with their old and new values.
-const VALUES_MAX: usize = 100;
 
 /// Records that did the same to the same object.
 pub(super) struct ChangeGroup {
@@ -17,6 +16,10 @@ pub(super) struct ChangeGroup {
     pub(super) text: String,
     pub(super) values: BTreeMap<String, Option<String>>,
     pub(super) before: BTreeMap<String, Option<String>>,
+    /// Names that are known to have had no value.
+    were_unset: BTreeSet<String>,
+    /// The partitions with each change of replicas, and the order in which the change first appeared.
+    moves: BTreeMap<String, (usize, Vec<i32>)>,
     pub(super) partitions: Vec<i32>,
     pub(super) replicas: usize,
 }
@@ -30,6 +33,8 @@ impl ChangeGroup {
             text: String::new(),
             values: BTreeMap::new(),
             before: BTreeMap::new(),
+            were_unset: BTreeSet::new(),
+            moves: BTreeMap::new(),
             partitions: Vec::new(),
             replicas: 0,
         }
@@ -46,13 +51,27 @@ impl ChangeGroup {
         };
     }
 
-    /// Adds the old and the new value, for up to `VALUES_MAX` names. `None`: there was none, or is none.
+    /// Adds a partition whose replicas change.
+    pub(super) fn add_move(&mut self, partition: i32, text: String) {
+        self.partitions.push(partition);
+        let nth = self.moves.len();
+        self.moves.entry(text).or_insert((nth, Vec::new())).1.push(partition);
+    }
+
+    /// Adds the old and the new value. `None`: there was none, or is none.
     pub(super) fn add_value(&mut self, name: &str, before: Option<String>, after: Option<String>) {
-        if self.values.len() < VALUES_MAX {
-            self.values.insert(name.to_owned(), after);
-            if before.is_some() {
-                self.before.insert(name.to_owned(), before);
-            }
+        self.values.insert(name.to_owned(), after);
+        if before.is_some() {
+            self.before.entry(name.to_owned()).or_insert(before);
+        }
+    }
+
+    /// Adds the old value of a configuration or a quota. `None`: it was not set.
+    pub(super) fn set_before(&mut self, name: &str, was: Option<String>, is_secret: bool) {
+        if was.is_some() {
+            self.before.insert(name.to_owned(), was.filter(|_| !is_secret));
+        } else {
+            self.were_unset.insert(name.to_owned());
         }
     }
 
@@ -84,8 +103,13 @@ impl ChangeGroup {
                 _ => format!("{key} has {} more", many(count, "partition")),
             },
             "partition.remove" => format!("{key} has {} fewer", many(count, "partition")),
-            "partition.move" if text.is_empty() => format!("{}: new replicas", self.places()),
-            "partition.move" => format!("{}: {text}{}", self.places(), self.previous_if_single()),
+            "partition.move" => {
+                let mut moves: Vec<_> = self.moves.iter().collect();
+                moves.sort_by_key(|(_, (nth, _))| *nth);
+                let moves =
+                    moves.iter().map(|(text, (_, all))| format!("{}: {text}", self.named(all)));
+                moves.collect::<Vec<_>>().join("; ")
+            }
             "partition.leader" if text == NO_LEADER => {
                 format!("{} offline: no leader{}", self.places(), self.previous_if_single())
             }
@@ -124,7 +148,8 @@ impl ChangeGroup {
 
     /// The old value, if it is known and not secret.
     fn was(&self, name: &str) -> String {
-        let was = self.before.get(name).and_then(Option::as_ref);
+        let was = self.before.get(name).and_then(Option::as_deref);
+        let was = was.or_else(|| self.were_unset.contains(name).then_some("not set"));
         was.map_or_else(String::new, |was| format!(" (was {was})"))
     }
 
@@ -146,16 +171,20 @@ impl ChangeGroup {
 
     /// `orders-3`, or several partitions of a topic.
     fn places(&self) -> String {
-        let Self { key, partitions, .. } = self;
-        match &**partitions {
-            [one] => format!("{key}-{one}"),
-            few if few.len() <= NAMED_MAX => {
-                let mut few = few.to_vec();
-                few.sort_unstable();
-                let few: Vec<_> = few.iter().map(i32::to_string).collect();
-                format!("{key}-{{{}}}", few.join(","))
-            }
-            many => format!("{key} ({} partitions)", many.len()),
+        match self.partitions.len() {
+            ..=NAMED_MAX => self.named(&self.partitions),
+            count => format!("{} ({count} partitions)", self.key),
+        }
+    }
+
+    /// `orders-3` or `orders-{0,1,2}`.
+    fn named(&self, partitions: &[i32]) -> String {
+        let mut sorted = partitions.to_vec();
+        sorted.sort_unstable();
+        let numbers: Vec<_> = sorted.iter().map(i32::to_string).collect();
+        match &*numbers {
+            [one] => format!("{}-{one}", self.key),
+            _ => format!("{}-{{{}}}", self.key, numbers.join(",")),
         }
     }
 }
@@ -172,7 +201,7 @@ mod tests {
     #[test]
     fn partitions_are_named_in_order() {
         let mut group = ChangeGroup::new("partition.move", "orders");
-        [2, 0, 1].into_iter().for_each(|it| group.add_partition(it, "replicas 1,2".to_owned()));
+        [2, 0, 1].into_iter().for_each(|it| group.add_move(it, "replicas 1,2".to_owned()));
         assert_eq!(group.into_description().text, "orders-{0,1,2}: replicas 1,2");
     }
 }

@@ -2,11 +2,12 @@
 //! difference between two states is described in the same words ([`diff_states`]).
 
 mod change_group;
+mod partition_changes;
+mod previous_state;
 pub mod resource_name_format;
 mod state_diff;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::sync::OnceLock;
 
 use rustc_hash::FxHashMap;
@@ -17,7 +18,7 @@ use crate::features::{self, METADATA_VERSION};
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset, TopicId, Uuid};
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds, QuotaEntity};
 use crate::records::control::ControlRecord;
-use crate::records::{AccessControlEntryRecord, PartitionChangeRecord, Record};
+use crate::records::{AccessControlEntryRecord, Record};
 use crate::rules::acls;
 use crate::rules::config_keys::{is_policy_key, is_secret};
 use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
@@ -25,6 +26,7 @@ use crate::rules::policy::PROTECTED_PREFIX;
 
 use change_group::ChangeGroup;
 pub use change_group::many;
+pub use previous_state::PreviousState;
 use resource_name_format::{config_key, id, mechanism, quota_key, resource_type};
 pub use state_diff::{diff_states, diff_states_of_one_log};
 
@@ -34,8 +36,44 @@ const TOPIC: i8 = 2;
 /// How a broker is that is fenced, and one that is not.
 const DOWN: &str = "down (fenced)";
 const UP: &str = "up";
-/// What stands in place of a leader where there is none.
-const NO_LEADER: &str = "no broker";
+
+/// All actions.
+pub const ACTIONS: [&str; 34] = [
+    "acl.add",
+    "acl.remove",
+    "broker.change",
+    "broker.directory",
+    "broker.fence",
+    "broker.register",
+    "broker.remove",
+    "broker.stop",
+    "broker.unfence",
+    "config.set",
+    "config.unset",
+    "controller.register",
+    "controller.remove",
+    "credential.remove",
+    "credential.set",
+    "feature.set",
+    "partition.add",
+    "partition.directory",
+    "partition.elr",
+    "partition.isr",
+    "partition.leader",
+    "partition.move",
+    "partition.remove",
+    "producer_ids.allocate",
+    "quorum.leader",
+    "quorum.voters",
+    "quota.set",
+    "quota.unset",
+    "token.remove",
+    "token.set",
+    "topic.create",
+    "topic.delete",
+    "topic.protect",
+    "topic.unprotect",
+];
 
 /// Routine changes by brokers, which are shown only on request.
 const ROUTINE_ACTIONS: [&str; 4] =
@@ -53,13 +91,14 @@ pub struct ChangeDescription {
     pub topic: Option<String>,
     /// The same in words.
     pub text: String,
-    /// What was set, by name; null: taken away, or secret.
+    /// What was set, by name; null: taken away, or secret. A difference names the leaders and the ISR of at most 100
+    /// partitions of a topic.
     pub values: BTreeMap<String, Option<String>>,
-    /// What stood there before, by name; null: a secret. Only a difference between two states tells it,
-    /// and `/v1/audit` with `before`.
+    /// What stood there before, by name; null: a secret. Differences have it, and `/v1/audit` and `/v1/watch` with
+    /// `before`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub before: BTreeMap<String, Option<String>>,
-    /// The value that applied or applies where none is set, by name. Only `/v1/audit` with `before` tells it.
+    /// The value that applied or applies where none is set, by name. Only with `before`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub defaults: BTreeMap<String, String>,
 }
@@ -149,12 +188,23 @@ pub fn describe_records(
     records: &[Record],
     names: &ResourceNames,
 ) -> Vec<ChangeDescription> {
-    let mut told = ChangeDescriber { since, ..ChangeDescriber::new(names) };
+    describe_changes(since, records, names, None)
+}
+
+/// The same with the old values, if the state before the records is known. It must get all records of its batch, in order.
+pub fn describe_changes(
+    since: Offset,
+    records: &[Record],
+    names: &ResourceNames,
+    previous: Option<&mut PreviousState<'_>>,
+) -> Vec<ChangeDescription> {
+    let mut told = ChangeDescriber { since, previous, ..ChangeDescriber::new(names) };
     records.iter().for_each(|record| told.add(record));
     told.into_descriptions()
 }
 
-struct ChangeDescriber<'a> {
+struct ChangeDescriber<'a, 'b> {
+    previous: Option<&'a mut PreviousState<'b>>,
     names: &'a ResourceNames,
     /// A broker whose epoch is older was registered before.
     since: Offset,
@@ -166,10 +216,10 @@ struct ChangeDescriber<'a> {
     new: BTreeMap<TopicId, String>,
 }
 
-impl<'a> ChangeDescriber<'a> {
+impl<'a> ChangeDescriber<'a, '_> {
     fn new(names: &'a ResourceNames) -> Self {
         let (groups, places, topic_places, new) = Default::default();
-        Self { names, since: 0, groups, places, topic_places, new }
+        Self { previous: None, names, since: 0, groups, places, topic_places, new }
     }
 
     fn into_descriptions(self) -> Vec<ChangeDescription> {
@@ -186,9 +236,19 @@ impl<'a> ChangeDescriber<'a> {
         let end = self.groups.len();
         let place = *self.places.entry((action, key.to_owned())).or_insert(end);
         if place == end {
+            debug_assert!(ACTIONS.contains(&action), "{action}");
             self.groups.push(ChangeGroup::new(action, key));
         }
         place
+    }
+
+    /// Ends the groups of an object if one has this value already, so that a second change does not replace the first.
+    fn end_groups_with(&mut self, actions: [&'static str; 2], key: &str, name: &str) {
+        let keys = actions.map(|action| (action, key.to_owned()));
+        let mut places = keys.iter().filter_map(|key| self.places.get(key));
+        if places.any(|place| self.groups[*place].values.contains_key(name)) {
+            self.places.retain(|key, _| !keys.contains(key));
+        }
     }
 
     fn set_text(&mut self, action: &'static str, key: &str, text: String) {
@@ -201,7 +261,8 @@ impl<'a> ChangeDescriber<'a> {
             return &mut self.groups[*place];
         }
         let new = self.new.get(&topic).cloned();
-        let name = new.unwrap_or_else(|| self.names.topic(topic));
+        let old = || Some(self.previous.as_ref()?.image.topic(topic)?.name().to_owned());
+        let name = new.or_else(old).unwrap_or_else(|| self.names.topic(topic));
         let place = self.place(action, &name);
         self.topic_places.insert((action, topic), place);
         self.topic_group_by_name(action, &name)
@@ -275,10 +336,20 @@ impl<'a> ChangeDescriber<'a> {
         match record {
             Record::Topic(it) => {
                 self.new.insert(it.topic_id, it.name.clone());
+                // An earlier topic of this name has groups of its own.
+                for action in ["topic.create", "topic.delete"] {
+                    self.places.remove(&(action, it.name.clone()));
+                }
                 self.topic_group("topic.create", it.topic_id);
             }
             Record::RemoveTopic(it) => {
-                self.topic_group("topic.delete", it.topic_id);
+                let image = self.previous.as_ref().map(|previous| previous.image);
+                let group = self.topic_group("topic.delete", it.topic_id);
+                let config =
+                    image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
+                for (key, value) in config.iter().flat_map(|it| it.iter()) {
+                    group.before.insert(key.to_owned(), Some(value.to_owned()));
+                }
             }
             Record::Partition(it) => {
                 let is_new = self.new.contains_key(&it.topic_id);
@@ -298,7 +369,20 @@ impl<'a> ChangeDescriber<'a> {
             Record::Config(it) => {
                 let Some(kind) = ConfigKind::from_code(it.resource_type) else { return };
                 let resource = ConfigResource { kind, name: it.resource_name.clone() };
-                self.config(&resource, &it.name, it.value.as_deref());
+                let value = it.value.as_deref();
+                let was = self
+                    .previous
+                    .as_mut()
+                    .map(|old| old.replace_config(&resource, &it.name, value));
+                self.end_groups_with(
+                    ["config.set", "config.unset"],
+                    &config_key(&resource),
+                    &it.name,
+                );
+                let group = self.config(&resource, &it.name, value);
+                if let Some(was) = was.filter(|_| group.action.starts_with("config.")) {
+                    group.set_before(&it.name, was, is_secret(kind, &it.name));
+                }
             }
             // A change over HTTP is written as a whole registration if it has a new address.
             Record::RegisterBroker(it) if it.broker_epoch < self.since => {
@@ -355,7 +439,14 @@ impl<'a> ChangeDescriber<'a> {
             },
             Record::ClientQuota(it) => {
                 let value = (!it.remove).then_some(it.value);
-                self.quota(&QuotaEntity::new(&it.entity), &it.key, value);
+                let entity = QuotaEntity::new(&it.entity);
+                let was =
+                    self.previous.as_mut().map(|old| old.replace_quota(&entity, &it.key, value));
+                self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &it.key);
+                let group = self.quota(&entity, &it.key, value);
+                if let Some(was) = was {
+                    group.set_before(&it.key, was.map(|was| was.to_string()), false);
+                }
             }
             Record::UserScramCredential(it) => {
                 let key = format!("{}:{}", mechanism(it.mechanism), it.name);
@@ -389,6 +480,11 @@ impl<'a> ChangeDescriber<'a> {
                     _ => format!("{} is at level {}", it.name, it.feature_level),
                 };
                 self.set_text("feature.set", &it.name, text);
+                let was = self.previous.as_ref().map(|old| old.image.features().level(&it.name));
+                if let Some(was) = was.filter(|was| *was > 0) {
+                    let (was, level) = (Some(was.to_string()), Some(it.feature_level.to_string()));
+                    self.group("feature.set", &it.name).add_value("level", was, level);
+                }
             }
             Record::ProducerIds(it) => {
                 let (action, broker) = ("producer_ids.allocate", it.broker_id.0);
@@ -406,27 +502,6 @@ impl<'a> ChangeDescriber<'a> {
         }
     }
 
-    fn add_partition_change(&mut self, it: &PartitionChangeRecord) {
-        /// The record's value for "no change".
-        const SAME_LEADER: i32 = -2;
-        let moves = [&it.replicas, &it.adding_replicas, &it.removing_replicas];
-        let (action, text) = if moves.into_iter().any(Option::is_some) {
-            let has = |list: &Option<Vec<BrokerId>>| list.as_ref().is_some_and(|it| !it.is_empty());
-            let is_going_on = has(&it.adding_replicas) || has(&it.removing_replicas);
-            let text = it.replicas.as_ref().map(|all| replicas(all, is_going_on));
-            ("partition.move", text.unwrap_or_default())
-        } else if it.leader != SAME_LEADER {
-            ("partition.leader", leader(it.leader, it.leader_recovery_state == 1))
-        } else if let Some(members) = &it.isr {
-            ("partition.isr", isr(members))
-        } else if it.directories.is_some() {
-            ("partition.directory", String::new())
-        } else {
-            ("partition.elr", String::new())
-        };
-        self.topic_group(action, it.topic_id).add_partition(it.partition_id, text);
-    }
-
     fn broker(&mut self, action: &'static str, broker: BrokerId, how: &str) {
         let id = broker.0;
         self.set_text(action, &id.to_string(), format!("broker {id} is {how}"));
@@ -437,36 +512,6 @@ impl<'a> ChangeDescriber<'a> {
         group.text = acls::ReadableAcl(entry).to_string();
         group.topic = (entry.resource_type == TOPIC).then(|| entry.resource_name.clone());
     }
-}
-
-/// The new leader. `is_unclean`: it was not in sync.
-fn leader(broker: i32, is_unclean: bool) -> String {
-    match broker {
-        -1 => NO_LEADER.to_owned(),
-        _ if is_unclean => format!("broker {broker} (unclean election: records may be lost)"),
-        _ => format!("broker {broker}"),
-    }
-}
-
-/// The new replicas. During a reassignment they include those that it adds and removes.
-fn replicas(brokers: &[BrokerId], is_reassigning: bool) -> String {
-    let state = if is_reassigning { "reassigning, " } else { "" };
-    format!("{state}replicas {}", numbers(brokers))
-}
-
-/// The new ISR.
-fn isr(members: &[BrokerId]) -> String {
-    if members.is_empty() { "empty".to_owned() } else { numbers(members) }
-}
-
-fn numbers(brokers: &[BrokerId]) -> String {
-    let mut text = String::new();
-    for broker in brokers {
-        let comma = if text.is_empty() { "" } else { "," };
-        // A string takes any text.
-        let _ = write!(text, "{comma}{}", broker.0);
-    }
-    text
 }
 
 #[cfg(test)]

@@ -6,10 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::partition_changes::{ReplicaChange, isr, leader, numbers};
 use super::resource_name_format::id;
-use super::{
-    ChangeDescriber, ChangeDescription, ChangeGroup, ResourceNames, isr, leader, numbers, replicas,
-};
+use super::{ChangeDescriber, ChangeDescription, ChangeGroup, ResourceNames};
 use crate::features::KRAFT_VERSION;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, NO_BROKER, PartitionIndex, TopicId, Voter};
 use crate::image::{
@@ -21,6 +20,9 @@ use crate::records::{
     UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 use crate::rules::config_keys::is_secret;
+
+/// Maximum number of partitions of a topic with their old and new leader, ISR or directories.
+const VALUES_MAX: usize = 100;
 
 /// The changes that lead from `from` to `to`, with old and new values. They are ordered by subject: features
 /// and voters, nodes, topics by name, configurations, quotas, ACLs.
@@ -101,7 +103,7 @@ fn difference(
     told.into_descriptions()
 }
 
-impl ChangeDescriber<'_> {
+impl ChangeDescriber<'_, '_> {
     fn features_between(&mut self, from: &Image, to: &Image) {
         let (from, to) = (from.features(), to.features());
         let names = from.iter().chain(to.iter()).map(|(name, _, _)| name);
@@ -230,17 +232,18 @@ impl ChangeDescriber<'_> {
         for it in [&mut *was, &mut *is] {
             it.isr.sort_unstable();
         }
+        let is_moved = was.replicas != is.replicas;
+        if is_moved || (&was.adding, &was.removing) != (&is.adding, &is.removing) {
+            ReplicaChange::between(was, is)
+                .add_to(self.topic_group_by_name("partition.move", topic), is.index);
+        }
         let mut turn = |action, text: String, before: String, after: String| {
             let group = self.topic_group_by_name(action, topic);
             group.add_partition(is.index, text);
-            group.add_value(&format!("{topic}-{}", is.index), Some(before), Some(after));
+            if group.values.len() < VALUES_MAX {
+                group.add_value(&format!("{topic}-{}", is.index), Some(before), Some(after));
+            }
         };
-        let moving = |it: &Partition| (it.adding.clone(), it.removing.clone());
-        let is_moved = was.replicas != is.replicas;
-        if is_moved || moving(was) != moving(is) {
-            let (before, after) = (numbers(&was.replicas), numbers(&is.replicas));
-            turn("partition.move", replicas(&is.replicas, is.is_reassigning()), before, after);
-        }
         if was.leader != is.leader {
             let number = |it: Option<BrokerId>| it.unwrap_or(NO_BROKER).0;
             let (before, after) = (leader(number(was.leader), false), number(is.leader));

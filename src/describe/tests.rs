@@ -1,8 +1,8 @@
 use super::*;
 use crate::ids::{Stamp, Uuid};
 use crate::records::{
-    BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord, PartitionRecord,
-    RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord,
+    PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
 };
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
@@ -116,6 +116,63 @@ fn a_broker_that_is_registered_again_is_reported_as_it_is_now() {
     let broker_epoch = image.end_offset();
     let again = RegisterBrokerRecord { broker_epoch, ..broker };
     check(&image, &[again.into()], &[("broker.register", "2", "broker 2 started")]);
+}
+
+fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
+    let (names, mut previous) = (ResourceNames::new(image.clone()), PreviousState::new(image));
+    describe_changes(0, records, &names, Some(&mut previous))
+        .into_iter()
+        .map(|it| it.text)
+        .collect()
+}
+
+#[test]
+fn each_change_of_a_value_has_the_value_before_it() {
+    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
+    fixture.write([config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2"))]);
+    let retention = |value| config(ConfigKind::Topic, "a", "retention.ms", value);
+    let records = [
+        retention(Some("5")),
+        retention(Some("7")),
+        retention(None),
+        config(ConfigKind::Broker, "1", "ssl.keystore.password", None),
+    ];
+    let expected = [
+        "a: retention.ms = 5 (was not set)",
+        "a: retention.ms = 7 (was 5)",
+        "a: retention.ms (was 7) reset to default",
+        "broker 1: ssl.keystore.password reset to default",
+    ];
+    assert_eq!(texts_with_old_values(&fixture.image, &records), expected);
+}
+
+#[test]
+fn a_reassignment_has_the_replicas_of_each_partition() {
+    let image = TestCluster::new().brokers(3).topic("a", &[&[1], &[2], &[1]]).image;
+    let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+    let of = |partition_id| PartitionChangeRecord {
+        topic_id: topic_id("a"),
+        partition_id,
+        ..Default::default()
+    };
+    let add = |partition, replicas: &[i32]| PartitionChangeRecord {
+        replicas: ids(replicas),
+        directories: Some(vec![Uuid::default(); 2]),
+        adding_replicas: ids(&[3]),
+        ..of(partition)
+    };
+    let records = [
+        add(0, &[1, 3]).into(),
+        PartitionChangeRecord { removing_replicas: ids(&[2]), ..add(1, &[3, 2]) }.into(),
+        add(2, &[1, 3]).into(),
+        PartitionChangeRecord { adding_replicas: ids(&[]), ..of(0) }.into(),
+    ];
+    let expected = "a-{0,2}: reassigning, replicas 1,3 (was 1); a-1: reassigning, replicas 3,2 (was 2), removing 2; \
+                    a-0: reassignment ended, replicas 1,3";
+    assert_eq!(texts_with_old_values(&image, &records), [expected]);
+    let expected = "a-{0,2}: reassigning, replicas 1,3; a-1: reassigning, replicas 3,2, removing 2; \
+                    a-0: reassignment ended";
+    check(&image, &records, &[("partition.move", "a", expected)]);
 }
 
 #[track_caller]

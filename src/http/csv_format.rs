@@ -10,6 +10,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures::{Stream, StreamExt};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::response::HttpError;
@@ -20,6 +22,13 @@ use crate::time_and_random::utc;
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The header that says where the next part begins, like `next` in JSON; absent: there is no more.
 const NEXT: HeaderName = HeaderName::from_static("yakt-next");
+
+const CONTENT_TYPE: HeaderValue =
+    HeaderValue::from_static("text/csv; charset=utf-8; header=present");
+
+/// Marks a request for CSV. Its handler may respond with [`CsvFormat::stream`] instead of JSON.
+#[derive(Clone, Copy)]
+pub(crate) struct CsvRequested;
 
 /// How to convert a JSON response to CSV.
 #[derive(Debug)]
@@ -122,22 +131,27 @@ impl CsvFormat {
     /// Converts the response to CSV, if the client asked for that.
     pub(super) async fn pass(
         State(csv_table): State<&'static Self>,
-        request: Request,
+        mut request: Request,
         next: Next,
     ) -> Response {
         let is_csv = match is_asked(&request) {
             Ok(is_csv) => is_csv,
             Err(problem) => return problem.into_response(),
         };
+        if is_csv {
+            request.extensions_mut().insert(CsvRequested);
+        }
         let mut response = next.run(request).await;
         response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
-        if !is_csv || response.status() != StatusCode::OK {
+        let is_converted =
+            response.headers().get(header::CONTENT_TYPE).is_some_and(|it| *it == CONTENT_TYPE);
+        if !is_csv || is_converted || response.status() != StatusCode::OK {
             return response;
         }
         let (mut parts, body) = response.into_parts();
         let read = to_bytes(body, ANSWER_BYTES_MAX).await.map_err(anyhow::Error::from);
         let answer = read.and_then(|body| Ok(serde_json::from_slice::<Value>(&body)?));
-        let written = answer.and_then(|answer| Ok((csv_table.write(&answer)?, answer)));
+        let written = answer.and_then(|answer| Ok((csv_table.write(&answer, true)?, answer)));
         let Ok((text, answer)) = written else {
             return HttpError::from(refusal::internal()).into_response();
         };
@@ -148,15 +162,29 @@ impl CsvFormat {
         };
         parts.headers.extend(next.map(|next| (NEXT, next)));
         parts.headers.remove(header::CONTENT_LENGTH);
-        let kind = HeaderValue::from_static("text/csv; charset=utf-8; header=present");
-        parts.headers.insert(header::CONTENT_TYPE, kind);
+        parts.headers.insert(header::CONTENT_TYPE, CONTENT_TYPE);
         Response::from_parts(parts, Body::from(text))
     }
 
-    fn write(&self, answer: &Value) -> anyhow::Result<Vec<u8>> {
+    /// One file of all pages, each read when the client has taken the previous one. An error breaks the connection, so
+    /// that clients do not take the file for complete.
+    pub(super) fn stream(
+        &'static self,
+        pages: impl Stream<Item = Result<impl Serialize, HttpError>> + Send + 'static,
+    ) -> Response {
+        let text = pages.enumerate().map(|(nth, page)| {
+            let page = page.map_err(|error| anyhow::anyhow!("{error}"))?;
+            self.write(&serde_json::to_value(page)?, nth == 0)
+        });
+        ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(text)).into_response()
+    }
+
+    fn write(&self, answer: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
-        writer.write_record(self.columns)?;
+        if has_header {
+            writer.write_record(self.columns)?;
+        }
         for row in answer[self.rows].as_array().into_iter().flatten() {
             let whole = std::slice::from_ref(row);
             let inner = self.inner.and_then(|inner| row[inner].as_array());
@@ -247,13 +275,13 @@ mod tests {
         let change = |text: &str| json!({"action": "a", "key": "k", "text": text});
         let entry = json!({"time": 1_700_000_000_123_i64, "offset": 7, "principal": "User:a", "client_id": "=1+1",
             "host": null, "api": "CreateTopics", "because": null, "changes": [change("x, \"y\""), change("-2")]});
-        let written = AUDIT.write(&json!({"entries": [entry]})).unwrap();
+        let written = AUDIT.write(&json!({"entries": [entry]}), true).unwrap();
         let expected = "time,offset,principal,client_id,host,api,because,action,key,text\r\n\
             2023-11-14T22:13:20Z,7,User:a,'=1+1,,CreateTopics,,a,k,\"x, \"\"y\"\"\"\r\n\
             2023-11-14T22:13:20Z,7,User:a,'=1+1,,CreateTopics,,a,k,'-2\r\n";
         assert_eq!(String::from_utf8(written).unwrap(), expected);
         let partition = json!({"topic": "t", "partition": 0, "leader": -1, "replicas": [1, 2], "recovering": false});
-        let written = PARTITIONS.write(&json!({"partitions": [partition]})).unwrap();
+        let written = PARTITIONS.write(&json!({"partitions": [partition]}), true).unwrap();
         assert!(String::from_utf8(written).unwrap().ends_with("\r\nt,0,-1,1 2,,,,,false,,\r\n"));
     }
 }

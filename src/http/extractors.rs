@@ -182,6 +182,12 @@ impl LenientFields {
     }
 }
 
+/// The value of a parameter that is `true` or `false`.
+pub(super) fn flag(name: &str, text: Option<String>) -> Result<Option<bool>, HttpError> {
+    let parsed = text.map(|text| text.parse()).transpose();
+    parsed.map_err(|_| HttpError::bad(format!("{name} must be true or false.")))
+}
+
 /// The value of a required field.
 pub(super) fn required<T>(name: &str, value: Option<T>) -> Result<T, HttpError> {
     value.ok_or_else(|| HttpError::bad(format!("{name} is missing.")))

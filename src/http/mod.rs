@@ -21,6 +21,7 @@ mod extractors;
 mod metrics_page;
 mod openapi;
 mod unsupported_query_params;
+mod query_warnings;
 mod response;
 mod connections;
 mod csv_format;
@@ -53,7 +54,9 @@ use crate::sockets::BoundPort;
 pub use connections::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
 pub use context::{HttpContext, SnapshotMaker};
 pub use health::is_ready;
+pub(crate) use history::change_filter::ChangeFilter;
 pub use history::group_by_origin::audit_entries;
+pub(crate) use history::group_by_origin::matching_audit_entries;
 pub use history::offset_or_time::{OffsetOrTime, parse_offset_or_time};
 
 use auth::authentication::HttpAuthenticator;
@@ -172,6 +175,10 @@ fn routes() -> Vec<Route> {
             .takes(history::change_filter::WHO)
             .takes(history::change_filter::WHAT)
             .answers::<history::change_histogram::TimelineJson>(),
+        Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::time))
+            .describe("The time that a text means, in the forms that all routes and commands take.")
+            .takes(history::offset_or_time::PARAMETERS)
+            .answers::<history::offset_or_time::TimeJson>(),
         Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::quorum))
             .describe("The quorum as this node sees it; only the leader knows all log positions.")
             .takes(history::state_at::AT)

@@ -14,7 +14,7 @@ use utoipa::openapi::schema::Schema;
 use super::auth::authorization::RouteAccess;
 use super::csv_format::CsvFormat;
 use super::unsupported_query_params::QueryCheck;
-use super::{HttpContext, MethodRouter};
+use super::{HttpContext, MethodRouter, query_warnings};
 
 /// A route: its paths, its handler and its documentation.
 pub(super) struct Route {
@@ -63,7 +63,8 @@ const CONSISTENT: Parameter = Parameter {
 pub(super) const MOMENT: &str = r#"{"anyOf": [
     {"type": "integer", "minimum": 0, "maximum": 99999999999},
     {"type": "string", "pattern": "^-[0-9]{1,9}[smhd]$"},
-    {"type": "string", "format": "date-time"}
+    {"type": "string", "format": "date-time"},
+    {"type": "string", "examples": ["10 min ago", "yesterday", "2026-12-26 06:14", "@1798265640"]}
 ]}"#;
 
 /// The parameter of routes that can respond in CSV.
@@ -306,6 +307,21 @@ pub(super) fn document(routes: &[Route]) -> Value {
         }
     }
     schemas.insert("Error".to_owned(), error_schema());
+    let v1 = routes.iter().filter(|route| route.query_check().is_v1);
+    let responses = v1.filter_map(|route| match &route.answer {
+        RouteResponse::Json { parts, .. } => parts.first().map(|(name, _)| name.as_str()),
+        RouteResponse::Bytes(_) => None,
+    });
+    for name in responses.chain(["Error"]) {
+        let Some(schema) = schemas.get_mut(name).filter(|it| it["properties"].is_object()) else {
+            continue;
+        };
+        schema["properties"][query_warnings::FIELD] = json!({
+            "type": "array",
+            "items": {"type": "string"},
+            "description": "Unknown parameters and values of the query, and what the response lacks; absent if there are none.",
+        });
+    }
     let error = json!({"schema": {"$ref": "#/components/schemas/Error"}});
     json!({
         "openapi": "3.1.0",

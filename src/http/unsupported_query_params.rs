@@ -1,5 +1,5 @@
 //! Refuses unknown query parameters that must not be ignored: a caller that asks for a dry run, or for a past
-//! state, would misread the response. All other unknown parameters are ignored.
+//! state, would misread the response. Other unknown parameters and values cause a warning.
 
 use std::borrow::Cow;
 
@@ -7,10 +7,14 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::history::change_filter::ChangeFilter;
+use super::query_warnings::QueryWarnings;
 use super::response::HttpError;
+use crate::rules::config_keys::{self, TOPIC};
 
 const DRY_RUN: &str = "dry_run";
 const AT: &str = "at";
+const CONSISTENT: &str = "consistent";
 /// Names of a dry run in other APIs, in lowercase and without separators.
 const DRY_RUNS: [&str; 2] = ["dryrun", "validateonly"];
 
@@ -27,11 +31,37 @@ pub(super) struct QueryCheck {
 
 impl QueryCheck {
     /// Refuses such a request before anything is done.
-    pub(super) async fn pass(State(check): State<Self>, request: Request, next: Next) -> Response {
-        let query = request.uri().query().unwrap_or_default();
-        match check.check(request.uri().path(), query) {
-            Ok(()) => next.run(request).await,
-            Err(problem) => problem.into_response(),
+    pub(super) async fn pass(
+        State(check): State<Self>,
+        mut request: Request,
+        next: Next,
+    ) -> Response {
+        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        if let Err(problem) = check.check(path, query) {
+            return problem.into_response();
+        }
+        let warnings = QueryWarnings::default();
+        parameters(query)
+            .filter_map(|(name, value)| check.warning(&name, &value))
+            .for_each(|it| warnings.add(it));
+        request.extensions_mut().insert(warnings.clone());
+        warnings.add_to(next.run(request).await, check.is_v1)
+    }
+
+    fn warning(&self, name: &str, value: &str) -> Option<String> {
+        match name {
+            CONSISTENT => None,
+            DRY_RUN if value == "false" => None,
+            _ if !self.known.contains(&name) => {
+                let known: Vec<_> = self.known.iter().copied().chain([CONSISTENT]).collect();
+                Some(format!("Unknown parameter {name:?} is ignored. Known: {}.", known.join(", ")))
+            }
+            "config"
+                if !["", "*"].contains(&value) && config_keys::find(TOPIC, value).is_none() =>
+            {
+                Some(format!("Unknown topic configuration {value:?} matches nothing."))
+            }
+            _ => ChangeFilter::unknown_value(name, value),
         }
     }
 
@@ -69,7 +99,7 @@ fn is_dry_run(name: &str) -> bool {
 /// promise what is not true.
 pub(super) fn is_consistent(query: &str) -> bool {
     let is_no = |value: &str| ["false", "0", "no"].iter().any(|no| value.eq_ignore_ascii_case(no));
-    parameters(query).any(|(name, value)| name == "consistent" && !is_no(&value))
+    parameters(query).any(|(name, value)| name == CONSISTENT && !is_no(&value))
 }
 
 fn parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {

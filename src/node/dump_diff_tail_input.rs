@@ -5,7 +5,7 @@
 //! temporary folder that only this user can read.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use super::super::client::http_client::HttpClient;
 use super::super::client::kafka_client;
 use super::super::client::kafka_client::BootstrapControllers;
 use super::offline::stopped_node;
+use crate::client::cluster_address::ClusterAddress;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
@@ -28,15 +29,25 @@ use crate::image::Image;
 use crate::quorum::{OfflineStore, Quorum};
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
-use crate::settings::Settings;
-use crate::settings::listeners::parse_servers;
+use crate::settings::{Settings, parse_properties};
 use crate::takeover::kafka_log::KafkaLog;
 use crate::takeover::log_copy_writer::LogCopyWriter;
 use crate::takeover::log_follower::LogFollower;
+use crate::text_escaping::shell_word;
 use crate::time_and_random::{RandomSource, SystemClock};
 
 /// How much of a log is read at once.
 const READ_BYTES: usize = 1024 * 1024;
+/// Every properties file of a node has a key that begins with one of these.
+const NODE_KEYS: [&str; 7] = [
+    "process.roles",
+    "node.id",
+    "listeners",
+    "controller.",
+    "log.dir",
+    "metadata.log.dir",
+    "yakt.",
+];
 
 /// An opened state or log. Its contents are read on request.
 pub struct MetadataSource(MetadataSourceKind);
@@ -55,33 +66,78 @@ enum MetadataSourceKind {
 }
 
 impl MetadataSource {
-    /// Opens one of Kafka's files, a directory, `host:port,...` of controllers, the HTTP listener of a node
-    /// (`https://host:port`), or a node's properties file. `None`: the node that `here` describes. `login`: a
+    /// Opens one of Kafka's files, a directory, addresses of controllers or of the HTTP listener of a node,
+    /// or a node's properties file. `None`: the node that `here` describes. `login`: a
     /// file as Kafka's tools take it for `--command-config`.
     pub async fn open(place: Option<&str>, login: Option<&Path>, here: &Settings) -> Result<Self> {
         let Some(place) = place else { return Self::node(login, here).await };
         let path = Path::new(place);
-        let is_kafkas = path.extension().is_some_and(|it| it == "log" || it == "checkpoint");
-        let kind = if path.is_dir() {
-            return Self::directory(path).await;
-        } else if place.contains("://") {
-            MetadataSourceKind::Given(Box::new(
-                download_state(&HttpClient::at(Some(place), login, here)?).await?,
-            ))
-        } else if is_kafkas {
+        if path.is_dir() {
+            Self::directory(path).await
+        } else if !ClusterAddress::is_path(place) {
+            match ClusterAddress::identify(place, login).await? {
+                ClusterAddress::Http(web) => {
+                    Ok(Self(MetadataSourceKind::Given(Box::new(download_state(&web).await?))))
+                }
+                ClusterAddress::Controllers(controllers) => Self::of_controllers(controllers).await,
+            }
+        } else if Self::has_records(path) {
             File::open(path).with_context(|| format!("cannot open {place}"))?;
-            MetadataSourceKind::File(path.to_owned())
-        } else if path.exists() || !place.contains(':') {
-            return match Settings::from_given(kafka_client::read_properties(path)?) {
+            Ok(Self(MetadataSourceKind::File(path.to_owned())))
+        } else {
+            Self::check_is_properties(path)?;
+            match Settings::from_given(kafka_client::read_properties(path)?) {
                 Ok(settings) => Self::node(login, &settings).await,
                 // A broker's properties name controllers, but do not describe one.
-                Err(_) => Ok(Self(Self::remote(None, Some(path), login, here).await?)),
-            };
-        } else {
-            let servers = parse_servers(place).map_err(anyhow::Error::msg)?;
-            Self::remote(Some(servers), None, login, here).await?
+                Err(_) => {
+                    Self::of_controllers(BootstrapControllers::find(None, Some(path), login, here)?)
+                        .await
+                }
+            }
+        }
+    }
+
+    /// The same for reading the log, which an HTTP listener does not provide.
+    pub async fn open_log(
+        place: Option<&str>,
+        login: Option<&Path>,
+        here: &Settings,
+    ) -> Result<Self> {
+        let Some(at) = place.filter(|it| !ClusterAddress::is_path(it)) else {
+            return Self::open(place, login, here).await;
         };
-        Ok(Self(kind))
+        Self::of_controllers(
+            ClusterAddress::identify(at, login).await?.into_controllers(login).await?,
+        )
+        .await
+    }
+
+    /// Whether this is a directory, or has the name of one of Kafka's files.
+    pub fn has_records(path: &Path) -> bool {
+        path.is_dir() || path.extension().is_some_and(|it| it == "log" || it == "checkpoint")
+    }
+
+    /// Refuses a file that describes no node. Any text is a valid properties file, and would stand for a node with
+    /// default settings.
+    pub fn check_is_properties(path: &Path) -> Result<()> {
+        let mut start = Vec::new();
+        let read =
+            File::open(path).and_then(|file| file.take(READ_BYTES as u64).read_to_end(&mut start));
+        read.with_context(|| format!("cannot read {}", path.display()))?;
+        ensure!(
+            !start.starts_with(b"{\""),
+            "{0} is JSON. The output of yakt dump has no secrets, and cannot be read as a state: compare it with \
+             `yakt dump | diff {0} -`, or save states with yakt backup",
+            shell_word(path.display())
+        );
+        let given =
+            parse_properties(&start).with_context(|| format!("cannot read {}", path.display()))?;
+        ensure!(
+            given.keys().any(|key| NODE_KEYS.iter().any(|known| key.starts_with(known))),
+            "{} is not a .log or .checkpoint file, and not the properties file of a controller or a broker",
+            path.display()
+        );
+        Ok(())
     }
 
     /// Whether the node of these settings has a log here and is stopped.
@@ -117,7 +173,7 @@ impl MetadataSource {
         if Self::is_stopped(settings) {
             return Self::stopped(settings).await;
         }
-        Ok(Self(Self::remote(None, None, login, settings).await?))
+        Self::of_controllers(BootstrapControllers::find(None, None, login, settings)?).await
     }
 
     async fn stopped(settings: &Settings) -> Result<Self> {
@@ -126,14 +182,9 @@ impl MetadataSource {
         Ok(Self(MetadataSourceKind::Own { stopped: Box::new(stopped), _lock: lock }))
     }
 
-    async fn remote(
-        servers: Option<Vec<(String, u16)>>,
-        file: Option<&Path>,
-        login: Option<&Path>,
-        here: &Settings,
-    ) -> Result<MetadataSourceKind> {
-        let BootstrapControllers { mut servers, security } =
-            BootstrapControllers::find(servers, file, login, here)?;
+    /// Copies the log of the leader among these controllers, from its last snapshot on.
+    pub async fn of_controllers(controllers: BootstrapControllers) -> Result<Self> {
+        let BootstrapControllers { mut servers, security } = controllers;
         let mut known = None;
         for server in &servers {
             if let Ok(mut client) = kafka_client::KafkaClient::connect(&security, server).await {
@@ -144,7 +195,7 @@ impl MetadataSource {
         // The leader comes first, because only it serves its log.
         servers.splice(0..0, known);
         let (log, _kept) = copied(&security, &servers).await?;
-        Ok(MetadataSourceKind::Copied { log, _kept })
+        Ok(Self(MetadataSourceKind::Copied { log, _kept }))
     }
 
     /// The state at the end of the log.
@@ -159,6 +210,22 @@ impl MetadataSource {
             }
             MetadataSourceKind::Own { stopped, .. } => Ok(stopped.published().image.clone()),
         }
+    }
+
+    /// The oldest state that the batches continue. For a file it is empty, whatever offset the file begins with.
+    pub fn first_state(&self) -> Result<Image> {
+        Ok(match &self.0 {
+            MetadataSourceKind::File(_) => Image::default(),
+            MetadataSourceKind::Given(image) => Image::clone(image),
+            MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
+                log.first_state()?.unwrap_or_default()
+            }
+            MetadataSourceKind::Own { stopped, .. } => {
+                let history =
+                    stopped.published().log.history().context("the store holds no log")?;
+                history.state(-1, history.oldest_state())?.unwrap_or_default()
+            }
+        })
     }
 
     /// Whether it is a single file, whose records are all that is known.

@@ -67,7 +67,7 @@ pub use remote::maintain_nodes::{change_demotions, check_stop};
 pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};
 pub use remote::restore::{RecordHolder, RestorePlan, RestoreSelection};
 pub use remote::status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
-pub use remote::watch_changes::WatchEvent;
+pub use remote::watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};
 pub use systemd::ServiceManager;
 
 /// A running node, for the banner.

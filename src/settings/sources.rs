@@ -135,7 +135,7 @@ fn check_roles(file: Option<&Path>, given: &BTreeMap<String, String>) -> anyhow:
         (true, true, Some(file)) => bail!(
             "process.roles={roles}: YAKt is only the controller. `yakt split {}` writes one file \
              for it and one for the broker, which needs another node.id",
-            file.display()
+            crate::text_escaping::shell_word(file.display())
         ),
         (true, true, None) => bail!(
             "process.roles={roles}: YAKt is only the controller. Set process.roles=controller, and \

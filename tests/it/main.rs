@@ -2,12 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
 
+mod audit_trail;
 mod backup;
 mod bad_brokers;
 mod cli;
 mod command_permissions;
 mod controller_listeners;
 mod decisions;
+mod escaped_output;
 mod fetches;
 mod golden;
 mod health;

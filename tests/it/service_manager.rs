@@ -57,9 +57,8 @@ fn a_node_is_looked_at_with_a_login_or_without() {
     let doctor = printed(run(here, &["doctor", "node.properties"]));
     assert!(doctor.contains("runs this node, and has its ports"), "{doctor}");
 
-    let http = node.told("HTTP");
-    let wrong = "this is an HTTP port; use the port of a Kafka listener";
-    refused(here, &["status", http], &format!("{http} does not answer: {wrong}"));
+    let over_http = printed(run(here, &["status", node.told("HTTP")]));
+    assert!(over_http.contains("1 of 1 voters are up to date"), "{over_http}");
     let stranger = run(here, &["status", &kafka]);
     assert_eq!(stranger.status.code(), Some(1), "{stranger:?}");
     std::fs::write(here.join("odd.properties"), "security.protocol=TLS\n").expect("written");

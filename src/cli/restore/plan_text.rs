@@ -7,6 +7,7 @@ use crate::describe::{ChangeDescription, diff_states, many};
 use crate::ids::{self, BrokerId, Millis, base64};
 use crate::image::Image;
 use crate::node::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
+use crate::text_escaping::escape_line;
 
 /// Maximum number of objects of one kind to list.
 const SHOWN_MAX: usize = 50;
@@ -185,7 +186,7 @@ fn holders(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
 /// A title and the first of these lines below it.
 pub(super) fn listed(title: &str, things: &[String]) -> Vec<String> {
     let mut lines = vec![title.to_owned()];
-    lines.extend(things.iter().take(SHOWN_MAX).map(|thing| format!("  {thing}")));
+    lines.extend(things.iter().take(SHOWN_MAX).map(|thing| format!("  {}", escape_line(thing))));
     if things.len() > SHOWN_MAX {
         lines.push(format!("  and {} more", things.len() - SHOWN_MAX));
     }

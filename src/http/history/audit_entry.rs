@@ -7,9 +7,10 @@ use super::event_summary::PartitionEffects;
 use super::offset_or_time::MomentJson;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::ChangeDescription;
-use crate::ids::{Millis, Stamp};
+use crate::ids::{Millis, Offset, Stamp};
+use crate::records::batch::Batch;
 
-/// Maximum number of changes to describe in an entry.
+/// Maximum number of changes in a folded entry.
 const CHANGES_MAX: usize = 20;
 /// Longest time between two batches of one event.
 const EVENT_GAP_MAX_MS: Millis = 2_000;
@@ -39,15 +40,18 @@ pub(crate) struct EntryJson {
     #[schema(required = true)]
     summary: Option<String>,
     /// How many records.
-    records: u32,
+    pub(super) records: u32,
     /// What they did.
     pub(crate) changes: Vec<ChangeDescription>,
-    /// How many more things were changed.
-    more: usize,
+    /// How many changes `fold` has left out; 0 without it.
+    pub(super) more: usize,
     /// With `fold`, if the event took several batches: where and when the first one was written. `offset`, `time` and
     /// `records` are those of the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     began: Option<MomentJson>,
+    /// The base offset of its batch.
+    #[serde(skip)]
+    pub(super) batch_offset: Offset,
     /// `None`: the entry gets no summary.
     #[serde(skip)]
     effects: Option<PartitionEffects>,
@@ -76,15 +80,22 @@ impl EntryJson {
         effects.add(older.effects.unwrap_or_default());
         self.changes.extend(older.changes);
         self.summary = effects.summary(&self.changes);
-        self.more += older.more + self.changes.len().saturating_sub(CHANGES_MAX);
-        self.changes.truncate(CHANGES_MAX);
+        self.cut();
         self.began = Some(Stamp { offset: older.offset, time: older.time }.into());
         None
     }
 
+    /// Leaves out all but the first changes, and counts the others.
+    pub(super) fn cut(&mut self) {
+        if self.changes.len() > CHANGES_MAX {
+            self.more += self.changes.drain(CHANGES_MAX..).count();
+            self.changes.shrink_to_fit();
+        }
+    }
+
     pub(crate) fn new(
-        at: Stamp,
-        epoch: i32,
+        batch: &Batch,
+        offset: Offset,
         records: u32,
         origin: &RecordOrigin,
         mut changes: Vec<ChangeDescription>,
@@ -96,16 +107,15 @@ impl EntryJson {
             _ => None,
         };
         let said = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let more = changes.len().saturating_sub(CHANGES_MAX);
-        if more > 0 {
-            // A broker's end comes after the changes of its partitions, and must not be cut off.
+        if changes.len() > CHANGES_MAX {
+            // The log has the change of a broker after those of its partitions. It must not be cut off.
             changes.sort_by_key(|it| it.action.starts_with("partition."));
         }
-        changes.truncate(CHANGES_MAX);
         Self {
-            offset: at.offset,
-            time: at.time,
-            epoch,
+            offset,
+            time: batch.time(),
+            epoch: batch.epoch(),
+            batch_offset: batch.base_offset(),
             principal: said(&origin.principal),
             client_id: said(&origin.client_id),
             host: said(&origin.host),
@@ -114,7 +124,7 @@ impl EntryJson {
             summary,
             records,
             changes,
-            more,
+            more: 0,
             began: None,
             effects,
         }

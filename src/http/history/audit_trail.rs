@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Query, State};
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,22 +13,35 @@ use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
-use super::offset_or_time::OffsetOrTime;
+use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::previous_values::PreviousValues;
-use super::state_at::{PastStates, parse_offset_or_time_parameter};
+use super::state_at::PastStates;
+use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
-use crate::http::extractors::{CheckedExtractor, KnownHost};
+use crate::http::csv_format::{AUDIT, CsvRequested};
+use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
 use crate::http::openapi::{MOMENT, Parameter};
-use crate::http::response::{HttpError, JsonReply};
-use crate::ids::{Offset, Stamp};
+use crate::http::query_warnings::QueryWarnings;
+use crate::http::response::{HttpError, JsonReply, end_of, set_state_headers};
+use crate::ids::Offset;
 use crate::refusal;
+use crate::time_and_random::utc;
 
 /// Default number of entries in a response.
 const ENTRIES: usize = 100;
 /// Maximum number of entries in a response. Those of one batch stay together, even beyond it.
 const ENTRIES_MAX: usize = 1_000;
+/// A page ends with the batch that brings it to this size, counted in changes and their values.
+const PAGE_SIZE_MAX: usize = 50_000;
 /// Bytes at the end of the log that are searched without the index.
 const NEWEST_BYTES: u64 = 64 * 1024;
+
+/// The parameter for old values.
+pub(super) const BEFORE: Parameter = Parameter {
+    name: "before",
+    about: "true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.",
+    kind: "boolean",
+};
 
 /// The parameters, besides those of the filter.
 pub(crate) const PARAMETERS: &[Parameter] = &[
@@ -41,20 +56,16 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         about: "desc: newest first; asc: oldest first.",
         kind: r#"{"type": "string", "enum": ["desc", "asc"]}"#,
     },
-    Parameter {
-        name: "before",
-        about: "true: add the previous values of changed configurations and quotas.",
-        kind: "boolean",
-    },
+    BEFORE,
     Parameter {
         name: "fold",
-        about: "true: one entry for an event that took several batches, like the fencing of a broker with many \
-                partitions. Only with the newest first.",
+        about: "true: at most 20 changes in an entry, and one entry for an event that took several batches, like the \
+                fencing of a broker with many partitions. Only with the newest first.",
         kind: "boolean",
     },
     Parameter {
         name: "limit",
-        about: "Approximate maximum number of entries.",
+        about: "Approximate maximum number of entries; default: 100 in JSON, all in CSV.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 1000}"#,
     },
 ];
@@ -81,6 +92,7 @@ pub(crate) struct AuditJson {
     oldest: i64,
 }
 
+#[derive(Clone, Copy)]
 struct AuditRange {
     from: Offset,
     to: Offset,
@@ -94,22 +106,17 @@ pub(crate) async fn audit(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
+    csv: Option<Extension<CsvRequested>>,
     _: KnownHost,
+    positions: PositionParser,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<AuditQuery>>,
-) -> Result<JsonReply<AuditJson>, HttpError> {
+) -> Result<Response, HttpError> {
     let AuditQuery { from, to, order, limit, before, fold, filter } = asked;
     filter.check()?;
-    let flag = |name: &str, text: Option<String>| match text.as_deref() {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(_) => Err(HttpError::bad(format!("{name} must be true or false."))),
-    };
-    let (has_before, folds) = (flag("before", before)?, flag("fold", fold)?);
-    let now = context.clock.now();
-    let read = |name, text: Option<String>| {
-        text.map(|text| parse_offset_or_time_parameter(name, &text, now)).transpose()
-    };
-    let (from, to) = (read("from", from)?, read("to", to)?);
+    let has_before = flag("before", before)?.unwrap_or_else(|| csv.is_some());
+    // A file has no field for the changes that are left out.
+    let folds = flag("fold", fold)?.unwrap_or(false) && csv.is_none();
+    let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let is_ascending = match order.as_deref() {
         None | Some("desc") => false,
         Some("asc") => true,
@@ -118,38 +125,114 @@ pub(crate) async fn audit(
     if folds && is_ascending {
         return Err(HttpError::bad("fold works only with order=desc."));
     }
+    let is_streamed = csv.is_some() && limit.is_none();
     let limit = match limit.as_deref().map(str::parse) {
+        None if is_streamed => ENTRIES_MAX,
         None => ENTRIES,
         Some(Ok(limit)) if (1..=ENTRIES_MAX).contains(&limit) => limit,
         Some(_) => return Err(HttpError::bad(format!("limit must be from 1 to {ENTRIES_MAX}."))),
     };
     let published = context.now();
-    let log = CommittedLog::of(&published)?;
+    let log = Arc::new(CommittedLog::of(&published)?);
     log.until_written().await;
-    let look = move || {
-        let from = log.offset_of(from.unwrap_or_else(|| OffsetOrTime::Offset(log.first())))?;
-        let to = log.offset_of(to.unwrap_or_else(|| OffsetOrTime::Offset(log.end())))?;
-        let found =
-            search_log(&log, &index, AuditRange { from, to, limit, is_ascending, folds }, &filter);
-        anyhow::Ok((found?, log))
+    let warnings = positions.warnings;
+    let resolve = {
+        let (log, warnings) = (Arc::clone(&log), warnings.clone());
+        move || {
+            warn_of_deleted_history(&log, from, &warnings)?;
+            let from = from.map_or_else(|| Ok(log.first()), |from| log.offset_of(from))?;
+            Ok((from, to.map_or_else(|| Ok(log.end()), |to| log.offset_of(to))?))
+        }
     };
-    let answer = tokio::task::spawn_blocking(look).await.map_err(anyhow::Error::from).flatten();
-    let (mut answer, log) = answer.map_err(|error| {
-        tracing::error!("the log cannot be read: {error:#}");
-        refusal::internal()
-    })?;
-    if has_before {
-        let (past, now, context) = (states.clone(), Arc::clone(&published), context.clone());
-        let add = move || {
-            let (clock, settings) = (&*context.clock, &*context.settings);
-            let values = PreviousValues { states: &past, log: &log, clock, settings, now: &now };
-            values.add_to(&mut answer.entries)?;
-            Ok(answer)
-        };
-        answer = states.turns.run(add).await?;
+    let (from, to) = read_log(resolve).await?;
+    let previous = has_before.then(|| PreviousValues { context, states, recent: None, folds });
+    let range = AuditRange { from, to, limit, is_ascending, folds };
+    let mut pages = AuditPages { log, index, filter, range, previous, warnings };
+    let (first, at) = (pages.next().await?, end_of(&published.image));
+    if !is_streamed {
+        return Ok(JsonReply { body: first, at }.into_response());
     }
-    let at = Stamp { offset: published.image.end_offset(), time: published.image.last_time() };
-    Ok(JsonReply { body: answer, at })
+    let others = stream::try_unfold(pages, async |mut pages| match pages.records_left() {
+        0 => Ok(None),
+        left => {
+            let page = pages.next().await?;
+            // A log that cannot be read on must not cause an endless response.
+            if pages.records_left() < left {
+                Ok(Some((page, pages)))
+            } else {
+                Err(HttpError::from(refusal::internal()))
+            }
+        }
+    });
+    let mut response = AUDIT.stream(stream::iter([Ok(first)]).chain(others));
+    set_state_headers(response.headers_mut(), at);
+    Ok(response)
+}
+
+fn warn_of_deleted_history(
+    log: &CommittedLog,
+    from: Option<OffsetOrTime>,
+    warnings: &QueryWarnings,
+) -> anyhow::Result<()> {
+    let first = log.first();
+    let Some(from) = from.filter(|_| first > 0) else { return Ok(()) };
+    let is_earlier = match from {
+        OffsetOrTime::Offset(offset) => offset < first,
+        OffsetOrTime::Time(time) => time < log.time_at(first)?,
+    };
+    if is_earlier {
+        let time = utc(log.time_at(first)?);
+        warnings.add(format!("This node has no changes before offset {first} ({time})."));
+    }
+    Ok(())
+}
+
+async fn read_log<T: Send + 'static>(
+    read: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> Result<T, HttpError> {
+    let result = tokio::task::spawn_blocking(read).await.map_err(anyhow::Error::from).flatten();
+    result.map_err(|error| {
+        tracing::error!("the log cannot be read: {error:#}");
+        refusal::internal().into()
+    })
+}
+
+/// Reads a range of the log page by page.
+struct AuditPages {
+    log: Arc<CommittedLog>,
+    index: LogIndex,
+    filter: ChangeFilter,
+    /// What is left to read.
+    range: AuditRange,
+    previous: Option<PreviousValues>,
+    warnings: QueryWarnings,
+}
+
+impl AuditPages {
+    fn records_left(&self) -> Offset {
+        (self.range.to - self.range.from).max(0)
+    }
+
+    async fn next(&mut self) -> Result<AuditJson, HttpError> {
+        let (log, index, filter, range) =
+            (Arc::clone(&self.log), self.index.clone(), self.filter.clone(), self.range);
+        let mut page = read_log(move || search_log(&log, &index, range, &filter)).await?;
+        match page.next {
+            Some(next) if range.is_ascending => self.range.from = next,
+            next => self.range.to = next.unwrap_or(range.from),
+        }
+        if let Some(previous) = &mut self.previous {
+            let missing;
+            (page.entries, missing) =
+                previous.add_to(page.entries, &self.log, &self.filter).await?;
+            if missing > 0 {
+                self.warnings.add(format!(
+                    "Entries without old values: {missing}. This node has no state of that time, or could not build it in time."
+                ));
+            }
+        }
+        Ok(page)
+    }
 }
 
 fn search_log(
@@ -160,7 +243,7 @@ fn search_log(
 ) -> anyhow::Result<AuditJson> {
     let AuditRange { mut from, mut to, limit, is_ascending, folds } = span;
     let (mut entries, oldest) = (Vec::<EntryJson>::new(), log.first());
-    let (mut budget, newest) = (ReadBudget::default(), to);
+    let (mut budget, newest, mut size) = (ReadBudget::default(), to, 0);
     'search: while from < to && budget.is_left() {
         let batches = if is_ascending {
             if let Some(part) = index.known_part(log, from).filter(|it| !it.may_match(filter)) {
@@ -189,7 +272,7 @@ fn search_log(
         }
         budget.spend_search();
         for logged in &batches {
-            let is_full = entries.len() >= limit;
+            let is_full = entries.len() >= limit || size >= PAGE_SIZE_MAX;
             let is_open = |last: &EntryJson| folds && last.may_fold_batch_at(logged.batch.time());
             if is_full && !entries.last().is_some_and(is_open) {
                 break 'search;
@@ -206,7 +289,18 @@ fn search_log(
                 if rest.is_some() && is_full && nth == 0 {
                     break 'search;
                 }
-                entries.extend(rest);
+                let Some(mut entry) = rest else { continue };
+                if folds {
+                    entry.cut();
+                } else {
+                    // The change of a partition can have a value for each record.
+                    let has_values = |it: &ChangeDescription| it.action.starts_with("partition.");
+                    size += match entry.changes.iter().any(has_values) {
+                        true => entry.records as usize,
+                        false => entry.changes.iter().map(|it| 1 + it.values.len()).sum(),
+                    };
+                }
+                entries.push(entry);
             }
             if is_ascending {
                 from = logged.batch.next_offset()

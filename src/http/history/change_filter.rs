@@ -1,12 +1,25 @@
 //! Filters changes by their origin and by what was changed.
 
+use axum::extract::Query;
 use serde::Deserialize;
 
 use super::audit_entry::{EntryJson, api};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
-use crate::describe::{ChangeDescription, is_routine};
+use crate::describe::{ACTIONS, ChangeDescription, is_routine};
+use crate::http::extractors::flag;
 use crate::http::openapi::Parameter;
 use crate::http::response::HttpError;
+use crate::ids::ApiKey;
+
+/// The APIs with which only brokers and controllers change metadata.
+const NODE_APIS: [&str; 6] = [
+    "AllocateProducerIds",
+    "AlterPartition",
+    "AssignReplicasToDirs",
+    "BrokerHeartbeat",
+    "BrokerRegistration",
+    "ControllerRegistration",
+];
 
 /// A filter for changes. Names match as a whole, by the prefix before a `*`, or by the text between two.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -25,6 +38,7 @@ struct OriginFilter {
     client: Option<String>,
     host: Option<String>,
     api: Option<String>,
+    by: Option<String>,
 }
 
 /// What was changed.
@@ -35,6 +49,7 @@ pub(crate) struct ActionFilter {
     topic: Option<String>,
     key: Option<String>,
     q: Option<String>,
+    routine: Option<String>,
     chatter: Option<String>,
 }
 
@@ -53,6 +68,11 @@ pub(crate) const WHO: &[Parameter] = &[
                 yakt restore.",
         kind: "string",
     },
+    Parameter {
+        name: "by",
+        about: "people: only changes by users and their programs; cluster: only those by brokers and controllers.",
+        kind: r#"{"type": "string", "enum": ["people", "cluster"]}"#,
+    },
 ];
 
 /// The parameters of an [`ActionFilter`].
@@ -66,13 +86,59 @@ pub(crate) const WHAT: &[Parameter] = &[
     Parameter { name: "key", about: "Only changes of the resource with this key.", kind: "string" },
     Parameter { name: "q", about: "Only entries that contain this text.", kind: "string" },
     Parameter {
-        name: "chatter",
+        name: "routine",
         about: "true: include ISR changes and other routine changes of brokers.",
         kind: "boolean",
     },
+    Parameter { name: "chatter", about: "Another name of routine.", kind: "boolean" },
 ];
 
 impl ChangeFilter {
+    /// The filter of a query string, for a log that is not read over HTTP.
+    pub(crate) fn from_query(query: &str) -> anyhow::Result<Self> {
+        Ok(Query::try_from_uri(&format!("/?{query}").parse()?)?.0)
+    }
+
+    /// A warning if no change can have this value of a filter's parameter.
+    pub(crate) fn unknown_value(name: &str, value: &str) -> Option<String> {
+        match name {
+            "action" => {
+                let is_known = |wanted: &&str| ACTIONS.iter().any(|action| selects(wanted, action));
+                let unknown = value.split(',').map(str::trim).find(|it| !is_known(it))?;
+                let kind = unknown.split('.').next().filter(is_known);
+                let mut known = match kind {
+                    Some(kind) => ACTIONS.into_iter().filter(|it| selects(kind, it)).collect(),
+                    None => {
+                        ACTIONS.iter().filter_map(|it| it.split('.').next()).collect::<Vec<_>>()
+                    }
+                };
+                known.dedup();
+                Some(format!(
+                    "Unknown action {unknown:?} matches nothing. Known: {}.",
+                    known.join(", ")
+                ))
+            }
+            "api" => {
+                let kafka = (0..=i16::from(u8::MAX)).filter_map(|key| ApiKey::try_from(key).ok());
+                let sources = kafka
+                    .map(ChangeSource::Kafka)
+                    .chain([ChangeSource::Http, ChangeSource::Command]);
+                let pattern = Some(value.to_owned());
+                let is_known = sources.filter_map(api).any(|it| matches_pattern(&pattern, &it));
+                (!is_known && !value.bytes().all(|it| it.is_ascii_digit())).then(|| {
+                    format!("Unknown api {value:?} matches nothing. Known: Kafka's names, like DeleteTopics; HTTP; yakt.")
+                })
+            }
+            "principal" if !value.is_empty() && !value.contains([':', '*']) => Some(format!(
+                "The principal {value:?} has no type, and matches nothing. Write User:{value}."
+            )),
+            "by" if !["people", "cluster"].contains(&value) => {
+                Some(format!("Unknown value by={value:?} is ignored. Known: people, cluster."))
+            }
+            _ => None,
+        }
+    }
+
     /// An error names the invalid value.
     pub(crate) fn check(&self) -> Result<(), HttpError> {
         self.what.check()
@@ -80,12 +146,14 @@ impl ChangeFilter {
 
     /// Whether changes with this origin may match.
     pub(crate) fn matches_origin(&self, origin: &RecordOrigin) -> bool {
-        let OriginFilter { principal, client, host, api: by } = &self.who;
+        let OriginFilter { principal, client, host, api: wanted_api, by } = &self.who;
+        let api = api(origin.source);
         origin.source != ChangeSource::BackgroundTask(BackgroundTask::Idle)
             && matches_pattern(principal, &origin.principal)
             && matches_pattern(client, &origin.client_id)
             && matches_pattern(host, &origin.host)
-            && matches_pattern(by, &api(origin.source).unwrap_or_default())
+            && matches_pattern(wanted_api, api.as_deref().unwrap_or_default())
+            && !(by.as_deref() == Some("people") && is_of_nodes(api.as_deref()))
     }
 
     /// Whether this change matches, apart from the search text.
@@ -104,8 +172,13 @@ impl ChangeFilter {
         self.what.topic.is_some() || self.what.key.is_some()
     }
 
-    /// Whether the entry contains the search text.
+    /// Whether the entry has the wanted kind of author, and contains the search text.
     pub(crate) fn finds(&self, entry: &EntryJson) -> bool {
+        match self.who.by.as_deref() {
+            Some("people") if is_by_cluster(entry) => return false,
+            Some("cluster") if !is_by_cluster(entry) => return false,
+            _ => {}
+        }
         let Some(words) = self.what.search_text() else { return true };
         let who = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
         who.into_iter().flatten().any(|text| text.to_lowercase().contains(&words))
@@ -116,10 +189,8 @@ impl ChangeFilter {
 impl ActionFilter {
     /// An error names the invalid value.
     pub(crate) fn check(&self) -> Result<(), HttpError> {
-        match self.chatter.as_deref() {
-            None | Some("true" | "false") => Ok(()),
-            Some(_) => Err(HttpError::bad("chatter must be true or false.")),
-        }
+        flag("routine", self.routine.clone())?;
+        flag("chatter", self.chatter.clone()).map(drop)
     }
 
     /// Whether this change matches, including the search text.
@@ -140,14 +211,31 @@ impl ActionFilter {
     /// Whether changes with this action may match.
     pub(crate) fn takes_action(&self, action: &str) -> bool {
         match &self.action {
-            // `topic` selects all actions on topics.
-            Some(wanted) => wanted.split(',').map(str::trim).any(|wanted| {
-                let rest = action.strip_prefix(wanted);
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            }),
-            None => !is_routine(action) || self.chatter.as_deref() == Some("true"),
+            Some(wanted) => wanted.split(',').any(|wanted| selects(wanted.trim(), action)),
+            None => {
+                !is_routine(action)
+                    || self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
+            }
         }
     }
+}
+
+/// Whether this is the action, or its first word: `topic` selects all actions on topics.
+fn selects(wanted: &str, action: &str) -> bool {
+    action.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Whether only brokers and controllers use this API. `None`: the controller's own work.
+fn is_of_nodes(api: Option<&str>) -> bool {
+    api.is_none_or(|api| NODE_APIS.contains(&api))
+}
+
+/// Brokers also create internal topics, with their node id as the client id.
+fn is_by_cluster(entry: &EntryJson) -> bool {
+    let is_internal =
+        |it: &ChangeDescription| it.action == "topic.create" && it.key.starts_with("__");
+    let has_node_id = entry.client_id.as_deref().is_some_and(|id| id.parse::<u32>().is_ok());
+    is_of_nodes(entry.api.as_deref()) || (has_node_id && entry.changes.iter().all(is_internal))
 }
 
 /// Whether the change contains this text, which is in lowercase.

@@ -10,8 +10,7 @@ use utoipa::ToSchema;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
-use super::offset_or_time::OffsetOrTime;
-use super::state_at::parse_offset_or_time_parameter;
+use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost};
@@ -90,6 +89,7 @@ pub(crate) async fn timeline(
     Extension(TimelineCounter(turns)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
     _: KnownHost,
+    positions: PositionParser,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
     let TimelineQuery { from, to, slots, filter } = asked;
@@ -100,10 +100,7 @@ pub(crate) async fn timeline(
         Some(_) => return Err(HttpError::bad(format!("slots must be from 1 to {SLOTS_MAX}."))),
     };
     let clock = context.clock.now();
-    let read = |name, text: Option<String>| {
-        text.map(|text| parse_offset_or_time_parameter(name, &text, clock)).transpose()
-    };
-    let (from, to) = (read("from", from)?, read("to", to)?);
+    let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let now = context.now();
     let at = end_of(&now.image);
     let log = CommittedLog::of(&now)?;

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::change_filter::ActionFilter;
-use super::offset_or_time::MomentJson;
-use super::state_at::{PastStates, parse_offset_or_time_parameter};
+use super::offset_or_time::{MomentJson, PositionParser};
+use super::state_at::PastStates;
 use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
@@ -30,6 +30,11 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     },
     Parameter { name: "to", about: "Second state; default: now.", kind: MOMENT },
     Parameter {
+        name: "skip",
+        about: "Leave out this many changes, for the next page.",
+        kind: r#"{"type": "integer", "minimum": 0}"#,
+    },
+    Parameter {
         name: "limit",
         about: "Maximum number of changes.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
@@ -40,6 +45,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
 pub(crate) struct DiffQuery {
     from: Option<String>,
     to: Option<String>,
+    skip: Option<String>,
     limit: Option<String>,
     #[serde(flatten)]
     what: ActionFilter,
@@ -63,18 +69,22 @@ pub(crate) async fn diff(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
     _: KnownHost,
+    positions: PositionParser,
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<JsonReply<DiffJson>, HttpError> {
-    let DiffQuery { from, to, limit, what } = asked;
+    let DiffQuery { from, to, skip, limit, what } = asked;
     what.check()?;
     let limit = match limit.as_deref().map(str::parse) {
         None => CHANGES,
         Some(Ok(limit)) if (1..=CHANGES_MAX).contains(&limit) => limit,
         Some(_) => return Err(HttpError::bad(format!("limit must be from 1 to {CHANGES_MAX}."))),
     };
-    let clock = context.clock.now();
-    let from = parse_offset_or_time_parameter("from", &required("from", from)?, clock)?;
-    let to = to.map(|to| parse_offset_or_time_parameter("to", &to, clock)).transpose()?;
+    let skip: usize = skip
+        .as_deref()
+        .map_or(Ok(0), str::parse)
+        .map_err(|_| HttpError::bad("skip must be a number."))?;
+    let (from, to) =
+        (positions.parse("from", &required("from", from)?)?, positions.parse_optional("to", to)?);
     let now = context.now();
     let from = states.at(&now, from, &context.clock).await?.image;
     let to = match to {
@@ -86,6 +96,7 @@ pub(crate) async fn diff(
         let mut changes =
             describe::diff_states_of_one_log(&from, &to, &|action| what.takes_action(action));
         changes.retain(|change| what.finds(change));
+        changes.drain(..skip.min(changes.len()));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);
         Ok(DiffJson { from: end_of(&from).into(), to: end_of(&to).into(), changes, more })

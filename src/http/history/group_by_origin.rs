@@ -11,9 +11,10 @@ use super::committed_log::CommittedLog;
 use super::event_summary::PartitionEffects;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe;
-use crate::describe::{ChangeDescription, ResourceNames};
+use crate::describe::{ChangeDescription, PreviousState, ResourceNames};
 use crate::feed::record_origin::LoggedBatch;
-use crate::ids::{Offset, Stamp};
+use crate::ids::Offset;
+use crate::image::Image;
 use crate::records::Record;
 
 impl CommittedLog {
@@ -23,29 +24,31 @@ impl CommittedLog {
         logged: &LoggedBatch,
         filter: &ChangeFilter,
     ) -> Result<Vec<EntryJson>> {
-        entries(logged, &self.names, filter)
+        entries_of_batch(logged, &self.names, filter, None)
     }
 }
 
-fn entries(
+/// The same; with old values if the state before the batch is given.
+pub(super) fn entries_of_batch(
     logged: &LoggedBatch,
     names: &ResourceNames,
     filter: &ChangeFilter,
+    before: Option<&Image>,
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
     let is_wanted = |origin: &RecordOrigin| filter.matches_origin(origin);
     describe_by_origin(
         logged,
         names,
+        before,
         is_wanted,
         |OriginChanges { offset, count, origin, records, mut changes }| {
             changes.retain(|change| filter.takes(change));
             if !changes.is_empty() {
-                let stamp = Stamp { offset, time: logged.batch.time() };
                 let effects = (!filter.selects_resource()).then(|| PartitionEffects::of(records));
                 entries.push(EntryJson::new(
-                    stamp,
-                    logged.batch.epoch(),
+                    &logged.batch,
+                    offset,
                     count,
                     origin,
                     changes,
@@ -72,6 +75,7 @@ pub(super) struct OriginChanges<'a> {
 pub(super) fn describe_by_origin(
     logged: &LoggedBatch,
     names: &ResourceNames,
+    before: Option<&Image>,
     is_wanted: impl Fn(&RecordOrigin) -> bool,
     mut take: impl FnMut(OriginChanges<'_>),
 ) -> Result<()> {
@@ -80,6 +84,7 @@ pub(super) fn describe_by_origin(
         return Ok(());
     }
     let (records, control) = (batch.decode()?, batch.decode_control()?);
+    let mut previous = before.map(PreviousState::new);
     let mut rest = &*records;
     let mut offset = batch.base_offset();
     for (count, origin) in origins {
@@ -87,21 +92,34 @@ pub(super) fn describe_by_origin(
         rest = rest.get(own.len()..).unwrap_or_default();
         let first = offset;
         offset += i64::from(*count);
-        if !is_wanted(origin) {
+        if !is_wanted(origin) && previous.is_none() {
             continue;
         }
         let mut changes = describe::describe_control_records(&control);
         // The registration of a broker with many partitions takes several entries, and its epoch is as old as
         // the first of them.
         let is_changed = matches!(origin.source, ChangeSource::Http);
-        changes.extend(describe::describe_records(if is_changed { first } else { 0 }, own, names));
-        take(OriginChanges { offset: first, count: *count, records: own, origin, changes });
+        let since = if is_changed { first } else { 0 };
+        changes.extend(describe::describe_changes(since, own, names, previous.as_mut()));
+        if is_wanted(origin) {
+            take(OriginChanges { offset: first, count: *count, records: own, origin, changes });
+        }
     }
     Ok(())
 }
 
 /// The entries of a batch, in the format of `/v1/audit`. Apache's logs do not have origins.
 pub fn audit_entries(logged: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
+    matching_audit_entries(logged, names, &ChangeFilter::default(), None)
+}
+
+/// The same with a filter, and with old values if the state before the batch is given.
+pub(crate) fn matching_audit_entries(
+    logged: &LoggedBatch,
+    names: &ResourceNames,
+    filter: &ChangeFilter,
+    before: Option<&Image>,
+) -> Result<Vec<Value>> {
     let is_known = !logged.origins.is_empty();
     let count = u32::try_from(logged.batch.record_count()).unwrap_or(0);
     let without_origin = || LoggedBatch {
@@ -109,7 +127,7 @@ pub fn audit_entries(logged: &LoggedBatch, names: &ResourceNames) -> Result<Vec<
         ..logged.clone()
     };
     let logged = if is_known { Cow::Borrowed(logged) } else { Cow::Owned(without_origin()) };
-    let told = entries(&logged, names, &ChangeFilter::default())?.into_iter().map(|mut entry| {
+    let told = entries_of_batch(&logged, names, filter, before)?.into_iter().map(|mut entry| {
         entry.because = entry.because.filter(|_| is_known);
         Ok(serde_json::to_value(entry)?)
     });

@@ -139,7 +139,7 @@ impl LogPart {
                     topics.entry(change.action).or_default().insert(topic.into());
                 }
             };
-            describe_by_origin(logged, &log.names, |origin| all.matches_origin(origin), add)?;
+            describe_by_origin(logged, &log.names, None, |origin| all.matches_origin(origin), add)?;
         }
         /// What a count, a name or an origin takes beside its text.
         const ITEM_BYTES: usize = 48;

@@ -1,16 +1,29 @@
-//! Offsets and times in queries and responses. Times are milliseconds since 1970, or RFC 3339.
+//! Positions in the log, in queries and responses: offsets, and times in the forms of [`crate::input_grammar`].
 
-use serde::Serialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use std::convert::Infallible;
+use std::ops::Range;
+
+use axum::extract::{FromRequestParts, Query, State};
+use axum::http::request::Parts;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::http::HttpContext;
+use crate::http::extractors::CheckedExtractor;
+use crate::http::openapi::Parameter;
+use crate::http::query_warnings::QueryWarnings;
+use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{Millis, Offset, Stamp};
+use crate::input_grammar::{parse_time, parse_zone};
+use crate::text_normalization::trim;
+use crate::time_and_random::utc;
 
-/// Parses either form of a time. `None`: it is neither.
-pub(crate) fn parse_time(text: &str) -> Option<Millis> {
-    text.parse().ok().or_else(|| rfc3339(text))
-}
+/// No log is this long. Larger numbers are times in milliseconds.
+const OFFSET_MAX: Offset = 100_000_000_000;
+/// The Unix times from 2001 to 2286, which can be offsets as well.
+pub(crate) const UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// An offset that is this close to the present as a Unix time causes a warning.
+const AMBIGUOUS_WITHIN_MS: Millis = 30 * 86_400_000;
 
 /// A position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,99 +49,146 @@ impl From<Stamp> for MomentJson {
     }
 }
 
-/// Digits alone are an offset. A time is in RFC 3339 or relative to now, like `-15m`. Milliseconds are
-/// refused, because they look like offsets.
+/// Parses an offset or a time, for a log that may have any length.
 pub fn parse_offset_or_time(text: &str, now: Millis) -> Option<OffsetOrTime> {
-    /// No log is this long. Larger numbers are times in milliseconds.
-    const OFFSET_MAX: Offset = 100_000_000_000;
-    if let Ok(offset) = text.parse::<u64>() {
-        let offset = Offset::try_from(offset).ok().filter(|offset| *offset < OFFSET_MAX);
-        return offset.map(OffsetOrTime::Offset);
-    }
-    let Some(ago) = text.strip_prefix('-') else {
-        return rfc3339(text).map(OffsetOrTime::Time);
-    };
-    let (count, unit) = ago.split_at_checked(ago.len().checked_sub(1)?)?;
-    let unit_ms = match unit {
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-    let count = i64::from(count.parse::<u32>().ok()?);
-    Some(OffsetOrTime::Time(now.saturating_sub(count.saturating_mul(unit_ms)).max(0)))
+    OffsetOrTime::parse(text, now, OFFSET_MAX).ok().map(|(position, _)| position)
 }
 
-/// `2026-11-24T08:10:00[.123](Z|+01:00)`; fractions beyond milliseconds are dropped.
-fn rfc3339(text: &str) -> Option<Millis> {
-    const DATE_BYTES: usize = 10;
-    // An unescaped plus sign in a query becomes a space. Another space may separate date and time.
-    let (date, rest) = text.split_at_checked(DATE_BYTES + 1)?;
-    let time =
-        OffsetDateTime::parse(&format!("{date}{}", rest.replace(' ', "+")), &Rfc3339).ok()?;
-    Some(time.unix_timestamp_nanos().div_euclid(1_000_000) as Millis)
+impl OffsetOrTime {
+    /// Parses an offset or a time, which is in UTC unless it has a zone. A number is an offset, unless it is a Unix time
+    /// far beyond `log_end`. A number that could be either comes with a warning that says how it was read.
+    pub(crate) fn parse(
+        text: &str,
+        now: Millis,
+        log_end: Offset,
+    ) -> Result<(Self, Option<String>), String> {
+        let number = trim(text).parse::<Offset>().ok().filter(|it| (0..OFFSET_MAX).contains(it));
+        let Some(number) = number else {
+            return Ok((Self::Time(parse_time(text, now, 0)?.time), None));
+        };
+        let time = number * 1_000;
+        if UNIX_SECONDS.contains(&number) && log_end < number / 2 {
+            let warning = format!(
+                "{number} is read as the Unix time {}, because the log has no such offset",
+                utc(time)
+            );
+            return Ok((Self::Time(time), Some(warning)));
+        }
+        let warning = ((now - time).abs() < AMBIGUOUS_WITHIN_MS && UNIX_SECONDS.contains(&number))
+            .then(|| format!("{number} is read as an offset; for a Unix time, write @{number}"));
+        Ok((Self::Offset(number), warning))
+    }
+}
+
+/// Parses the parameters of one request that are offsets or times.
+pub(crate) struct PositionParser {
+    now: Millis,
+    log_end: Offset,
+    pub(super) warnings: QueryWarnings,
+}
+
+impl FromRequestParts<HttpContext> for PositionParser {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &HttpContext,
+    ) -> Result<Self, Infallible> {
+        let warnings = parts.extensions.get::<QueryWarnings>().cloned().unwrap_or_default();
+        Ok(Self { now: context.clock.now(), log_end: context.now().image.end_offset(), warnings })
+    }
+}
+
+impl PositionParser {
+    pub(crate) fn parse(&self, name: &str, text: &str) -> Result<OffsetOrTime, HttpError> {
+        let parsed = OffsetOrTime::parse(text, self.now, self.log_end);
+        let (position, warning) =
+            parsed.map_err(|reason| HttpError::bad(format!("{name}={text}: {reason}.")))?;
+        if let Some(warning) = warning {
+            self.warnings.add(format!("{warning}."));
+        }
+        Ok(position)
+    }
+
+    pub(crate) fn parse_optional(
+        &self,
+        name: &str,
+        text: Option<String>,
+    ) -> Result<Option<OffsetOrTime>, HttpError> {
+        text.map(|text| self.parse(name, &text)).transpose()
+    }
+}
+
+/// The parameters of `/v1/time`.
+pub(crate) const PARAMETERS: &[Parameter] = &[
+    Parameter {
+        name: "text",
+        about: "A time, such as -10m, yesterday or 2026-12-26 06:14; default: now.",
+        kind: "string",
+    },
+    Parameter {
+        name: "zone",
+        about: "The zone of a text without one, such as +01:00; default: UTC.",
+        kind: "string",
+    },
+];
+
+#[derive(Deserialize)]
+pub(crate) struct TimeQuery {
+    text: Option<String>,
+    zone: Option<String>,
+}
+
+/// A parsed time.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct TimeJson {
+    /// Milliseconds since 1970.
+    time: i64,
+    /// Whether the text is a distance from now, like -10m.
+    is_relative: bool,
+}
+
+/// `GET /v1/time`, with which the console reads what users type.
+pub(crate) async fn time(
+    State(context): State<HttpContext>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<TimeQuery>>,
+) -> Result<JsonReply<TimeJson>, HttpError> {
+    let text = query.text.unwrap_or_else(|| "now".to_owned());
+    let zone = parse_zone(query.zone.as_deref().unwrap_or_default());
+    let zone =
+        zone.ok_or_else(|| HttpError::bad("zone must be UTC or an offset such as +01:00."))?;
+    let parsed = parse_time(&text, context.clock.now(), zone);
+    let parsed = parsed
+        .map_err(|reason| HttpError::bad(format!("{text} is not a valid time: {reason}.")))?;
+    Ok(JsonReply::at_end(
+        &context.now().image,
+        TimeJson { time: parsed.time, is_relative: parsed.is_relative },
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::OffsetOrTime::{Offset, Time};
     use super::*;
 
     #[test]
-    fn a_moment_is_an_offset_a_time_or_a_while_ago() {
+    fn a_number_is_an_offset_unless_the_log_is_much_shorter() {
         let now = 1_700_000_000_000;
-        for (text, expect) in [
-            ("0", Some(OffsetOrTime::Offset(0))),
-            ("4711", Some(OffsetOrTime::Offset(4_711))),
-            ("1700000000000", None),
-            ("-90s", Some(OffsetOrTime::Time(now - 90_000))),
-            ("-15m", Some(OffsetOrTime::Time(now - 900_000))),
-            ("-2h", Some(OffsetOrTime::Time(now - 7_200_000))),
-            ("-3d", Some(OffsetOrTime::Time(now - 259_200_000))),
-            ("-4000000000d", Some(OffsetOrTime::Time(0))),
-            ("1970-01-01T00:00:01Z", Some(OffsetOrTime::Time(1_000))),
-            ("-", None),
-            ("-5", None),
-            ("-m", None),
-            ("-1w", None),
-            ("-1µ", None),
-            ("yesterday", None),
-            ("", None),
+        for (text, log_end, expected, warning) in [
+            ("0", 9, Offset(0), ""),
+            ("4711", 9, Offset(4_711), ""),
+            ("99999999999", 9, Offset(99_999_999_999), ""),
+            ("1700000000000", 9, Time(now), ""),
+            ("@1700000000", 1_800_000_000, Time(now), ""),
+            ("1700000000", 9, Time(now), "read as the Unix time 2023-11-14T22:13:20Z"),
+            ("1700000000", 1_699_999_990, Offset(1_700_000_000), "write @1700000000"),
+            ("1200000000", 1_300_000_000, Offset(1_200_000_000), ""),
+            ("-15m", 9, Time(now - 900_000), ""),
         ] {
-            assert_eq!(parse_offset_or_time(text, now), expect, "{text}");
+            let (position, warned) = OffsetOrTime::parse(text, now, log_end).expect(text);
+            assert_eq!((position, warned.is_none()), (expected, warning.is_empty()), "{text}");
+            assert!(warned.unwrap_or_default().contains(warning), "{text}");
         }
-    }
-
-    #[test]
-    fn both_forms_are_read() {
-        let cases = [
-            ("0", Some(0)),
-            ("1700000000123", Some(1_700_000_000_123)),
-            ("1970-01-01T00:00:00Z", Some(0)),
-            ("2000-02-29T12:00:00Z", Some(951_825_600_000)),
-            ("2023-11-14T22:13:20.1239Z", Some(1_700_000_000_123)),
-            ("2023-11-14T23:13:20.1+01:00", Some(1_700_000_000_100)),
-            ("2023-11-14T23:13:20 01:00", Some(1_700_000_000_000)),
-            ("2023-11-14t17:13:20-05:00", Some(1_700_000_000_000)),
-            ("2024-02-29T00:00:00Z", Some(1_709_164_800_000)),
-            ("2023-12-31T00:00:00Z", Some(1_703_980_800_000)),
-            ("2026-02-31T00:00:00Z", None),
-            ("2023-02-29T00:00:00Z", None),
-            ("1900-02-29T00:00:00Z", None),
-            ("2023-04-31T00:00:00Z", None),
-            ("2023-11-00T00:00:00Z", None),
-            ("2023-11-14T22:13:20+24:00", None),
-            ("2023-11-14", None),
-            ("2023-11-14T22:13:20", None),
-            ("2023-13-14T22:13:20Z", None),
-            ("2023-11-14T25:13:20Z", None),
-            ("2023-11-14T22:13:20.Z", None),
-            ("23-11-14T22:13:20Z", None),
-            ("yesterday", None),
-            ("", None),
-        ];
-        for (text, expect) in cases {
-            assert_eq!(parse_time(text), expect, "{text}");
-        }
+        assert_eq!(parse_offset_or_time("-5", now), None);
     }
 }

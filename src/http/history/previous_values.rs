@@ -1,89 +1,131 @@
-//! What stood there before a configuration or a quota was changed. The log has new values only, so the states before
-//! the changes are built.
+//! Adds old values to audit entries. The log has new values only, so the states before the changes are built.
+
+use std::sync::Arc;
 
 use anyhow::Result;
 
 use super::audit_entry::EntryJson;
+use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::group_by_origin::entries_of_batch;
 use super::state_at::{PastStates, replay};
 use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
-use crate::describe::resource_name_format::{parse_config_key, quota_key};
-use crate::feed::PublishedState;
-use crate::ids::{ConfigKind, ConfigResource};
+use crate::describe::resource_name_format::parse_config_key;
+use crate::http::HttpContext;
+use crate::http::response::HttpError;
+use crate::ids::{ConfigKind, ConfigResource, Offset};
 use crate::image::Image;
 use crate::rules::config_keys::{self, BROKER, TOPIC, is_secret};
 use crate::rules::{Caller, ReadContext};
-use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource};
+use crate::time_and_random::RandomSource;
 
-/// After this time the remaining entries stay without previous values.
-const LOOKUP_TIMEOUT_MS: i64 = 2_000;
+/// After this time the remaining entries stay without old values.
+const LOOKUP_TIMEOUT_MS: i64 = 10_000;
+/// The same for folded entries, which the console waits for.
+const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
+/// For a state that is more records ahead, a snapshot may be nearer.
+const REPLAYED_RECORDS_MAX: Offset = 100_000;
 
-/// What the states before the changes are read with.
-pub(super) struct PreviousValues<'a> {
-    pub(super) states: &'a PastStates,
-    pub(super) log: &'a CommittedLog,
-    pub(super) clock: &'a dyn Clock,
-    pub(super) settings: &'a Settings,
-    pub(super) now: &'a PublishedState,
+/// Finds old values for the entries of one request or stream.
+#[derive(Clone)]
+pub(super) struct PreviousValues {
+    pub(super) context: HttpContext,
+    pub(super) states: PastStates,
+    /// An earlier state, from which the next one can be built.
+    pub(super) recent: Option<Image>,
+    /// Whether the entries are cut for the console.
+    pub(super) folds: bool,
 }
 
-impl PreviousValues<'_> {
-    /// Adds them to all entries that this node still has a state for. Blocks.
-    pub(super) fn add_to(&self, entries: &mut [EntryJson]) -> Result<()> {
-        let oldest = self.log.oldest_state();
-        let has_values = |it: &ChangeDescription| {
-            it.action.starts_with("config.") || it.action.starts_with("quota.")
-        };
-        let is_wanted =
-            |it: &&mut EntryJson| it.offset >= oldest && it.changes.iter().any(has_values);
-        let mut wanted: Vec<&mut EntryJson> = entries.iter_mut().filter(is_wanted).collect();
-        wanted.sort_by_key(|entry| entry.offset);
-        let Some(first) = wanted.first() else { return Ok(()) };
-        let begun = self.clock.ticks();
-        let Some(past) = self.states.make(self.log, first.offset, self.clock)? else {
-            return Ok(());
-        };
-        let mut image = past.image;
-        for entry in wanted {
-            let is_there;
-            (image, is_there) = replay(self.log, image, entry.offset, self.clock)?;
-            if !is_there || self.clock.ticks().ms_since(begun) > LOOKUP_TIMEOUT_MS {
-                break;
-            }
-            for change in &mut entry.changes {
-                self.add(image.visible(), change);
-            }
+impl PreviousValues {
+    /// Adds old values to the entries of this filter. Also returns the number of entries for which this node has no
+    /// state, or could not build it in time.
+    pub(super) async fn add_to(
+        &mut self,
+        mut entries: Vec<EntryJson>,
+        log: &Arc<CommittedLog>,
+        filter: &ChangeFilter,
+    ) -> Result<(Vec<EntryJson>, usize), HttpError> {
+        if !entries.iter().any(|entry| self.is_wanted(entry)) {
+            return Ok((entries, 0));
         }
-        Ok(())
+        let (mut own, log, filter) = (self.clone(), Arc::clone(log), filter.clone());
+        let add = move || {
+            let missing = own.describe_again(&mut entries, &log, &filter)?;
+            Ok((entries, missing, own.recent))
+        };
+        let (entries, missing, recent) = self.states.turns.run(add).await?;
+        self.recent = recent;
+        self.states.expire_later(&self.context.clock);
+        Ok((entries, missing))
     }
 
-    fn add(&self, before: &Image, change: &mut ChangeDescription) {
-        let names: Vec<String> = change.values.keys().cloned().collect();
-        if change.action.starts_with("quota.") {
-            let mut quotas = before.quotas();
-            let Some((_, quotas)) = quotas.find(|(of, _)| quota_key(of) == change.key) else {
-                return;
-            };
-            let were = names.into_iter().filter_map(|name| {
-                let value = quotas.get(&name)?.to_string();
-                Some((name, Some(value)))
-            });
-            change.before.extend(were);
-            return;
+    fn is_wanted(&self, entry: &EntryJson) -> bool {
+        let has_old_value = |it: &ChangeDescription| match it.action {
+            "config.set" | "config.unset" | "quota.set" | "quota.unset" | "partition.move" => true,
+            "topic.delete" | "feature.set" | "partition.leader" | "partition.isr" => !self.folds,
+            _ => false,
+        };
+        entry.changes.iter().any(has_old_value)
+    }
+
+    /// Blocks.
+    fn describe_again(
+        &mut self,
+        entries: &mut [EntryJson],
+        log: &CommittedLog,
+        filter: &ChangeFilter,
+    ) -> Result<usize> {
+        let mut wanted: Vec<_> = entries.iter_mut().filter(|entry| self.is_wanted(entry)).collect();
+        wanted.sort_by_key(|entry| entry.offset);
+        let clock = Arc::clone(&self.context.clock);
+        let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
+        let (mut missing, begun) = (wanted.len(), clock.ticks());
+        for of_batch in wanted.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
+            let offset = of_batch[0].batch_offset;
+            if clock.ticks().ms_since(begun) > timeout_ms {
+                break;
+            }
+            let Some(before) = self.state_at(log, offset)? else { continue };
+            let Some(logged) = log.read_some(offset, offset + 1, 1)?.pop() else { continue };
+            for again in entries_of_batch(&logged, &log.names, filter, Some(&before))? {
+                let Some(entry) = of_batch.iter_mut().find(|it| it.offset == again.offset) else {
+                    continue;
+                };
+                entry.changes = again.changes;
+                entry
+                    .changes
+                    .iter_mut()
+                    .for_each(|change| self.add_defaults(before.visible(), change));
+                if self.folds {
+                    entry.more = 0;
+                    entry.cut();
+                }
+                missing -= 1;
+            }
         }
+        Ok(missing)
+    }
+
+    fn state_at(&mut self, log: &CommittedLog, offset: Offset) -> Result<Option<Image>> {
+        let near = log.first().max(offset - REPLAYED_RECORDS_MAX)..=offset;
+        let clock = &*self.context.clock;
+        self.recent = match self.recent.take().filter(|it| near.contains(&it.end_offset())) {
+            Some(recent) => Some(replay(log, recent, offset, clock)?.0),
+            None if offset < log.oldest_state() => None,
+            None => self.states.make(log, offset, clock)?.map(|past| past.image),
+        };
+        Ok(self.recent.clone().filter(|it| it.end_offset() == offset))
+    }
+
+    fn add_defaults(&self, before: &Image, change: &mut ChangeDescription) {
         let is_config = change.action.starts_with("config.");
         let Some(resource) = parse_config_key(&change.key).filter(|_| is_config) else { return };
-        for name in names {
-            let value = before.config_value(&resource, &name);
-            if value.is_none() || change.action == "config.unset" {
-                let default = self.default(before, &resource, &name);
+        for name in change.values.keys() {
+            if !change.before.contains_key(name) || change.action == "config.unset" {
+                let default = self.default(before, &resource, name);
                 change.defaults.extend(default.map(|default| (name.clone(), default)));
-            }
-            if let Some(value) = value {
-                let value = (!is_secret(resource.kind, &name)).then(|| value.to_owned());
-                change.before.insert(name, value);
             }
         }
     }
@@ -94,9 +136,9 @@ impl PreviousValues<'_> {
             return None;
         }
         let caller = Caller::internal();
-        let quorum = &self.now.quorum;
+        let quorum = &self.context.now().quorum;
         let random = RandomSource::from_entropy;
-        let settings = self.settings;
+        let settings = &*self.context.settings;
         let view = ReadContext { image, quorum, caller: &caller, settings, version: 0, random };
         let default = |table| config_keys::find(table, name)?.default.map(str::to_owned);
         match resource.kind {

@@ -15,8 +15,7 @@ use axum::http::request::Parts;
 use serde::Deserialize;
 
 use super::committed_log::CommittedLog;
-use super::offset_or_time;
-use super::offset_or_time::OffsetOrTime;
+use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
@@ -91,24 +90,12 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let now = context.now();
         let Some(at) = at else { return Ok(Self { now, past: None }) };
         check_name(&parts.headers, &parts.extensions)?;
-        let moment = parse_offset_or_time_parameter("at", &at, context.clock.now())?;
+        let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
+        let moment = positions.parse("at", &at)?;
         let states = parts.extensions.get::<PastStates>().cloned().unwrap_or_default();
         let past = states.at(&now, moment, &context.clock).await?;
         Ok(Self { now, past: Some(past) })
     }
-}
-
-/// Parses a query parameter with an offset or a time.
-pub(crate) fn parse_offset_or_time_parameter(
-    name: &str,
-    text: &str,
-    now: Millis,
-) -> Result<OffsetOrTime, HttpError> {
-    offset_or_time::parse_offset_or_time(text, now).ok_or_else(|| {
-        HttpError::bad(format!(
-            "{name} must be an offset, a time like 2026-11-24T08:10:00Z, or how long ago, like -15m, -2h or -3d."
-        ))
-    })
 }
 
 /// Builds past states, and keeps the last ones. Clones share them.
@@ -131,6 +118,15 @@ impl PastStates {
         log.until_written().await;
         let (states, ticking) = (self.clone(), Arc::clone(clock));
         let made = self.turns.run(move || states.find(&log, moment, &*ticking)).await??;
+        self.expire_later(clock);
+        Ok(made)
+    }
+
+    /// Drops the kept states when they have not been used for a while.
+    pub(super) fn expire_later(&self, clock: &Arc<dyn Clock>) {
+        if lock(&self.kept).is_empty() {
+            return;
+        }
         let (states, clock) = (self.clone(), Arc::clone(clock));
         tokio::spawn(async move {
             tokio::time::sleep(KEPT_FOR).await;
@@ -138,7 +134,6 @@ impl PastStates {
             let is_wanted = |used: Ticks| now.ms_since(used) < KEPT_FOR.as_millis() as i64;
             lock(&states.kept).retain(|(used, _)| is_wanted(*used));
         });
-        Ok(made)
     }
 
     /// Blocks.

@@ -22,10 +22,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch as news;
 use tokio::time::{Instant, timeout_at};
 
+use super::audit_trail::BEFORE;
 use super::change_filter::ChangeFilter;
+use super::previous_values::PreviousValues;
+use super::state_at::PastStates;
 use crate::http::HttpContext;
 use crate::http::connections::{ShortConnection, ShutdownSignal};
-use crate::http::extractors::{CheckedExtractor, KnownHost};
+use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
 use crate::http::openapi::Parameter;
 use crate::http::response::HttpError;
 use crate::ids::Offset;
@@ -43,15 +46,21 @@ const MARK_EVERY: Duration = Duration::from_secs(15);
 const LAG_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The parameters, besides those of the filter.
-pub(crate) const PARAMETERS: &[Parameter] = &[Parameter {
-    name: "after",
-    about: "An end offset: only changes after it; default: only new changes.",
-    kind: "integer",
-}];
+pub(crate) const PARAMETERS: &[Parameter] = &[
+    Parameter {
+        name: "after",
+        about: "An end offset: only changes after it; default: only new changes.",
+        kind: "integer",
+    },
+    BEFORE,
+    Parameter { name: "fold", about: "true: at most 20 changes in an entry.", kind: "boolean" },
+];
 
 #[derive(Deserialize)]
 pub(crate) struct WatchQuery {
     after: Option<String>,
+    before: Option<String>,
+    fold: Option<String>,
     #[serde(flatten)]
     filter: ChangeFilter,
 }
@@ -60,6 +69,7 @@ pub(crate) struct WatchQuery {
 pub(crate) async fn watch(
     State(context): State<HttpContext>,
     Extension(looks): Extension<SharedLogReader>,
+    Extension(states): Extension<PastStates>,
     brief: Option<Extension<ShortConnection>>,
     stopping: Option<Extension<ShutdownSignal>>,
     _: KnownHost,
@@ -67,6 +77,8 @@ pub(crate) async fn watch(
     CheckedExtractor(Query(asked)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
     asked.filter.check()?;
+    let (has_before, folds) =
+        (flag("before", asked.before)?, flag("fold", asked.fold)?.unwrap_or(false));
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
     let after = last.or(asked.after);
     let after = after.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
@@ -92,6 +104,13 @@ pub(crate) async fn watch(
         news,
         looks,
         filter: asked.filter,
+        folds,
+        previous: (has_before == Some(true)).then(|| PreviousValues {
+            context,
+            states,
+            recent: Some(now.image.clone()),
+            folds,
+        }),
         quorum,
         seen: end,
         at,
@@ -137,6 +156,9 @@ struct Watcher {
     looks: SharedLogReader,
     news: news::Receiver<Arc<WatchUpdate>>,
     filter: ChangeFilter,
+    folds: bool,
+    /// `None`: the client wants no old values.
+    previous: Option<PreviousValues>,
     /// The last state of the quorum that was sent.
     quorum: QuorumUpdate,
     /// Updates that end before this offset are older than the client's position.
@@ -164,7 +186,16 @@ impl Watcher {
                     break event("reset", self.at, &Reset { oldest: log.first() });
                 }
                 if self.at < look.end {
-                    let (text, end) = self.looks.render_next(self.at, log, &self.filter).await?;
+                    let (text, end) = match &mut self.previous {
+                        Some(previous) => {
+                            self.looks
+                                .render_with_old_values(self.at, log, &self.filter, previous)
+                                .await?
+                        }
+                        None => {
+                            self.looks.render_next(self.at, log, &self.filter, self.folds).await?
+                        }
+                    };
                     // This part may have been read for a client with a newer state.
                     (self.at, self.seen) = (end, end);
                     if !text.is_empty() {
@@ -177,6 +208,10 @@ impl Watcher {
                     break id_event(self.at);
                 }
             }
+            if let Some(previous) = &mut self.previous {
+                previous.recent = Some(look.image.clone());
+            }
+            drop(look);
             // A leader writes regularly, but the client does not see what the filter removes.
             match timeout_at(self.mark_at, self.news.changed()).await {
                 Ok(changed) => changed.ok()?,
@@ -218,7 +253,18 @@ mod tests {
         let quorum = QuorumUpdate::from(&PublishedState::default());
         let (looks, filter, mark_at) =
             (SharedLogReader::default(), ChangeFilter::default(), Instant::now() + mark_every);
-        Watcher { looks, news, filter, quorum, seen: 0, at: 0, mark_every, mark_at }
+        Watcher {
+            looks,
+            news,
+            filter,
+            folds: false,
+            previous: None,
+            quorum,
+            seen: 0,
+            at: 0,
+            mark_every,
+            mark_at,
+        }
     }
 
     /// A leader writes regularly, and a filter may remove all of it. Proxies must not take that for a dead
@@ -252,7 +298,7 @@ mod tests {
         let log = newer.log.as_ref().expect("it has a log");
         let ahead = watcher
             .looks
-            .render_next(0, log, &ChangeFilter::default())
+            .render_next(0, log, &ChangeFilter::default(), false)
             .await
             .expect("it can be read");
         assert_eq!(ahead.1, 10);

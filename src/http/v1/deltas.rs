@@ -24,7 +24,7 @@ use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::connections::ShortConnection;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::history::offset_or_time;
+use crate::http::history::offset_or_time::UNIX_SECONDS;
 use crate::http::history::state_at::RequestedState;
 use crate::http::openapi::Parameter;
 use crate::http::response;
@@ -32,6 +32,7 @@ use crate::http::response::{HttpError, end_of};
 use crate::ids::{Millis, Offset, Stamp};
 use crate::image::changes_since::in_order;
 use crate::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
+use crate::input_grammar::{parse_duration_ms, parse_time};
 
 use delta_json::{DeltaJson, delta};
 
@@ -138,8 +139,8 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "since",
-        about: "A time in place of an offset: milliseconds since 1970, or RFC 3339.",
-        kind: r#"{"anyOf": [{"type": "integer"}, {"type": "string", "format": "date-time"}]}"#,
+        about: "A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.",
+        kind: r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#,
     },
     Parameter {
         name: "wait",
@@ -192,11 +193,11 @@ pub(crate) async fn since(
         (Some(_), Some(_)) => return Err(HttpError::bad("Give after or since, not both.")),
         (Some(after), None) => by_offset(&context, number("after", after)?).await?,
         (None, Some(since)) => {
-            let time = offset_or_time::parse_time(since).ok_or_else(|| {
-                HttpError::bad(
-                    "since must be milliseconds since 1970 or a time like 2026-11-24T08:10:00Z.",
-                )
-            })?;
+            let millis = since.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
+            let time = millis
+                .map_or_else(|| parse_time(since, context.clock.now(), 0).map(|it| it.time), Ok);
+            let time =
+                time.map_err(|reason| HttpError::bad(format!("since={since}: {reason}.")))?;
             by_time(&context, "since", time)?
         }
         (None, None) => DeltaCursor::Offset(0),
@@ -206,7 +207,11 @@ pub(crate) async fn since(
     if !(1..=CHANGES_MAX).contains(&limit) {
         return Err(HttpError::bad(format!("limit must be from 1 to {CHANGES_MAX}.")));
     }
-    let wait: u64 = asked.wait.as_deref().map_or(Ok(0), |text| number("wait", text))?;
+    let seconds = |text: &str| match parse_duration_ms(text) {
+        Ok(ms) => Ok(ms.unsigned_abs().div_ceil(1_000)),
+        Err(_) => number("wait", text),
+    };
+    let wait: u64 = asked.wait.as_deref().map_or(Ok(0), seconds)?;
     if wait > WAIT_SECONDS_MAX {
         return Err(HttpError::bad(format!("wait must be from 0 to {WAIT_SECONDS_MAX} seconds.")));
     }

@@ -1,9 +1,11 @@
 //! Follows the changes of a cluster over the HTTP listener of any node. Only HTTP tells who made a change.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
+use hyper::Response;
 use hyper::body::Incoming;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -22,8 +24,31 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 pub enum WatchEvent {
     /// A change, in the format of `/v1/audit`.
     Change(Value),
-    /// A message for the operator about a lost connection or missing changes.
+    /// A message for the operator about the query, a lost connection or missing changes.
     Warning(String),
+}
+
+/// Selects changes. Times are in the forms of `/v1/audit`.
+#[derive(Debug, Default)]
+pub struct ChangeQuery {
+    /// The start; `None`: the present, or the start of the history if there is an end.
+    pub since: Option<String>,
+    /// The end.
+    pub until: ChangesEnd,
+    /// Further parameters of `/v1/audit` and `/v1/watch`, as a query string.
+    pub parameters: String,
+}
+
+/// Where the selected changes end.
+#[derive(Debug, Default, PartialEq)]
+pub enum ChangesEnd {
+    /// New changes are passed on when they are committed.
+    #[default]
+    Never,
+    /// At the time of the first request.
+    Now,
+    /// At this offset or time, or at the time of the first request if that is earlier.
+    At(String),
 }
 
 impl HttpClient {
@@ -34,11 +59,33 @@ impl HttpClient {
         since: Option<&str>,
         tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
-        let mut after = match since {
-            Some(since) => Some(self.read_past_changes(since, tell).await?),
-            None => None,
-        };
-        let mut answer = self.watch(after).await?;
+        self.read_changes(
+            &ChangeQuery { since: since.map(str::to_owned), ..ChangeQuery::default() },
+            tell,
+        )
+        .await
+    }
+
+    /// The same for the selected changes.
+    pub async fn read_changes(
+        &self,
+        query: &ChangeQuery,
+        tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
+    ) -> Result<()> {
+        let (ends, mut after) = (query.until != ChangesEnd::Never, None);
+        if ends || query.since.is_some() {
+            after = Some(self.read_past_changes(query, tell).await?);
+        }
+        if ends {
+            return Ok(());
+        }
+        let answer = self.watch(query, after).await?;
+        if after.is_none() {
+            http_client::warnings(&answer)
+                .into_iter()
+                .try_for_each(|it| tell(WatchEvent::Warning(it)))?;
+        }
+        let mut answer = answer.into_body();
         loop {
             let ended = listen(answer, &mut after, tell).await?;
             tell(WatchEvent::Warning(format!(
@@ -46,40 +93,58 @@ impl HttpClient {
             )))?;
             answer = loop {
                 sleep(RECONNECT_DELAY).await;
-                if let Ok(answer) = self.watch(after).await {
-                    break answer;
+                if let Ok(answer) = self.watch(query, after).await {
+                    break answer.into_body();
                 }
             };
         }
     }
 
-    /// Reads the changes since then, and returns the offset behind them.
+    /// Reads the changes up to the present, and returns the offset behind them.
     async fn read_past_changes(
         &self,
-        since: &str,
+        query: &ChangeQuery,
         tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<Offset> {
-        let mut from = since.to_owned();
+        let to = if let ChangesEnd::At(to) = &query.until { Some(to.clone()) } else { None };
+        let (mut from, mut present, mut warned) = (query.since.clone(), None, BTreeSet::new());
         loop {
-            let query: String = form_urlencoded::byte_serialize(from.as_bytes()).collect();
-            let path = format!("/v1/audit?order=asc&limit=1000&from={query}");
-            let answer = self.get(&path).await?;
+            let to = to.clone().or_else(|| present.map(|it: Offset| it.to_string()));
+            let range = [("from", from), ("to", to)]
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?)));
+            let range =
+                form_urlencoded::Serializer::new(String::new()).extend_pairs(range).finish();
+            let answer = self
+                .get(&format!("/v1/audit?order=asc&limit=1000&{range}&{}", query.parameters))
+                .await?;
             let end =
                 answer.headers().get("yakt-offset").and_then(|it| it.to_str().ok()?.parse().ok());
-            let page: Value = http_client::json(answer).await?;
-            for entry in page["entries"].as_array().into_iter().flatten() {
-                tell(WatchEvent::Change(entry.clone()))?;
+            let present =
+                *present.get_or_insert(end.context("the response has no yakt-offset header")?);
+            for warning in http_client::warnings(&answer) {
+                if warned.insert(warning.clone()) {
+                    tell(WatchEvent::Warning(warning))?;
+                }
             }
-            match page["next"].as_i64() {
-                Some(next) => from = next.to_string(),
-                None => return end.context("the response has no yakt-offset header"),
+            let mut page: Value = http_client::json(answer).await?;
+            for entry in page["entries"].as_array_mut().into_iter().flatten() {
+                tell(WatchEvent::Change(entry.take()))?;
+            }
+            match page["next"].as_i64().filter(|next| *next < present) {
+                Some(next) => from = Some(next.to_string()),
+                None => return Ok(present),
             }
         }
     }
 
-    async fn watch(&self, after: Option<Offset>) -> Result<Incoming> {
-        let path = after.map_or_else(String::new, |after| format!("?after={after}"));
-        Ok(self.get(&format!("/v1/watch{path}")).await?.into_body())
+    async fn watch(
+        &self,
+        query: &ChangeQuery,
+        after: Option<Offset>,
+    ) -> Result<Response<Incoming>> {
+        let after = after.map_or_else(String::new, |after| format!("after={after}&"));
+        self.get(&format!("/v1/watch?{after}{}", query.parameters)).await
     }
 }
 

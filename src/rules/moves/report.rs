@@ -174,19 +174,7 @@ pub fn size_text(bytes: u64) -> String {
 
 /// Reads a throttle such as `80MB`, `1.5GB/s` or `500000`, as bytes per second.
 pub fn parse_throttle(text: &str) -> Result<u64, String> {
-    let size = text.trim().trim_end_matches("/s");
-    let (number, unit) = size.split_at(size.find(char::is_alphabetic).unwrap_or(size.len()));
-    let power = UNITS.iter().position(|it| it.eq_ignore_ascii_case(unit) || unit.is_empty());
-    let bytes = number
-        .trim()
-        .parse::<f64>()
-        .ok()
-        .zip(power)
-        .map(|(it, power)| it * 1000f64.powi(power as i32));
-    let bytes = bytes.filter(|it| (1.0..i64::MAX as f64).contains(it)).map(|it| it as u64);
-    bytes.ok_or_else(|| {
-        "it must be a positive number of bytes per second, such as 500kB, 80MB or 1GB".to_owned()
-    })
+    crate::input_grammar::parse_rate(text)
 }
 
 /// `1 replica`, `2 replicas`.
@@ -204,7 +192,7 @@ mod tests {
         assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.2 GB", "18446.7 PB"]);
         let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|it| parse_throttle(it).unwrap());
         assert_eq!(rates, [7, 80_000_000, 1_500_000_000, 500_000]);
-        for wrong in ["", "0", "-1", "MB", "80MiB", "0.5", "1e30", "99999PB", "NaN"] {
+        for wrong in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {
             assert!(parse_throttle(wrong).is_err(), "{wrong}");
         }
     }

@@ -66,7 +66,15 @@ async fn the_audit_lists_changes_with_their_authors_newest_first() {
     assert_eq!(texts(&get("action=topic&from=-1h&to=2100-01-01T00:00:00Z").await).len(), 3);
     assert!(texts(&get("action=topic&to=-1h").await).is_empty());
 
-    for bad in ["from=soon", "to=1797751800000", "limit=0", "limit=1001", "order=up", "chatter=1"] {
+    for bad in [
+        "from=soon",
+        "to=05/12/2026",
+        "limit=0",
+        "limit=1001",
+        "order=up",
+        "chatter=1",
+        "routine=1",
+    ] {
         assert_eq!(client.get(&format!("/v1/audit?{bad}")).await.status, 400, "{bad}");
     }
     let foreign = [("Host", "evil.example")];
@@ -94,6 +102,142 @@ async fn old_values_are_reported_on_request() {
     // Names match by a part, too.
     assert_eq!(texts(&ask("principal=*anonym*&action=topic").await), ["created a"]);
     assert!(texts(&ask("principal=*chloe*").await).is_empty());
+}
+
+#[tokio::test]
+async fn unknown_parameters_and_values_are_reported_with_the_result() {
+    let (node, client) = Node::with_client().await;
+    create(&client, "a").await;
+    for (path, warning) in [
+        ("/v1/audit?user=x", r#"Unknown parameter "user" is ignored. Known: from, to,"#),
+        (
+            "/v1/audit?action=config,topic.deleted",
+            r#""topic.deleted" matches nothing. Known: topic.create, topic.delete,"#,
+        ),
+        ("/v1/audit?action=topics", "Known: acl, broker, config,"),
+        ("/v1/audit?api=DeleteTopic", r#"Unknown api "DeleteTopic""#),
+        ("/v1/timeline?principal=alice", "Write User:alice."),
+        ("/v1/audit?by=robots", "Known: people, cluster."),
+        ("/v1/audit?from=1700000000", "is read as the Unix time 2023-11-14T22:13:20Z"),
+        ("/v1/topics?config=retention", r#"Unknown topic configuration "retention""#),
+        ("/v1/deltas?kind=topic", r#"Unknown parameter "kind""#),
+    ] {
+        let response = client.get(path).await;
+        let header = response.header("YAKt-Warning").unwrap_or_default();
+        assert!(response.status == 200 && header.contains(warning), "{path}: {response:?}");
+        assert_eq!(response.json()["query_warnings"], json!([header]), "{path}");
+    }
+    assert_eq!(texts(&client.get("/v1/audit?topic=a&since=-1m").await.json()), ["created a"]);
+    for path in client.reading_routes().filter(|path| path != "/v1/watch") {
+        let (plain, warned) =
+            (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
+        assert_eq!((plain.status, plain.header("YAKt-Warning")), (warned.status, None), "{path}");
+        assert!(
+            warned.header("YAKt-Warning").is_some_and(|it| it.contains(r"\u{fc}\n")),
+            "{warned:?}"
+        );
+        assert!(
+            path.starts_with("/v1/") || !warned.body.contains("Unknown parameter \\\""),
+            "{path}"
+        );
+    }
+    let known = "/v1/audit?action=topic,acl.add&api=Delete*&principal=*x*&by=people&consistent=true&format=json";
+    assert_eq!(client.get(known).await.header("YAKt-Warning"), None);
+    let many: String = (0..100).map(|nth| format!("p{nth}=1&")).collect();
+    let warnings = client.get(&format!("/v1/audit?{many}")).await.json()["query_warnings"].take();
+    assert_eq!(
+        (&warnings[5], &warnings[6]),
+        (&json!("Further warnings are left out."), &Value::Null)
+    );
+    let mut events = Events::of(&node, "?user=x", "").await;
+    assert_eq!(events.next().await.expect("an event").0, "hello");
+}
+
+#[tokio::test]
+async fn routes_read_times_as_people_type_them() {
+    let (_node, client) = Node::with_client().await;
+    create(&client, "a").await;
+    for time in
+        ["10m", "10+min+ago", "yesterday", "2020-01-01+06:14", "20200101T061400Z", "1577859240000"]
+    {
+        assert_eq!(
+            texts(&client.get(&format!("/v1/audit?topic=a&from={time}")).await.json()),
+            ["created a"]
+        );
+        for query in ["deltas?since", "timeline?from", "diff?from", "topics?at"] {
+            assert_eq!(
+                client.get(&format!("/v1/{query}={time}")).await.status,
+                200,
+                "{query}={time}"
+            );
+        }
+    }
+    let local = client.get("/v1/time?text=2020-01-01+07:14&zone=UTC%2B1").await.json();
+    assert_eq!(local, json!({"time": 1_577_859_240_000_i64, "is_relative": false}));
+    let ambiguous = client.get("/v1/time?text=06.15").await;
+    assert!(ambiguous.status == 400 && ambiguous.body.contains("is ambiguous"), "{ambiguous:?}");
+}
+
+#[tokio::test]
+async fn every_change_of_a_request_is_reported_unless_it_is_folded() {
+    let (node, client) = Node::with_client().await;
+    let mut deletion = requests::delete_topic("t0");
+    for nth in 0..25 {
+        create(&client, &format!("t{nth}")).await;
+        deletion.topics.extend(
+            requests::delete_topic(&format!("t{nth}")).topics.into_iter().filter(|_| nth > 0),
+        );
+    }
+    let mut streams = Vec::new();
+    for (query, count) in [("", 25), ("?before=true", 25), ("?fold=true", 20)] {
+        let mut events = Events::of(&node, query, "").await;
+        events.next().await;
+        streams.push((events, count));
+    }
+    node.write(deletion, 6).await;
+    let counts = |entry: &Value| {
+        (entry["changes"].as_array().expect("changes").len(), entry["more"].clone())
+    };
+    for (mut events, count) in streams {
+        assert_eq!(counts(&events.next().await.expect("an event").2), (count, json!(25 - count)));
+    }
+    for (query, count) in [("", 25), ("before=true", 25), ("fold=true", 20)] {
+        let audit = client.get(&format!("/v1/audit?action=topic.delete&{query}")).await.json();
+        assert_eq!(counts(&audit["entries"][0]), (count, json!(25 - count)), "{query}");
+    }
+    for query in ["", "limit=1", "fold=true"] {
+        let path = format!("/v1/audit?action=topic.delete&format=csv&{query}");
+        assert_eq!(
+            raw(node.address(), "GET", &path, &[], "").await.body.lines().count(),
+            1 + 25,
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_csv_file_without_a_limit_has_all_pages_with_old_values() {
+    let (node, client) = Node::with_client().await;
+    create(&client, "a").await;
+    for ms in 1..=1_100 {
+        node.write(requests::set_config(requests::TOPIC, "a", "retention.ms", &ms.to_string()), 1)
+            .await;
+    }
+    let was = |ms: i32| if ms == 1 { "not set".to_owned() } else { (ms - 1).to_string() };
+    let mut expected: Vec<_> =
+        (1..=1_100).map(|ms| format!("a: retention.ms = {ms} (was {})", was(ms))).collect();
+    for order in ["asc", "desc"] {
+        let path = format!("/v1/audit?action=config&topic=a&format=csv&order={order}");
+        let file = raw(node.address(), "GET", &path, &[], "").await;
+        let texts: Vec<_> =
+            file.body.lines().skip(1).filter_map(|line| line.rsplit(',').next()).collect();
+        assert!(
+            texts == expected && file.header("YAKt-Next").is_none(),
+            "{order}: {:?}",
+            texts.first()
+        );
+        expected.reverse();
+    }
 }
 
 /// The end of a broker is the first thing to know, however many partitions it led.
@@ -289,7 +433,7 @@ async fn the_state_of_any_moment_is_reported_and_what_lies_between_two() {
         assert_eq!(past[leader], now[leader], "{past}");
     }
     let (beyond, future) = (format!("at={}", now + 1_000), "at=2100-01-01T00:00:00Z".to_owned());
-    for bad in [beyond, future, "at=soon".to_owned(), "at=1797751800000".to_owned()] {
+    for bad in [beyond, future, "at=soon".to_owned(), "at=9797751800000".to_owned()] {
         assert_eq!(client.get(&format!("/v1/brokers?{bad}")).await.status, 400, "{bad}");
     }
     let foreign = [("Host", "evil.example")];

@@ -14,10 +14,13 @@ use super::event;
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::http::HttpContext;
+use crate::http::history::audit_entry::EntryJson;
 use crate::http::history::change_filter::ChangeFilter;
 use crate::http::history::committed_log::CommittedLog;
+use crate::http::history::previous_values::PreviousValues;
 use crate::http::legacy::endpoints::role;
 use crate::ids::Offset;
+use crate::image::Image;
 
 /// Shortest pause between two reads of the log. Changes in quick succession are then read together.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -51,6 +54,8 @@ pub(super) struct WatchUpdate {
     pub(super) quorum: QuorumUpdate,
     /// The offset behind the last record.
     pub(super) end: Offset,
+    /// The state at that offset.
+    pub(super) image: Image,
     /// `None`: this node has no log yet.
     pub(super) log: Option<Arc<CommittedLog>>,
 }
@@ -58,7 +63,7 @@ pub(super) struct WatchUpdate {
 impl From<&PublishedState> for WatchUpdate {
     fn from(now: &PublishedState) -> Self {
         let log = CommittedLog::of(now).ok().map(Arc::new);
-        Self { quorum: now.into(), end: now.log.end(), log }
+        Self { quorum: now.into(), end: now.log.end(), image: now.image.clone(), log }
     }
 }
 
@@ -74,7 +79,8 @@ pub(in crate::http) struct SharedLogReader {
 struct RenderedLogPart {
     from: Offset,
     batches: Vec<LoggedBatch>,
-    texts: Vec<(ChangeFilter, Bytes)>,
+    /// By filter, and by whether the entries are folded.
+    texts: Vec<(ChangeFilter, bool, Bytes)>,
 }
 
 impl SharedLogReader {
@@ -118,10 +124,28 @@ impl SharedLogReader {
         from: Offset,
         log: &Arc<CommittedLog>,
         filter: &ChangeFilter,
+        folds: bool,
     ) -> Option<(Bytes, Offset)> {
         let mut newest = self.newest.lock().await;
         newest.read(from, log).await.ok()?;
-        newest.text(log, filter).ok()
+        newest.text(log, filter, folds).ok()
+    }
+
+    /// The same with old values. The text is not shared, so that other streams do not wait for a past state.
+    pub(super) async fn render_with_old_values(
+        &self,
+        from: Offset,
+        log: &Arc<CommittedLog>,
+        filter: &ChangeFilter,
+        previous: &mut PreviousValues,
+    ) -> Option<(Bytes, Offset)> {
+        let mut newest = self.newest.lock().await;
+        newest.read(from, log).await.ok()?;
+        let part = RenderedLogPart { from, batches: newest.batches.clone(), texts: Vec::new() };
+        drop(newest);
+        let entries = part.entries(log, filter, previous.folds).ok()?;
+        let (entries, _) = previous.add_to(entries, log, filter).await.ok()?;
+        Some((part.render(&entries), part.end()))
     }
 }
 
@@ -147,27 +171,53 @@ impl RenderedLogPart {
     }
 
     /// The text of this part for a filter, and where the part ends.
-    fn text(&mut self, log: &CommittedLog, filter: &ChangeFilter) -> Result<(Bytes, Offset)> {
-        let end = self.batches.last().map_or(self.from, |last| last.batch.next_offset());
-        if let Some((_, text)) = self.texts.iter().find(|(known, _)| known == filter) {
-            return Ok((text.clone(), end));
+    fn text(
+        &mut self,
+        log: &CommittedLog,
+        filter: &ChangeFilter,
+        folds: bool,
+    ) -> Result<(Bytes, Offset)> {
+        if let Some((.., text)) = self.texts.iter().find(|it| (&it.0, it.1) == (filter, folds)) {
+            return Ok((text.clone(), self.end()));
         }
-        let (mut text, mut begun) = (Vec::new(), self.from);
+        let text = self.render(&self.entries(log, filter, folds)?);
+        if self.texts.len() < TEXTS_MAX {
+            self.texts.push((filter.clone(), folds, text.clone()));
+        }
+        Ok((text, self.end()))
+    }
+
+    fn end(&self) -> Offset {
+        self.batches.last().map_or(self.from, |last| last.batch.next_offset())
+    }
+
+    fn entries(
+        &self,
+        log: &CommittedLog,
+        filter: &ChangeFilter,
+        folds: bool,
+    ) -> Result<Vec<EntryJson>> {
+        let mut entries = Vec::new();
+        for logged in &self.batches {
+            entries.extend(log.entries(logged, filter)?);
+        }
+        if folds {
+            entries.iter_mut().for_each(EntryJson::cut);
+        }
+        Ok(entries)
+    }
+
+    fn render(&self, entries: &[EntryJson]) -> Bytes {
+        let (mut text, mut begun, mut entries) = (Vec::new(), self.from, entries.iter().peekable());
         for logged in &self.batches {
             let next = logged.batch.next_offset();
-            let entries = log.entries(logged, filter)?;
-            let last = entries.len().saturating_sub(1);
-            for (nth, entry) in entries.iter().enumerate() {
+            while let Some(entry) = entries.next_if(|it| it.offset < next) {
                 // A client that disconnects within a batch gets the whole batch again.
-                let known = if nth == last { next } else { begun };
-                text.extend_from_slice(&event("change", known, entry));
+                let is_last = entries.peek().is_none_or(|it| it.offset >= next);
+                text.extend_from_slice(&event("change", if is_last { next } else { begun }, entry));
             }
             begun = next;
         }
-        let text = Bytes::from(text);
-        if self.texts.len() < TEXTS_MAX {
-            self.texts.push((filter.clone(), text.clone()));
-        }
-        Ok((text, end))
+        text.into()
     }
 }

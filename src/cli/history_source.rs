@@ -1,0 +1,146 @@
+//! Where `yakt tail` and `yakt diff --since` read the history of a cluster, and their options for times.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::{load, print_to_stderr};
+use crate::client::cluster_address::ClusterAddress;
+use crate::http::OffsetOrTime;
+use crate::ids::{Millis, Offset};
+use crate::input_grammar::{TypedTime, parse_time};
+use crate::node::{BootstrapControllers, HttpClient, MetadataSource};
+use crate::settings::Settings;
+use crate::text_escaping::escape_line;
+use crate::text_normalization::trim;
+use crate::time_and_random::{Clock, SystemClock, utc};
+
+pub(super) enum HistorySource {
+    /// A running node. Only HTTP tells who made a change.
+    Http(Box<HttpClient>),
+    /// Files, or a copy of the log of running controllers.
+    Log(MetadataSource),
+}
+
+impl HistorySource {
+    /// Opens addresses, a properties file, a directory or one of Kafka's files; `None`: this machine's node.
+    pub(super) async fn open(at: Option<&str>, login: Option<&Path>) -> Result<Self> {
+        let defaults = Settings::default();
+        match at {
+            Some(at) if !ClusterAddress::is_path(at) => {
+                match ClusterAddress::identify(at, login).await? {
+                    ClusterAddress::Http(web) => Ok(Self::Http(Box::new(web))),
+                    ClusterAddress::Controllers(controllers) => {
+                        Self::of_controllers(controllers, login, &defaults).await
+                    }
+                }
+            }
+            Some(at) if MetadataSource::has_records(Path::new(at)) => {
+                Ok(Self::Log(MetadataSource::open(Some(at), login, &defaults).await?))
+            }
+            Some(at) => {
+                let file = Path::new(at);
+                MetadataSource::check_is_properties(file)?;
+                match load(Some(file), &[]) {
+                    Ok(here) => Self::of_node(&here, login).await,
+                    // A broker's properties name controllers, but do not describe one.
+                    Err(_) => {
+                        let controllers =
+                            BootstrapControllers::find(None, Some(file), login, &defaults)?;
+                        Self::of_controllers(controllers, login.or(Some(file)), &defaults).await
+                    }
+                }
+            }
+            None => Self::of_node(&load(None, &[])?, login).await,
+        }
+    }
+
+    async fn of_node(here: &Settings, login: Option<&Path>) -> Result<Self> {
+        if MetadataSource::is_stopped(here) {
+            return Ok(Self::Log(MetadataSource::open(None, login, here).await?));
+        }
+        if let Ok(web) = HttpClient::at(None, login, here)
+            && web.get("/healthz").await.is_ok()
+        {
+            return Ok(Self::Http(Box::new(web)));
+        }
+        Self::of_controllers(BootstrapControllers::find(None, None, login, here)?, login, here)
+            .await
+    }
+
+    async fn of_controllers(
+        controllers: BootstrapControllers,
+        login: Option<&Path>,
+        here: &Settings,
+    ) -> Result<Self> {
+        let cause = match controllers.find_http(login, here).await {
+            Ok(web) => return Ok(Self::Http(Box::new(web))),
+            Err(cause) => cause,
+        };
+        let source = MetadataSource::of_controllers(controllers).await?;
+        warn(&format!(
+            "HTTP is not available ({cause:#}). The controller listener provides only the changes from the last snapshot \
+             to the present, without their authors"
+        ));
+        Ok(Self::Log(source))
+    }
+}
+
+/// Prints a warning of one line.
+pub(super) fn warn(text: &str) {
+    print_to_stderr(&format!("yakt: {}", escape_line(text)));
+}
+
+/// The value of `--since` or `--until`.
+#[derive(Clone, Debug)]
+pub(super) struct TimeOption {
+    text: String,
+    now: Millis,
+    /// `None`: a number, whose meaning depends on the length of the log.
+    time: Option<TypedTime>,
+}
+
+impl TimeOption {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let (text, now) = (trim(text).to_owned(), SystemClock::new().now());
+        OffsetOrTime::parse(&text, now, 0)?;
+        let time = text.parse::<u64>().is_err().then(|| parse_time(&text, now, 0)).transpose()?;
+        Ok(Self { text, now, time })
+    }
+
+    /// Says which zone a time without one is in.
+    pub(super) fn warn_of_zone(&self) {
+        if let Some(typed) = self.time.filter(|it| it.uses_default_zone) {
+            warn(&format!("{} has no zone, and is read as {}", self.text, utc(typed.time)));
+        }
+    }
+
+    pub(super) fn is_now(&self) -> bool {
+        self.time.is_some_and(|it| it.is_relative && it.time == self.now)
+    }
+
+    /// The value for a query, in a form that all releases read. A relative time is counted by the node's clock.
+    pub(super) fn query_value(&self) -> String {
+        match self.time {
+            Some(typed) if typed.is_relative => {
+                format!("-{}s", self.now.abs_diff(typed.time).div_ceil(1_000))
+            }
+            _ => self.fixed_query_value(),
+        }
+    }
+
+    /// The same for a time that must not advance between two requests.
+    pub(super) fn fixed_query_value(&self) -> String {
+        let with_millis =
+            |time: Millis| utc(time).replace('Z', &format!(".{:03}Z", time.rem_euclid(1_000)));
+        self.time.map_or_else(|| self.text.clone(), |typed| with_millis(typed.time))
+    }
+
+    /// The position in a log that ends at this offset.
+    pub(super) fn position(&self, log_end: Offset) -> Result<OffsetOrTime> {
+        let (position, warning) =
+            OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
+        warning.iter().for_each(|it| warn(it));
+        Ok(position)
+    }
+}

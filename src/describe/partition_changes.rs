@@ -1,0 +1,124 @@
+//! Describes changes of partitions: replicas, leaders and the ISR.
+
+use std::fmt::Write;
+
+use super::ChangeDescriber;
+use super::change_group::ChangeGroup;
+use crate::ids::{BrokerId, NO_BROKER};
+use crate::image::Partition;
+use crate::records::PartitionChangeRecord;
+
+/// What stands in place of a leader where there is none.
+pub(super) const NO_LEADER: &str = "no broker";
+/// The record's value for "no change".
+const SAME_LEADER: i32 = -2;
+
+impl ChangeDescriber<'_, '_> {
+    pub(super) fn add_partition_change(&mut self, it: &PartitionChangeRecord) {
+        let states = self.previous.as_mut().and_then(|previous| previous.change_partition(it));
+        let moves = [&it.replicas, &it.adding_replicas, &it.removing_replicas];
+        if moves.into_iter().any(Option::is_some) {
+            let change = match states {
+                Some((before, after)) => ReplicaChange::between(&before, after),
+                None => ReplicaChange::of_record(it),
+            };
+            return change.add_to(self.topic_group("partition.move", it.topic_id), it.partition_id);
+        }
+        let before = states.map(|(before, _)| before);
+        let (action, text, values) = if it.leader != SAME_LEADER {
+            let values = before.map(|was| {
+                (leader(was.leader.unwrap_or(NO_BROKER).0, false), leader(it.leader, false))
+            });
+            ("partition.leader", leader(it.leader, it.leader_recovery_state == 1), values)
+        } else if let Some(members) = &it.isr {
+            ("partition.isr", isr(members), before.map(|was| (isr(&was.isr), isr(members))))
+        } else if it.directories.is_some() {
+            ("partition.directory", String::new(), None)
+        } else {
+            ("partition.elr", String::new(), None)
+        };
+        let group = self.topic_group(action, it.topic_id);
+        group.add_partition(it.partition_id, text);
+        if let Some((before, after)) = values {
+            group.add_value(
+                &format!("{}-{}", group.key, it.partition_id),
+                Some(before),
+                Some(after),
+            );
+        }
+    }
+}
+
+/// A change of the replicas of one partition. Lists that are `None` are unknown.
+pub(super) struct ReplicaChange {
+    before: Option<String>,
+    after: Option<String>,
+    text: String,
+}
+
+impl ReplicaChange {
+    pub(super) fn between(was: &Partition, is: &Partition) -> Self {
+        Self::new(Some(&was.replicas), Some(&is.replicas), &is.adding, &is.removing)
+    }
+
+    fn of_record(it: &PartitionChangeRecord) -> Self {
+        let (adding, removing) = (it.adding_replicas.as_deref(), it.removing_replicas.as_deref());
+        Self::new(
+            None,
+            it.replicas.as_deref(),
+            adding.unwrap_or_default(),
+            removing.unwrap_or_default(),
+        )
+    }
+
+    /// During a reassignment, the replicas include those that it adds and removes.
+    fn new(
+        before: Option<&[BrokerId]>,
+        after: Option<&[BrokerId]>,
+        adding: &[BrokerId],
+        removing: &[BrokerId],
+    ) -> Self {
+        let is_same = after.is_none() || before == after;
+        let (before, after) = (before.map(numbers), after.map(numbers));
+        let state = match (adding, removing) {
+            ([], []) => is_same.then(|| "reassignment ended".to_owned()),
+            _ => Some("reassigning".to_owned()),
+        };
+        let was = before.as_ref().filter(|_| !is_same).map(|it| format!(" (was {it})"));
+        let replicas = after.as_ref().map(|it| format!("replicas {it}{}", was.unwrap_or_default()));
+        let removing = (!removing.is_empty()).then(|| format!("removing {}", numbers(removing)));
+        let parts: Vec<_> = [state, replicas, removing].into_iter().flatten().collect();
+        Self { before, after, text: parts.join(", ") }
+    }
+
+    pub(super) fn add_to(self, group: &mut ChangeGroup, partition: i32) {
+        group.add_move(partition, self.text);
+        if self.after.is_some() {
+            group.add_value(&format!("{}-{partition}", group.key), self.before, self.after);
+        }
+    }
+}
+
+/// The new leader. `is_unclean`: it was not in sync.
+pub(super) fn leader(broker: i32, is_unclean: bool) -> String {
+    match broker {
+        -1 => NO_LEADER.to_owned(),
+        _ if is_unclean => format!("broker {broker} (unclean election: records may be lost)"),
+        _ => format!("broker {broker}"),
+    }
+}
+
+/// The new ISR.
+pub(super) fn isr(members: &[BrokerId]) -> String {
+    if members.is_empty() { "empty".to_owned() } else { numbers(members) }
+}
+
+pub(super) fn numbers(brokers: &[BrokerId]) -> String {
+    let mut text = String::new();
+    for broker in brokers {
+        let comma = if text.is_empty() { "" } else { "," };
+        // A string takes any text.
+        let _ = write!(text, "{comma}{}", broker.0);
+    }
+    text
+}

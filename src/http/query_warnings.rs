@@ -1,0 +1,84 @@
+//! Warnings about the query of a request that is answered all the same: unknown parameters and values, and incomplete
+//! results. They are headers of the response, and a part of the body where its format has room for them.
+
+use std::sync::{Arc, Mutex};
+
+use axum::body::Body;
+use axum::http::{HeaderName, HeaderValue, header};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::StreamExt;
+
+use crate::locks::lock;
+use crate::text_escaping::escape_line;
+
+/// The header; there is one for each warning.
+const WARNING: HeaderName = HeaderName::from_static("yakt-warning");
+/// The field in the JSON responses of `/v1`.
+pub(super) const FIELD: &str = "query_warnings";
+/// Most warnings in a response, and characters in a warning: proxies limit the size of headers.
+const WARNINGS_MAX: usize = 5;
+const WARNING_CHARS_MAX: usize = 600;
+
+/// The warnings of one request. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct QueryWarnings(Arc<Mutex<Vec<String>>>);
+
+impl QueryWarnings {
+    /// Adds a sentence.
+    pub(crate) fn add(&self, warning: String) {
+        let mut all = lock(&self.0);
+        match all.len() {
+            _ if all.contains(&warning) => {}
+            ..WARNINGS_MAX => all.push(warning),
+            WARNINGS_MAX => all.push("Further warnings are left out.".to_owned()),
+            _ => {}
+        }
+    }
+
+    /// Adds the warnings to a response. The bodies of routes outside `/v1` stay as they are.
+    pub(super) fn add_to(&self, mut response: Response, is_v1: bool) -> Response {
+        let warnings = std::mem::take(&mut *lock(&self.0));
+        if warnings.is_empty() {
+            return response;
+        }
+        let headers = response.headers_mut();
+        for value in warnings.iter().filter_map(|it| HeaderValue::from_str(&header_text(it)).ok()) {
+            headers.append(WARNING, value);
+        }
+        let (prefix, skipped_bytes) =
+            match headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes) {
+                // The prefix replaces the opening brace. All these objects have a field.
+                Some(b"application/json") if is_v1 => {
+                    (format!("{{\"{FIELD}\":{},", serde_json::json!(warnings)), 1)
+                }
+                Some(b"text/event-stream") => {
+                    (warnings.iter().map(|it| format!(": {}\n", escape_line(it))).collect(), 0)
+                }
+                _ => return response,
+            };
+        headers.remove(header::CONTENT_LENGTH);
+        let mut prefix = Some(prefix);
+        let prepend = move |piece: Result<Bytes, axum::Error>| {
+            piece.map(|piece| match prefix.take() {
+                Some(prefix) => [prefix.as_bytes(), piece.get(skipped_bytes..).unwrap_or_default()]
+                    .concat()
+                    .into(),
+                None => piece,
+            })
+        };
+        response.map(|body| Body::from_stream(body.into_data_stream().map(prepend)))
+    }
+}
+
+/// Printable ASCII of limited length.
+fn header_text(warning: &str) -> String {
+    let escaped = escape_line(warning);
+    let ascii =
+        |it: char| if it.is_ascii() { it.to_string() } else { it.escape_unicode().to_string() };
+    let mut text: String = escaped.chars().map(ascii).collect();
+    if text.len() > WARNING_CHARS_MAX {
+        text.replace_range(WARNING_CHARS_MAX.., "...");
+    }
+    text
+}

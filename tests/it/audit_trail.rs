@@ -1,0 +1,211 @@
+//! The audit trail on the command line and in the log: old values, filters, times, and all forms of addresses.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, TopicName};
+use serde_json::json;
+
+use crate::cli::{directory, printed, yakt};
+use crate::ports;
+use crate::process::{CLUSTER, Node, YAKT};
+use crate::requests::{self, TOPIC};
+
+/// A node on fixed ports with the brokers 101, 102 and 103, and the address of its HTTP listener.
+pub(super) fn start(root: &Path, rack: &str) -> (Node, String) {
+    let [kafka, http] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::take()));
+    let lines = format!(
+        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{kafka}\n\
+         controller.quorum.bootstrap.servers={kafka}\nyakt.http.listeners=http://{http}\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n"
+    );
+    let node = Node::of(Path::new(YAKT), root, "info", &lines);
+    node.wait_until_ready();
+    for id in 101..=103 {
+        let fields = json!({"brokerId": id, "brokerHost": "127.0.0.1", "brokerPort": ports::take(), "rackId": format!("{id}{rack}")});
+        let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
+        let response = node.http("POST", "/register_broker", &body);
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    }
+    (node, http)
+}
+
+pub(super) fn run(root: &Path, args: &[&str]) -> Output {
+    yakt(root, args).env("TMPDIR", root).output().unwrap()
+}
+
+fn set_retention(node: &Node, ms: &str) {
+    let response = node.ask(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
+    assert_eq!(response.responses[0].error_code, 0);
+}
+
+/// The lines of `yakt tail` without time and author.
+fn changes(output: Output) -> Vec<String> {
+    let text = |line: &str| line.split_once("): ").map_or(line, |(_, text)| text).to_owned();
+    printed(output).lines().map(text).collect()
+}
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn changes_have_old_values_in_commands_and_in_the_log() {
+    let directory = directory();
+    let root = directory.path();
+    let (node, http) = start(root, "");
+    assert_eq!(node.ask(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
+    let first =
+        node.json("/v1/topics/orders")["partitions"][0]["replicas"][0].as_i64().unwrap() as i32;
+    let second = if first == 101 { 102 } else { 101 };
+    set_retention(&node, "5");
+    let since = (node.json("/v1/audit?topic=orders")["entries"][0]["offset"].as_i64().unwrap() + 1)
+        .to_string();
+
+    let mut follow = yakt(
+        root,
+        &["tail", &http, "--since", "10 min ago", "--action", "config", "--topic", "orders"],
+    );
+    let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().ends_with("retention.ms = 5 (was not set)"));
+    set_retention(&node, "7");
+    assert!(lines.next().unwrap().unwrap().ends_with("retention.ms = 7 (was 5)"));
+    drop(lines);
+    follow.wait().unwrap();
+
+    let partition = ReassignablePartition::default()
+        .with_replicas(Some(vec![BrokerId(first), BrokerId(second)]));
+    let topic = ReassignableTopic::default()
+        .with_name(TopicName("orders".into()))
+        .with_partitions(vec![partition]);
+    let response =
+        node.ask(&AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 0);
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    let expected = [
+        "orders: retention.ms = 7 (was 5)".to_owned(),
+        format!("orders-0: reassigning, replicas {first},{second} (was {first})"),
+    ];
+    let check = |at: &str| {
+        let tail = |args: &[&str]| run(root, &[&["tail", at, "--until", "now"], args].concat());
+        assert_eq!(changes(tail(&["--since", &since, "--topic", "orders"]))[..2], expected, "{at}");
+        assert_eq!(changes(tail(&["--by", "people", "-q", "= 7"])), expected[..1], "{at}");
+        let of_cluster = printed(tail(&["--by", "cluster"]));
+        assert!(
+            of_cluster.contains("became the active") && !of_cluster.contains("retention"),
+            "{of_cluster}"
+        );
+        assert!(stderr(&tail(&["--action", "topic.deleted"])).contains("Unknown action"), "{at}");
+        let unix_time = tail(&["--since", "1700000000", "--action", "topic.create"]);
+        assert!(stderr(&unix_time).contains("is read as the Unix time"), "{unix_time:?}");
+        assert_eq!(changes(unix_time).len(), 1);
+        assert!(
+            stderr(&tail(&["--since", "2020-01-01 06:14"]))
+                .contains("is read as 2020-01-01T06:14:00Z")
+        );
+        assert_eq!(printed(run(root, &["tail", at, "--until", "-1h"])), "");
+
+        let diff = run(root, &["diff", at, "--since", &since]);
+        let text = String::from_utf8_lossy(&diff.stdout);
+        assert!(
+            diff.status.code() == Some(1) && text.lines().any(|it| it == expected[0]),
+            "{diff:?}"
+        );
+        assert_eq!(printed(run(root, &["diff", at, "--since", "2h", "--until", "1h"])), "");
+    };
+    check(&http);
+    let log = node.stop();
+    check("data");
+    let by = "by IncrementalAlterConfigs of User:ANONYMOUS (broker)";
+    assert!(log.contains(&format!("{by}: {}", expected[0])) && log.contains(&expected[1]), "{log}");
+}
+
+#[test]
+fn every_command_takes_every_form_of_address() {
+    let directory = directory();
+    let root = directory.path();
+    let (node, http) = start(root, "");
+    assert_eq!(node.ask(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
+    // The log that the controller listener provides begins here.
+    assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+    let kafka = node.kafka();
+    let broker =
+        format!("process.roles=broker\nnode.id=1\ncontroller.quorum.bootstrap.servers={kafka}\n");
+    fs::write(root.join("broker.properties"), broker).unwrap();
+    let addresses = [
+        kafka.to_owned(),
+        http.clone(),
+        format!("http://{http}/#/topics"),
+        format!("http://{kafka}"),
+        format!("CONTROLLER://{kafka}"),
+        format!("3000@{kafka}"),
+        format!("127.0.0.1:{},{http}", ports::take()),
+        "node.properties".to_owned(),
+        "broker.properties".to_owned(),
+    ];
+    for at in &addresses {
+        for (args, expected) in [
+            (&["status"][..], CLUSTER),
+            (&["dump"], "orders"),
+            (&["dump", "--log"], ""),
+            (&["moves"], "No decommission"),
+            (&["backup", "-o", "backups"], CLUSTER),
+            (&["tail", "--since", "-1h", "--until", "now"], "User:ANONYMOUS (broker"),
+            (&["diff", "--since", "-1h"], "created orders"),
+        ] {
+            let output = run(root, &[args, &[at]].concat());
+            let is_printed = String::from_utf8_lossy(&output.stdout).contains(expected);
+            assert!(is_printed && output.stderr.is_empty(), "{args:?} {at}: {output:?}");
+        }
+    }
+
+    // No other file stands for a node with default settings.
+    fs::write(root.join("saved.jsonl"), printed(run(root, &["dump", kafka]))).unwrap();
+    fs::write(root.join("notes.txt"), "topics: orders\n").unwrap();
+    for (args, cause) in [
+        (&["diff", "saved.jsonl", kafka][..], "saved.jsonl is JSON"),
+        (&["tail", "saved.jsonl"], "saved.jsonl is JSON"),
+        (&["dump", "notes.txt"], "not the properties file"),
+        (&["diff", "yesterday", kafka], "use --since yesterday"),
+        (&["tail", kafka, "--since", "05/12/2026"], "is ambiguous"),
+        (&["moves", kafka, "--throttle", "50Mb/s"], "is ambiguous"),
+    ] {
+        let output = run(root, args);
+        assert!(
+            !output.status.success() && stderr(&output).contains(cause),
+            "{args:?}: {output:?}"
+        );
+    }
+}
+
+#[test]
+fn without_http_tail_says_what_it_leaves_out() {
+    let directory = directory();
+    let root = directory.path();
+    // The node does not name an HTTP port that the system has chosen.
+    let kafka = format!("127.0.0.1:{}", ports::take());
+    let node = Node::start(
+        root,
+        "info",
+        &format!("listeners=CONTROLLER://{kafka}\ncontroller.quorum.bootstrap.servers={kafka}"),
+    );
+    let create = |name: &str| {
+        let body = json!({"name": "TopicRecord", "fields": {"name": name}}).to_string();
+        assert!(node.http("POST", "/create_topic", &body).starts_with("HTTP/1.1 200"));
+    };
+    create("old");
+    assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+    create("new");
+    let output = run(root, &["tail", node.kafka(), "--since", "-1h"]);
+    let warnings = stderr(&output);
+    assert!(
+        warnings.contains("without their authors") && warnings.contains("no changes before offset"),
+        "{output:?}"
+    );
+    assert!(printed(output).ends_with("Z  created new\n"));
+}
