@@ -61,12 +61,20 @@ def names_match_in_part(look: Look) -> None:
     look.page.get_by_label("Topic", exact=True).fill("payments")
     look.sees(r"created payments\.events")
     look.page.get_by_label("Since", exact=True).fill("someday")
-    look.sees("someday is no time")
+    look.sees("someday is not a valid time")
+    look.page.get_by_label("Since", exact=True).fill("05/12/2026 06:15")
+    look.sees("05/12/2026 is ambiguous")
     look.page.get_by_label("Since", exact=True).clear()
     look.page.get_by_label("Since", exact=True).press_sequentially("2020-01-01 10:00")
     expect(look.page.get_by_label("Since", exact=True)).to_have_value("2020-01-01 10:00")
-    look.page.get_by_label("Since", exact=True).fill("-1h")
+    look.page.get_by_label("Since", exact=True).fill("1 hour ago")
+    expect(look.page.get_by_role("alert")).to_have_count(0)
     look.sees(r"created payments\.events")
+    look.go("changes")
+    look.page.get_by_role("button", name="By people").click()
+    expect(look.main()).not_to_contain_text("became the active controller")
+    look.sees(r"reassigning, replicas [\d,]+ \(was [\d,]+\)")
+    look.ignore("status of 400")
 
 
 def older_changes_leave_none_out(look: Look) -> None:

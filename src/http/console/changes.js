@@ -1,14 +1,13 @@
 // Who changed what, found by kind, user, topic and time, as far back as this node's log reaches.
 
-import { filter, go, iso, link } from "./address.js";
+import { filter, go, link } from "./address.js";
 import { Changes, ChangeText, reason, Summary, useAudit } from "./changes_list.js";
-import { exactly, noTime, number, parseTime, tool, who } from "./format.js";
+import { exactly, number, tool, who } from "./format.js";
 import { Answer, Chips, Csv, Field } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { useTypedTime } from "./time_field.js";
 
 const ENTRIES = 200;
-/** The most that the node returns at a time. */
-const CSV_ENTRIES = 1000;
 /** So many differences of one change are shown. */
 const DIFFERENCES = 200;
 /** The leader of an offline partition in a difference. */
@@ -17,7 +16,7 @@ const NO_LEADER = "no broker";
 /** Kinds of changes, by the actions that belong to them. */
 const KINDS = /** @type {const} */ ([
   ["", "All"],
-  ["topic,partition.add,partition.move,config,acl,credential,token,quota,feature", "By people"],
+  ["people", "By people"],
   ["topic,partition.add,partition.move", "Topics"],
   ["config,feature", "Settings"],
   ["acl,credential,token,quota", "Access"],
@@ -39,36 +38,30 @@ function pattern(text) {
  * The filters of the address as the node takes them, or the field that is wrong.
  * @param {URLSearchParams} query
  */
-function filters(query) {
+function useFilters(query) {
   const asked = new URLSearchParams();
-  let wrong = "";
   for (const name of ["action", "key", "q", "chatter"]) {
     const value = query.get(name);
-    if (value) asked.set(name, value);
+    if (value) asked.set(name === "action" && value === "people" ? "by" : name, value);
   }
   const [user, topic] = [query.get("user"), query.get("topic")];
   if (user) asked.set("principal", pattern(user));
   if (topic) asked.set("topic", pattern(topic));
-  for (const name of ["from", "to"]) {
-    const text = query.get(name);
-    if (!text) continue;
-    const time = parseTime(text, Date.now());
-    if (time === null) wrong = text;
-    // Relative times stay as they are, so that the list follows along.
-    else asked.set(name, /^-\d+[smhd]$/.test(text) ? text : iso(time));
-  }
-  return { asked, wrong };
+  const [from, to] = [useTypedTime(query.get("from")), useTypedTime(query.get("to"))];
+  if (from.value) asked.set("from", from.value);
+  if (to.value) asked.set("to", to.value);
+  return { asked, wrong: from.wrong || to.wrong, isRead: from.isRead && to.isRead };
 }
 
 export function AllChanges() {
   const { query } = useAddress();
-  const { asked, wrong } = filters(query);
+  const { asked, wrong, isRead } = useFilters(query);
   const older = query.get("before");
   const list = `/v1/audit?${asked}`;
   const part = new URLSearchParams(asked);
   part.set("limit", String(ENTRIES));
   if (older) part.set("to", older);
-  const read = useAudit(part);
+  const read = useAudit(isRead ? part : null);
   return html`
     <h1>Changes</h1>
     <${Chips} name="action" label="Kind of change" choices=${KINDS} />
@@ -82,13 +75,13 @@ export function AllChanges() {
       <label class="tick"><input type="checkbox" checked=${query.get("chatter") === "true"}
         onChange=${(/** @type {any} */ event) => filter({ chatter: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
-    ${wrong !== "" && html`<p class="band" role="alert">${noTime(wrong)}</p>`}
+    ${wrong !== "" && html`<p class="band" role="alert">${wrong}</p>`}
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       <${Changes} entries=${it.entries} isOfBrokers=${asked.get("action") === "broker"} none=${it.next === null ? "No changes match these filters." : "No matching changes in this part of the log."} />
       <p class="pages">
         ${older && html`<button type="button" onClick=${() => filter({ before: "" })}>Newest changes</button>`}
         ${it.next !== null && html`<button type="button" onClick=${() => showOlder(it.next)}>Older changes</button>`}
-        <${Csv} path=${`${list}${asked.size > 0 ? "&" : ""}limit=${CSV_ENTRIES}`} limit=${it.next === null && !older ? null : CSV_ENTRIES} />
+        <${Csv} path=${list} />
       </p>
     `}<//>`;
 }

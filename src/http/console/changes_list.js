@@ -45,18 +45,25 @@ export const reason = ({ because }) => (because === NO_REASON ? null : because);
 
 /** @param {Change} change */
 const hasValues = (change) => /^(config|quota)\./.test(change.action);
+/** @param {Change} change */
+const hasOldValues = (change) => hasValues(change) || change.action === "partition.move";
 
 /**
  * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are
  * there. They never change, so they are requested once.
- * @param {URLSearchParams} query
+ * @param {URLSearchParams | null} query  null: nothing is read
  */
 export function useAudit(query) {
-  const plain = useRead(`/v1/audit?fold=true&${query}`);
+  const plain = useRead(query && `/v1/audit?fold=true&${query}`);
   const entries = /** @type {Entry[]} */ (plain.data?.entries ?? []);
-  const offsets = entries.filter((entry) => entry.changes.some(hasValues)).map((entry) => entry.offset);
+  const offsets = entries.filter((entry) => entry.changes.some(hasOldValues)).map((entry) => entry.offset);
   const range = { from: String(Math.min(...offsets)), to: String(Math.max(...offsets) + 1) };
-  const withValues = new URLSearchParams({ ...Object.fromEntries(query), ...range, fold: "true", before: "true" });
+  const withValues = new URLSearchParams({
+    ...Object.fromEntries(query ?? []),
+    ...range,
+    fold: "true",
+    before: "true",
+  });
   const full = useRead(offsets.length > 0 && !plain.isOld ? `/v1/audit?${withValues}` : null, true);
   if (plain.data === null || full.data === null) return plain;
   const id = (/** @type {Entry} */ entry) => `${entry.offset} ${entry.changes.map((it) => it.key)}`;
@@ -120,6 +127,16 @@ export function Summary({ text, changes }) {
  * @param {{ change: Change }} props
  */
 export function ChangeText({ change }) {
+  const [isOpen, open] = useState(false);
+  // The partitions of a topic can all get different replicas.
+  const parts = change.action === "partition.move" ? change.text.split("; ") : [];
+  if (isOpen || parts.length <= FEW) return html`<${Sentence} change=${change} />`;
+  return html`<${Sentence} change=${{ ...change, text: parts.slice(0, FEW).join("; ") }} />${" "}
+    <button type="button" class="more" onClick=${() => open(true)}>and ${number(parts.length - FEW)} more</button>`;
+}
+
+/** @param {{ change: Change }} props */
+function Sentence({ change }) {
   const { action, key, topic } = change;
   // The text of a new topic has its settings.
   const text = Object.entries(action === "topic.create" ? change.values : {}).reduce(

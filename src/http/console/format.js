@@ -154,42 +154,6 @@ export function tool(entry) {
   return [entry.client_id ?? entry.api, entry.host].filter(Boolean).join(" · ");
 }
 
-const AGO_MS = /** @type {Record<string, number>} */ ({ s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 });
-
-/**
- * The moment that the user typed: `10:00`, `yesterday`, `2026-12-21 10:00`, `-2h`. Null: it is none.
- * @param {string} text
- * @param {number} now
- * @returns {number | null}
- */
-export function parseTime(text, now) {
-  const words = text.trim().toLowerCase();
-  const ago = /^-\s*(\d{1,6})\s*([smhd])$/.exec(words);
-  if (ago) return now - Number(ago[1]) * (AGO_MS[ago[2] ?? ""] ?? 0);
-  const midnight = new Date(now);
-  midnight.setHours(0, 0, 0, 0);
-  if (words === "now") return now;
-  if (words === "today") return midnight.getTime();
-  if (words === "yesterday") return midnight.setDate(midnight.getDate() - 1);
-  const typed = /^(\d{1,2}):(\d{2})(?::(\d{2}))?$/.exec(words);
-  if (typed) {
-    const at = new Date(now);
-    at.setHours(Number(typed[1]), Number(typed[2]), Number(typed[3] ?? 0), 0);
-    if (at.getTime() > now) at.setDate(at.getDate() - 1);
-    return at.getTime();
-  }
-  // A date alone is midnight here, not in Greenwich.
-  const isDate = /^\d{4}-\d{2}-\d{2}$/.test(words);
-  const ms = Date.parse(isDate ? `${words}T00:00` : text.trim());
-  return Number.isNaN(ms) ? null : ms;
-}
-
-/**
- * The error for a text that `parseTime` does not take.
- * @param {string} text
- */
-export const noTime = (text) => `${text} is no time: write 10:00, yesterday, -2h or 2026-12-21 10:00.`;
-
 /**
  * A time as the fields for date and time show it: `2026-12-21 10:00:00`.
  * @param {number} ms

@@ -32,7 +32,7 @@ function committed() {
 }
 
 function open() {
-  source = new EventSource(`/v1/watch?chatter=true${last && `&after=${last}`}`);
+  source = new EventSource(`/v1/watch?chatter=true&fold=true${last && `&after=${last}`}`);
   const on = (/** @type {string} */ name, /** @type {(data: any) => void} */ hear) => {
     source?.addEventListener(name, (event) => {
       last = event.lastEventId;
