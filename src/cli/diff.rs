@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::history_source::{HistorySource, TimeOption, warn};
 use super::nonblocking_stderr::StderrLog;
-use super::stdout_lines::{Lines, StdoutClosed};
+use super::stdout_lines::{Lines, StdoutClosed, error_text};
 use super::{load, run_to_end};
 use crate::client::http_client;
 use crate::describe::diff_states;
@@ -56,7 +56,7 @@ pub(super) struct DiffArgs {
 pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode> {
     match compare(args) {
         Err(error) if !error.is::<StdoutClosed>() => {
-            log.end_with(&format!("yakt: {error:#}\n"));
+            log.end_with(&error_text(&error));
             Ok(ExitCode::from(EXIT_ERROR))
         }
         Ok(true) => Ok(ExitCode::SUCCESS),

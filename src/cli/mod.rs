@@ -288,7 +288,7 @@ pub fn main() -> ExitCode {
         if error.is::<stdout_lines::StdoutClosed>() {
             return ExitCode::SUCCESS;
         }
-        log.end_with(&format!("yakt: {error:#}\n"));
+        log.end_with(&stdout_lines::error_text(&error));
         ExitCode::FAILURE
     });
     log.finish();

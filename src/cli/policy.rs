@@ -7,6 +7,7 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 
 use super::cluster_args::ClusterArgs;
+use super::stdout_lines::{MultilineError, escape_strings};
 use super::{print_line, print_to_stderr, wait_for};
 use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::describe::many;
@@ -82,7 +83,7 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
     if args.json {
         return print_line(&serde_json::to_string_pretty(&report)?);
     }
-    let (file, report) = (report.file.trim_end(), super::stdout_lines::escape_strings(&report)?);
+    let (file, report) = (report.file.trim_end(), escape_strings(&report)?);
     let text = match &action {
         PolicyAction::Show if args.choice.export => file.to_owned(),
         PolicyAction::Protect(topics) => topics
@@ -109,7 +110,10 @@ fn read(path: &Path) -> anyhow::Result<String> {
     read.with_context(|| format!("cannot read {}", path.display()))?;
     let checked = file::decode(&bytes).and_then(|text| file::parse(&text).map(|_| text));
     checked.map_err(|errors| {
-        anyhow!("{} is invalid, and nothing was changed:\n{errors}", path.display())
+        anyhow!(MultilineError(format!(
+            "{} is invalid, and nothing was changed:\n{errors}",
+            path.display()
+        )))
     })
 }
 

@@ -1,4 +1,4 @@
-//! Standard output for commands that print a lot, or run for long, and the escaping of responses.
+//! Standard output for commands that print a lot, or run for long, and the escaping of responses and errors.
 
 use std::fmt;
 use std::io::{self, BufWriter, Write};
@@ -19,6 +19,17 @@ const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Debug, thiserror::Error)]
 #[error("standard output was closed by its reader")]
 pub(super) struct StdoutClosed;
+
+/// An error whose line feeds are its own. All other errors are printed as one line.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct MultilineError(pub(super) String);
+
+/// The text that reports an error. It can quote users' text.
+pub(super) fn error_text(error: &anyhow::Error) -> String {
+    let text = format!("yakt: {error:#}");
+    if error.is::<MultilineError>() { text + "\n" } else { format!("{}\n", escape_line(&text)) }
+}
 
 /// Buffered lines for standard output.
 pub(super) struct Lines(BufWriter<io::Stdout>);
