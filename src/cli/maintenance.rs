@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::backup::parse_time;
 use super::cluster_args::ClusterArgs;
-use super::stdout_lines::StdoutClosed;
+use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::{print_line, print_to_stderr, wait_for};
 use crate::api::yakt_only::MaintenanceAction;
 use crate::describe::many;
@@ -85,7 +85,7 @@ pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     })??;
     let text = match args.json {
         true => serde_json::to_string_pretty(&report)?,
-        false => format_stop(&report, args.all),
+        false => format_stop(&escape_strings(&report)?, args.all),
     };
     finish(&text, report.can_stop)
 }
@@ -119,7 +119,7 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     report.warnings.iter().for_each(|warning| print_to_stderr(&format!("Warning: {warning}.")));
     let text = match args.json {
         true => serde_json::to_string_pretty(&report)?,
-        false => format_demotion(&report, is_dry_run, args.all),
+        false => format_demotion(&escape_strings(&report)?, is_dry_run, args.all),
     };
     // Another operator may have cancelled the demotion meanwhile, or demoted the brokers again.
     let is_as_requested =
