@@ -27,13 +27,13 @@ enum BodyPart {
     /// A string or null is copied.
     Text,
     /// The count is copied, and each element is converted.
-    Array(&'static [BodyPart]),
+    Array(&'static [Self]),
     /// All remaining bytes are copied.
     Rest,
     /// The input lacks this field of one byte; it gets this value.
     Inserted(u8),
     /// The output lacks this field.
-    Dropped(&'static BodyPart),
+    Dropped(&'static Self),
 }
 
 const THROTTLE_TIME: BodyPart = Dropped(&Fixed(4));

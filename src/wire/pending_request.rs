@@ -229,7 +229,10 @@ impl PendingRequest {
             // The removed versions have no such field, but their clients are throttled as well.
             Some(_) => {
                 let mut body = BytesMut::new();
-                outcome.put(self.form.version, &mut body).ok().and(body.try_get_i32().ok())
+                outcome
+                    .put(self.form.version, &mut body)
+                    .ok()
+                    .and_then(|()| body.try_get_i32().ok())
             }
         };
         Duration::from_millis(wait_ms.map_or(0, |it| it.max(0) as u64))
