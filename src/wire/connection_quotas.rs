@@ -199,6 +199,7 @@ mod tests {
                 .into(),
             cluster: [(MAX_CONNECTIONS, "40"), (PER_ADDRESS, "30")].into(),
             given: [(CREATION_RATE, "9"), ("listener.name.admin.max.connections", "7")].into(),
+            ..ConfigLayers::default()
         };
         let quotas = ConnectionQuotas::new(&layers, ["CONTROLLER", "ADMIN"].into_iter());
         assert_eq!((quotas.clients, quotas.per_address), (Some(40), Some(3)));
