@@ -16,7 +16,8 @@ NARROW = {"width": 360, "height": 740}
 def chromium() -> Iterator[Browser]:
     path = next(path for path in ("/usr/bin/chromium", "/usr/bin/google-chrome") if Path(path).exists())
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
+        # Text without coloured edges makes smaller pictures.
+        browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox", "--disable-lcd-text"])
         try:
             yield browser
         finally:

@@ -92,7 +92,7 @@ def photograph_moves(camera: Camera, cluster: Cluster) -> None:
 
 def photograph_for_the_manual(camera: Camera, cluster: Cluster) -> None:
     """A day's work in a cluster of six brokers, one of which has just failed."""
-    for broker in range(1, 7):
+    for broker in range(101, 107):
         cluster.register(broker, f"eu-central-1{'abc'[broker % 3]}")
     teams = ("orders", "payments", "inventory", "shipping", "search", "billing", "clickstream")
     kinds = ("events", "commands", "snapshots", "audit", "retries", "metrics")
@@ -103,14 +103,14 @@ def photograph_for_the_manual(camera: Camera, cluster: Cluster) -> None:
         lambda: cluster.set_password("fraud-detection"),
         lambda: cluster.allow("User:fraud-detection", "payments.", is_prefix=True),
         lambda: cluster.configure(ResourceType.TOPIC, "clickstream.events", "retention.ms", "2592000000"),
-        lambda: cluster.create(["payments.refunds"], [[1, 2, 3], [4, 5, 6]] * 3),
+        lambda: cluster.create(["payments.refunds"], [[101, 102, 103], [104, 105, 106]] * 3),
         lambda: cluster.delete("search.retries"),
         lambda: cluster.configure(ResourceType.TOPIC, "clickstream.events", "retention.ms", "259200000", "kafka-configs"),
-        lambda: cluster.set_status(5, "FENCED"),
+        lambda: cluster.set_status(105, "FENCED"),
     ):
         step()
         time.sleep(1)
-    camera.page.set_viewport_size(WIDE)
+    camera.page.set_viewport_size({**WIDE, "height": 716})
     camera.page.emulate_media(color_scheme="light")
     show(camera.page, cluster.root())
     camera.page.get_by_role("slider").wait_for()
