@@ -12,6 +12,7 @@ use super::cluster_args::ClusterArgs;
 use super::{print_line, wait_for};
 use crate::backup::backup_directory::{Backup, BackupDirectory};
 use crate::backup::fetch_cluster_state::ClusterState;
+use crate::describe::many;
 use crate::ids::Millis;
 use crate::input_grammar::parse_duration_ms;
 use crate::node::BootstrapControllers;
@@ -86,12 +87,12 @@ async fn take(
     let backup = backup_dir.add(&state, known.as_ref(), now)?;
     let counts = state.image.counts();
     print_line(&format!(
-        "{} holds cluster {} up to offset {}: {} topics with {} partitions.",
+        "{} holds cluster {} up to offset {}: {} with {}.",
         backup.directory.display(),
         backup.cluster_id,
         backup.end.end_offset,
-        counts.topics,
-        counts.partitions
+        many(counts.topics, "topic"),
+        many(counts.partitions, "partition")
     ))?;
     if let Some(count) = args.keep {
         let deleted_ms = Millis::try_from(args.keep_deleted.as_millis()).unwrap_or(Millis::MAX);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{NodeFile, load, print_line, wait_for};
+use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
 use crate::node::{self, LogCopy, MissingTopic, RecoveryPlan};
@@ -85,11 +86,10 @@ fn format_plan(plan: &RecoveryPlan) -> String {
     }
     let counts = best.image().counts();
     lines.push(format!(
-        "This node would be the only controller, with {} topics, {} partitions and {} brokers, and start after epoch \
-         {}.",
-        counts.topics,
-        counts.partitions,
-        best.image().brokers().len(),
+        "This node would be the only controller, with {}, {} and {}, and start after epoch {}.",
+        many(counts.topics, "topic"),
+        many(counts.partitions, "partition"),
+        many(best.image().brokers().len(), "broker"),
         plan.epoch
     ));
     lines.join("\n")

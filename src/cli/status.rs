@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::cluster_args::ClusterArgs;
 use super::{print_line, wait_for};
+use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::node::{self, ClusterStatus, QuorumStatus, VoterStatus};
 use crate::rules::health::HealthProblem;
@@ -74,8 +75,9 @@ fn format_status(status: &ClusterStatus) -> String {
     };
     text += &of_brokers(&status.brokers);
     let ClusterStatus { topics, partitions, leaderless, under_replicated, health, .. } = status;
+    let topics = many(*topics, "topic");
     text += &format!(
-        "Partitions  {partitions} in {topics} topics; {leaderless} without a leader, {under_replicated} with \
+        "Partitions  {partitions} in {topics}; {leaderless} without a leader, {under_replicated} with \
          replicas out of sync\n"
     );
     if health.problems.is_empty() {

@@ -246,7 +246,7 @@ fn a_running_cluster_is_backed_up_and_what_was_deleted_comes_back() {
         |more: &[&str]| printed(run(&[&["backup", &address, "-o", "kept"], more].concat()));
 
     create_topic(&node, "orders");
-    assert!(backup(&[]).ends_with(": 1 topics with 2 partitions.\n"));
+    assert!(backup(&[]).ends_with(": 1 topic with 2 partitions.\n"));
     let before = topic(&node, "orders");
     create_topic(&node, "kept");
     set(&node, "7", 1e6, "old", true);

@@ -277,6 +277,12 @@ def section_of(path: str) -> int:
     return 1 if path in ("/healthz", "/readyz", "/metrics", "/openapi.json") else 2
 
 
+def actions() -> str:
+    code = (REPOSITORY / "src" / "describe" / "mod.rs").read_text()
+    listed = code.split("pub const ACTIONS")[1].split("];")[0]
+    return ", ".join(f"`{name}`" for name in re.findall(r'"([^"]+)"', listed))
+
+
 def meaning(parameter: Json) -> str:
     """The description of a parameter, with its values if it has a fixed set."""
     description: str = parameter.get("description", "")
@@ -301,6 +307,7 @@ def http(node: Node) -> str:
             '- An error is `{"error": "…"}`. 503: nothing was written. 504: the change may have been written; `outcome` says if it was.'
         ),
     ]
+    text.append(f"The values of `action` are {actions()}. The part before the dot selects all of its kind.")
     calls = Calls(node)
     sections = set()
     for path, operations in sorted(document["paths"].items(), key=lambda it: (section_of(it[0]), it[0])):
