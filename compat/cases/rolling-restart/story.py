@@ -14,9 +14,11 @@ from moves import spread
 from stock import COMPAT, ON_YAKT, PATIENCE_SECONDS, YAKT, Cluster, dumped, note, say, until
 
 BROKERS = [1, 2, 3]
-PARTITIONS = 30
+PARTITIONS = 12
 MIN_ISR = 2
 TOPIC = "account"
+# New brokers are slow. The restarts begin when no record of a round has waited this long, or after so many rounds.
+WARM_MS, WARM_UP_ROUNDS_MAX = 300, 15
 
 # Stands in for ssh: passes the host name to this test, and returns when the broker's new process is started.
 SSH = """#!{python}
@@ -47,12 +49,14 @@ class RollingRestart:
     def __init__(self, cluster: Cluster, account: TimedAccount) -> None:
         self.cluster, self.account = cluster, account
         self.admin = clients.admin(cluster.at_brokers)
-        self.waits: list[int] = []
+        self.stop_waits: list[int] = []
+        self.other_waits: list[int] = []
 
     def restart(self, id: int) -> None:
         """As `systemctl restart`: it returns when the new process exists."""
+        self.other_waits.append(self.account.take_longest_ms())
         self.cluster.brokers[id].terminate()
-        self.waits.append(self.account.take_longest_ms())
+        self.stop_waits.append(self.account.take_longest_ms())
         self.cluster.brokers[id].start(wait=False)
 
     def run_loop_of_the_manual(self) -> None:
@@ -106,18 +110,20 @@ def main() -> None:
         clients.create_topic_at(cluster.at_brokers, TOPIC, spread(BROKERS, PARTITIONS, 3))
         account = TimedAccount(cluster.at_brokers, TOPIC)
         rolling = RollingRestart(cluster, account)
-        account.goes_on(1000)
-        account.take_longest_ms()
-        account.goes_on(1000)
-        before = account.take_longest_ms()
+        for _ in range(WARM_UP_ROUNDS_MAX):
+            account.goes_on(400)
+            before = account.take_longest_ms()
+            if before < WARM_MS:
+                break
         if ON_YAKT:
             rolling.run_loop_of_the_manual()
         else:
             rolling.run_with_sigterm_alone()
         cluster.await_brokers()
-        rolling.waits.append(account.take_longest_ms())
-        note(f"longest wait of the producer: {max(rolling.waits)} ms; without a restart: {before} ms")
-        note(f"  up to the end of each broker's process, and after the last one: {rolling.waits}")
+        rolling.other_waits.append(account.take_longest_ms())
+        longest = max(rolling.stop_waits + rolling.other_waits)
+        note(f"longest wait of the producer: {longest} ms; without a restart: {before} ms")
+        note(f"  while each broker stops: {rolling.stop_waits}; before, between and after that: {rolling.other_waits}")
         say(f"leaders of each broker: {sorted(collections.Counter(rolling.leaders().values()).items())}")
         say(f"records lost, repeated or out of order: {account.close()}")
         records = dumped(cluster.dump_log())
