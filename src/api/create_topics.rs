@@ -101,8 +101,9 @@ fn create(
         check_records(&draft.records)?;
     }
     results.extend(denied.into_iter().map(|topic| {
-        let refusal = AclResource::Topic(&topic.name).refusal();
-        refused(&topic.name, &refusal)
+        // `ControllerApis.createTopics` has a message of its own.
+        let code = AclResource::Topic(&topic.name).refusal().code;
+        refused(&topic.name, &Refusal::new(code, "Authorization failed."))
     }));
     for (name, times) in named {
         if times > 1 {

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::{BrokerId, Endpoint};
+use crate::ids::{BrokerId, COMMAND_CLIENT_ID, Endpoint};
 use crate::image::BrokerRegistration;
 use crate::rules::ReadContext;
 use crate::settings::{Settings, listeners};
@@ -47,7 +47,13 @@ pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Optio
         .clone()
         .find(|it| it.name == view.caller.listener)
         .or_else(|| end_points.clone().find(|it| it.security_protocol == protocol))
-        .or_else(|| end_points.find(|it| it.security_protocol == PLAINTEXT))?;
+        .or_else(|| end_points.clone().find(|it| it.security_protocol == PLAINTEXT))
+        // `yakt status` counts all brokers and leaders, and connects to none.
+        .or_else(|| {
+            end_points
+                .next()
+                .filter(|_| view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID))
+        })?;
     Some(AdvertisedNode {
         id: broker.id,
         host: end_point.host.clone(),

@@ -186,7 +186,7 @@ class KerberosCluster(Cluster):
         created = self.tool("kafka-topics", f"--create --topic shop-{wanted}", "alice")
         denied = self.tool("kafka-topics", f"--create --topic other-{wanted}", "alice")
         assert "Created topic" in created, created
-        assert "authorization failed" in denied.lower(), denied
+        assert "Authorization failed" in denied, denied
         for server in [*self.controllers.values(), *self.brokers.values()]:
             server.check_alive()
         say(f"{step}: alice produces, creates a topic that her ACL allows, and is denied another")

@@ -244,6 +244,17 @@ fn a_client_with_a_login_is_sent_to_brokers_with_the_same_protocol() {
 }
 
 #[test]
+fn command_sees_brokers_of_any_security_protocol() {
+    let registration = registration(1, &[("OUTSIDE", 3)]);
+    let record = crate::records::RegisterBrokerRecord { fenced: false, ..registration };
+    let mut world = World::of(vec![record.into()]);
+    let controller = "3000@127.0.0.1:9093\ncontroller 3000";
+    check(&world, &request(&[]), 12, controller);
+    world.caller.client_id = Some(COMMAND_CLIENT_ID.into());
+    check(&world, &request(&[]), 12, &format!("1@host1:9092 {controller}"));
+}
+
+#[test]
 fn operations_are_reported_to_those_who_ask() {
     let world = two_brokers();
     let silent = world.answer(&request(&["orders"]), 9);
