@@ -19,7 +19,7 @@ Section: net
 Priority: optional
 Description: Controller of an Apache Kafka cluster
  A quorum of YAKt nodes takes the place of an Apache Kafka KRaft controller
- quorum. Unmodified brokers, clients and tools of Kafka 4.x work with it.
+ quorum. Unmodified brokers, clients and tools of Kafka 3.9 and 4.x work with it.
 """
 
 

@@ -99,6 +99,13 @@ pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
             ));
         }
     }
+    let migration = "zookeeper.metadata.migration.enable";
+    if given.get(migration).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+        error_texts.push(format!(
+            "{migration}=true: YAKt does not migrate from ZooKeeper. Finalize that migration with Apache Kafka's \
+             controllers, remove the key, and use yakt take-over"
+        ));
+    }
     let voters = &settings.controller_quorum_voters;
     for (place, (id, host, port)) in voters.iter().enumerate() {
         let same = voters[..place].iter().find(|other| (&other.1, other.2) == (host, *port));

@@ -276,3 +276,12 @@ fn mistyped_log_dirs_are_refused_with_the_cause() {
         no_cluster("dirs=data", &format!("dirs={typed}"), &format!("log.dirs={read}: {why}"));
     }
 }
+
+#[test]
+fn file_of_an_unfinished_zookeeper_migration() {
+    no_cluster(
+        "process.roles=",
+        "zookeeper.metadata.migration.enable=true\nprocess.roles=",
+        "zookeeper.metadata.migration.enable=true: YAKt does not migrate from ZooKeeper",
+    );
+}
