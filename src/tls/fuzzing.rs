@@ -1,7 +1,7 @@
 //! The validation of certificate chains on any bytes. Only tests and fuzzing call it.
 
+use core::time::Duration;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, UnixTime};
