@@ -131,7 +131,7 @@ fn unix_time(text: &str) -> Option<Result<Millis, String>> {
 fn calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime, String> {
     let (day, clock_ms, zone) = match CLOCK.captures(text) {
         Some(found) => {
-            let before = found["before"].strip_suffix('t').unwrap_or(&found["before"]);
+            let before = found["before"].trim_end_matches('t');
             let zone = found.name("zone").map(|it| parse_zone(it.as_str()).ok_or_else(invalid));
             let clock_ms = time_of_day(&found).ok_or_else(invalid)?;
             (format!("{before}{}", &found["after"]), clock_ms, zone.transpose()?)
