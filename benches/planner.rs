@@ -17,7 +17,7 @@ use kafka_protocol::messages::{DescribeLogDirsResponse, TopicName};
 use yakt::ids::{BrokerId, QuorumView, Stamp, Uuid};
 use yakt::image::Image;
 use yakt::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
-use yakt::rules::moves::intent::{Decommission, MoveIntent};
+use yakt::rules::moves::intent::{Decommission, FactorChange, MoveIntent};
 use yakt::rules::moves::scheduler::MoveScheduler;
 use yakt::rules::moves::sizes::ReplicaSizes;
 use yakt::rules::moves::{MoveContext, planner};
@@ -32,12 +32,14 @@ const SECONDS_MAX: f64 = 2.0;
 const MEGABYTES_MAX: f64 = 100.0;
 const ROUND_MS_MAX: f64 = 100.0;
 
-/// A name, the number of empty brokers, and the number of decommissioned ones; without those it is a rebalance.
-const CASES: [(&str, usize, i32); 4] = [
-    ("decommission of 1 broker", 0, 1),
-    ("decommission of 50 brokers", 0, 50),
-    ("rebalance without a new broker", 0, 0),
-    ("rebalance with 50 new brokers", 50, 0),
+/// A name, the number of empty brokers, that of decommissioned ones, and that of topics that get a fourth replica. Without
+/// the last two it is a rebalance.
+const CASES: [(&str, usize, i32, usize); 5] = [
+    ("decommission of 1 broker", 0, 1, 0),
+    ("decommission of 50 brokers", 0, 50, 0),
+    ("rebalance without a new broker", 0, 0, 0),
+    ("rebalance with 50 new brokers", 50, 0, 0),
+    ("replication factor of 100 topics", 0, 0, 100),
 ];
 
 fn main() -> ExitCode {
@@ -55,11 +57,20 @@ fn main() -> ExitCode {
     ExitCode::from(failed as u8)
 }
 
-fn measure(partitions: usize, (name, empty, leaving): (&str, usize, i32)) -> ExitCode {
+fn measure(
+    partitions: usize,
+    (name, empty, leaving, topics): (&str, usize, i32, usize),
+) -> ExitCode {
     let mut image = cluster(partitions, BROKERS - empty);
+    let to_four = |topic_id| FactorChange { topic_id, factor: 4, allows_fewer_racks: false };
     let intent = MoveIntent {
+        factors: image
+            .topics()
+            .take(topics)
+            .map(|it| (it.name().to_owned(), to_four(it.id())))
+            .collect(),
         decommissions: (0..leaving).map(|id| (BrokerId(id), Decommission::default())).collect(),
-        rebalance: (leaving == 0).then(BTreeSet::new),
+        rebalance: (leaving == 0 && topics == 0).then(BTreeSet::new),
         ..MoveIntent::default()
     };
     intent.records(&image).into_iter().for_each(|record| apply(&mut image, record));
@@ -81,6 +92,7 @@ fn measure(partitions: usize, (name, empty, leaving): (&str, usize, i32)) -> Exi
     let plan = planner::plan(&ctx, &BTreeSet::new());
     let (seconds, megabytes) = (start.elapsed().as_secs_f64(), status_megabytes("VmHWM:") - before);
     assert!(plan.obstacles.is_empty(), "{:?}", plan.obstacles);
+    assert!(plan.factor_obstacles.is_empty(), "{:?}", plan.factor_obstacles);
 
     let mut scheduler = MoveScheduler::default();
     scheduler.next_round(&ctx);

@@ -1,4 +1,4 @@
-"""Clusters of stock brokers for the cases of `yakt decommission`, `yakt rebalance` and `yakt moves`."""
+"""Clusters of stock brokers for the cases of `yakt decommission`, `yakt rebalance`, `yakt replication-factor` and `yakt moves`."""
 
 import json
 import re
@@ -39,8 +39,8 @@ class MovesCluster(Cluster):
         self.await_brokers()
 
     def run(self, command: str, *words: str) -> subprocess.CompletedProcess[str]:
-        """A command for this cluster; the first word of `decommission` names its brokers."""
-        place = 1 if command == "decommission" else 0
+        """A command for this cluster; `decommission` and `replication-factor` have a word before the address."""
+        place = 1 if command in ("decommission", "replication-factor") else 0
         line = [YAKT, command, *words[:place], self.at_controllers, *words[place:]]
         return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
 

@@ -114,7 +114,14 @@ tests:
       - { series: 'yakt_problems{name="fenced_brokers", severity="warning", job="a", instance="1"}', values: "1x20" }
       - { series: 'yakt_problems{name="demoted_brokers", severity="warning", job="a", instance="1"}', values: "1x20" }
       - { series: 'yakt_problems{name="offline_controllers", severity="warning", job="a", instance="1"}', values: "1x20" }
+      - { series: 'yakt_problems{name="blocked_moves", severity="warning", job="a", instance="1"}', values: "1x20" }
     alert_rule_test:
+      - { alertname: KafkaMovesAreBlocked, eval_time: 4m, exp_alerts: [] }
+      - alertname: KafkaMovesAreBlocked
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations: { summary: "Partition moves are blocked until an operator acts: see yakt moves" }
       - alertname: KafkaClusterHasProblem
         eval_time: 10m
         exp_alerts:

@@ -67,6 +67,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} brokers are ahead of the controllers and cannot register: have the controllers lost their disks?"
+      - alert: KafkaMovesAreBlocked
+        expr: max by (job, cluster, namespace) (yakt_problems{name="blocked_moves"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Partition moves are blocked until an operator acts: see yakt moves"
       # All problems that have no alert of their own here, by the names of /v1/health.
       - alert: KafkaClusterHasProblem
         expr: |
@@ -74,7 +80,7 @@ groups:
             yakt_problems{
               name!~"offline_partitions|under_replicated_partitions|fenced_brokers|demoted_brokers",
               name!~"no_leader|offline_controllers|lagging_controllers|old_controllers_active",
-              name!~"diverged_brokers|low_disk_space|expiring_certificates"
+              name!~"diverged_brokers|blocked_moves|low_disk_space|expiring_certificates"
             }
           ) > 0
         for: 1m

@@ -96,7 +96,12 @@ enum Command {
     ///
     /// Shows what would move and how long it takes. With --yes, the active controller carries it out.
     Rebalance(moves::RebalanceArgs),
-    /// Show the progress of a decommission or a rebalance; pause it, resume it, or change its throttle.
+    /// Raise or lower the replication factor of topics.
+    ///
+    /// Shows which replicas would be added or removed, and what prevents it. With --yes, the active controller carries it
+    /// out.
+    ReplicationFactor(moves::ReplicationFactorArgs),
+    /// Show the progress of partition moves, or the last result; pause them, resume them, or change their throttle.
     Moves(moves::MovesArgs),
     /// Show or change the rules for topics, and protect topics against deletion.
     ///
@@ -303,9 +308,10 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Doctor { node }) => return doctor::doctor(&node),
         Some(Command::CanStop(args)) => return maintenance::can_stop(&args),
         Some(Command::Demote(args)) => return maintenance::demote(&args),
-        Some(Command::Decommission(args)) => moves::decommission(&args)?,
-        Some(Command::Rebalance(args)) => moves::rebalance(&args)?,
-        Some(Command::Moves(args)) => moves::moves(&args)?,
+        Some(Command::Decommission(args)) => return moves::decommission(&args),
+        Some(Command::Rebalance(args)) => return moves::rebalance(&args),
+        Some(Command::ReplicationFactor(args)) => return moves::replication_factor(&args),
+        Some(Command::Moves(args)) => return moves::moves(&args),
         Some(Command::Policy(args)) => policy::policy(&args)?,
         Some(Command::Tail(args)) => tail::tail(&args)?,
         Some(Command::Dump(args)) => dump::dump(&args)?,

@@ -57,6 +57,7 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
         "node_id": health.node_id,
         "is_complete": health.is_complete,
         "problems": health.problems,
+        "moves": health.moves,
         "cluster_id": status.cluster_id,
         "quorum": quorum,
         "brokers": brokers.collect::<Vec<_>>(),
@@ -80,6 +81,7 @@ fn format_status(status: &ClusterStatus) -> String {
         "Partitions  {partitions} in {topics}; {leaderless} without a leader, {under_replicated} with \
          replicas out of sync\n"
     );
+    text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
     if health.problems.is_empty() {
         return text + "Cluster is healthy.";
     }

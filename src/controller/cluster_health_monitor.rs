@@ -6,7 +6,7 @@
 //! needs in Kafka. `yakt status` asks in the same way.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +16,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::watch;
 
 use super::leader_router::{KafkaRequest, LeaderRouter};
+use super::move_service::MoveService;
 use super::read_context::view;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
@@ -24,6 +25,8 @@ use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
 use crate::rules::health::{self, ClusterCondition, ClusterHealth, NodeCondition};
+use crate::rules::moves::intent::MoveIntent;
+use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{PolicyCache, TopicPolicy};
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
@@ -50,6 +53,8 @@ pub struct HealthMonitor {
     metrics: Arc<Metrics>,
     known: Mutex<KnownHealth>,
     policy: Mutex<PolicyCache>,
+    /// Set by [`Self::run`].
+    moves: OnceLock<Arc<MoveService>>,
 }
 
 #[derive(Default)]
@@ -87,11 +92,13 @@ impl HealthMonitor {
             metrics,
             known: Mutex::default(),
             policy: Mutex::default(),
+            moves: OnceLock::new(),
         }
     }
 
     /// Exchanges conditions with the leader as long as the node runs.
     pub async fn run(self: Arc<Self>, leader: LeaderRouter) {
+        self.moves.get_or_init(|| Arc::clone(&leader.moves));
         loop {
             let before = self.published();
             let (leader_id, epoch) = (before.quorum.leader, before.quorum.epoch);
@@ -177,7 +184,7 @@ impl HealthMonitor {
         nodes.dedup_by_key(|node| node.node_id);
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.feed.observer_rows(quorum.epoch));
-        self.with_policy_problems(health::evaluate(&ClusterCondition {
+        let mut health = health::evaluate(&ClusterCondition {
             view: view(&now, &self.settings, &Caller::internal(), 0),
             replicas: &replicas,
             diverged_brokers: &self.feed.observers().diverged_brokers().all(),
@@ -186,7 +193,17 @@ impl HealthMonitor {
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
-        }))
+        });
+        if let Some(moves) = self.moves.get().filter(|_| quorum.active) {
+            health.add_paths(&moves.paths_of(&health.failed_dirs));
+            if let Some(report) = moves.current(&now) {
+                health.add_moves(
+                    &report,
+                    &OperationKind::requested(&MoveIntent::of(&now.image), &now.image),
+                );
+            }
+        }
+        self.with_policy_problems(health)
     }
 
     fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {

@@ -2,8 +2,10 @@
 //!
 //! It runs beside the event loop of the active controller, because a plan for a million partitions takes a second. Twice
 //! a second it lets the scheduler of `rules/moves` make a round from the published image, on a blocking thread, and
-//! submits the round like a request. It asks brokers for sizes only while an operation or a dry run needs them.
+//! submits the round like a request. It asks brokers for sizes only while an operation or a dry run needs them, and once
+//! when a log directory has failed, for its path.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,16 +20,18 @@ use super::{BackgroundTask, BoxedFuture, ChangeSource};
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::feed::PublishedState;
-use crate::ids::{Epoch, Millis, Offset, listed};
+use crate::ids::{BrokerId, Epoch, Millis, Offset, listed};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
+use crate::rules::health::FailedLogDirs;
 use crate::rules::moves::intent::{MoveIntent, stored_epochs};
 use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::moves::sizes::ReplicaSizes;
+use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::{MoveContext, throttles};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
@@ -66,6 +70,16 @@ pub struct MoveService {
     sizes: Mutex<Option<(Millis, Arc<ReplicaSizes>)>>,
     /// The report of the last round, with its term.
     report: Mutex<Option<(Epoch, Arc<MovesReport>)>>,
+    failed_paths: Mutex<FailedPaths>,
+}
+
+/// The paths of failed log directories. The metadata has only their ids.
+#[derive(Default)]
+struct FailedPaths {
+    /// The directories whose paths were requested last.
+    requested: FailedLogDirs,
+    /// `None` until the brokers have been asked.
+    paths: Option<BTreeMap<BrokerId, Vec<String>>>,
 }
 
 impl MoveService {
@@ -78,6 +92,7 @@ impl MoveService {
             measuring: Default::default(),
             sizes: Mutex::default(),
             report: Mutex::default(),
+            failed_paths: Mutex::default(),
         })
     }
 
@@ -94,8 +109,11 @@ impl MoveService {
         // A broker that does not respond delays only this loop.
         let measurements = async {
             loop {
+                if let Ok(now) = leading(&controller) {
+                    self.find_failed_paths(&now.image).await;
+                }
                 match leading(&controller) {
-                    Ok(now) if needs_sizes(&MoveIntent::of(&now.image), &now.image) => {
+                    Ok(now) if !MoveIntent::of(&now.image).is_idle() => {
                         self.fresh_sizes(&now.image).await;
                     }
                     _ => _ = lock(&self.sizes).take_if(|(at, _)| self.is_old(*at, 0)),
@@ -115,6 +133,33 @@ impl MoveService {
     pub fn current(&self, now: &PublishedState) -> Option<Arc<MovesReport>> {
         let latest = self.latest(now.quorum.epoch)?;
         Some(latest.corrected_for(&now.image).map_or(latest, Arc::new))
+    }
+
+    /// The paths of these directories, by broker. They are unknown at the first call, and on other nodes than the leader.
+    pub(super) fn paths_of(&self, dirs: &FailedLogDirs) -> BTreeMap<BrokerId, Vec<String>> {
+        let mut known = lock(&self.failed_paths);
+        if known.requested != *dirs {
+            *known = FailedPaths { requested: dirs.clone(), paths: None };
+        }
+        known.paths.clone().unwrap_or_default()
+    }
+
+    async fn find_failed_paths(&self, image: &Image) {
+        let requested = {
+            let known = lock(&self.failed_paths);
+            if known.requested.is_empty() || known.paths.is_some() {
+                return;
+            }
+            known.requested.clone()
+        };
+        // Sizes from before the failure do not have it.
+        lock(&self.sizes)
+            .take_if(|(_, it)| !requested.keys().all(|id| it.failed_dirs().contains_key(id)));
+        let sizes = self.fresh_sizes(image).await;
+        let mut known = lock(&self.failed_paths);
+        if known.requested == requested {
+            known.paths = Some(sizes.failed_dirs().clone());
+        }
     }
 
     /// Answers a request on the leader.
@@ -153,9 +198,8 @@ impl MoveService {
                 0,
             ));
         }
-        let begins =
-            matches!(request.action, MovesAction::Decommission { .. } | MovesAction::Rebalance(_));
-        let sizes = self.sizes_for(&request.intent(&now.image)?, &now.image, begins).await;
+        let (begins, intent) = (request.action.begins(), request.intent(&now.image)?);
+        let sizes = self.sizes_for(&intent, &now.image, begins).await;
         let mut guard = self.scheduler.lock().await;
         let now = leading(controller)?;
         let (epoch, intent) = (now.quorum.epoch, request.intent(&now.image)?);
@@ -171,9 +215,20 @@ impl MoveService {
                 .iter()
                 .find(|it| brokers.contains(&it.broker.0))
                 .map(|it| it.text.clone()),
+            MovesAction::ChangeReplicationFactor { topics, is_forced: false, .. } => {
+                let obstacle =
+                    trial.factor_obstacles().iter().find(|(topic, _)| topics.contains(topic));
+                obstacle.map(|(_, text)| text.clone())
+            }
             _ => None,
         };
         if request.is_dry_run || refusal.is_some() {
+            if matches!(request.action, MovesAction::ChangeReplicationFactor { .. }) {
+                // A refusal by min.insync.replicas or a topic policy comes first, and only a decision knows the policies.
+                let check =
+                    YaktRequest::Moves(MovesRequest { is_dry_run: true, ..request.clone() });
+                submit(controller, Box::new(check), caller, source).await?;
+            }
             return Ok((respond(report, refusal), 0));
         }
         let offset = submit(controller, Box::new(change), caller, source).await?;
@@ -266,7 +321,7 @@ impl MoveService {
     ) -> Arc<ReplicaSizes> {
         let known = lock(&self.sizes).clone().filter(|_| !must_be_fresh);
         match known {
-            _ if !needs_sizes(intent, image) => Arc::default(),
+            _ if intent.is_idle() => Arc::default(),
             Some((_, sizes)) => sizes,
             None => self.fresh_sizes(image).await,
         }
@@ -307,8 +362,8 @@ fn leading(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal>
 
 fn report_before_first_round(image: &Image) -> MovesReport {
     let intent = MoveIntent::of(image);
-    let report =
-        MovesReport { throttle: throttles::rate(image, &intent), ..MovesReport::default() };
+    let (throttle, last) = (throttles::rate(image, &intent), MoveSummary::of(image));
+    let report = MovesReport { throttle, last, ..MovesReport::default() };
     if intent.is_idle() {
         return report;
     }
@@ -316,13 +371,13 @@ fn report_before_first_round(image: &Image) -> MovesReport {
     MovesReport {
         state: MoveState::Waiting,
         reasons,
+        operations: OperationKind::requested(&intent, image)
+            .iter()
+            .map(|it| it.describe(&intent))
+            .collect(),
         is_rebalancing: intent.rebalance.is_some(),
         ..report
     }
-}
-
-fn needs_sizes(intent: &MoveIntent, image: &Image) -> bool {
-    intent.rebalance.is_some() || intent.is_emptying(image)
 }
 
 /// Lets the controller decide, and returns the end offset from which an image holds the result.

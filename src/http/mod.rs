@@ -260,7 +260,7 @@ fn routes() -> Vec<Route> {
             .takes(v1::dry_run::DRY_RUN)
             .answers::<DemotionReport>(),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
-            .describe("The state of decommissions and rebalances: brokers, partitions, progress, and why anything waits.")
+            .describe("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
             .answers::<MovesReport>(),
         Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::plan))
             .describe("The plan of a decommission or a rebalance, as its dry run gives it.")
@@ -290,6 +290,18 @@ fn routes() -> Vec<Route> {
             .answers::<MovesReport>(),
         Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::rebalance))
             .describe("Cancels the rebalance: running moves are taken back.")
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::post("/v1/replication-factor", Each(v1::moves::PERMISSIONS), post(v1::moves::replication_factor))
+            .describe("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
+            .takes(v1::moves::FACTOR_TOPICS)
+            .takes(v1::moves::REPLICATION_FACTOR)
+            .takes(v1::moves::THROTTLE)
+            .takes(v1::dry_run::DRY_RUN)
+            .answers::<MovesReport>(),
+        Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::replication_factor))
+            .describe("Cancels the change of replication factors: running copies are taken back.")
+            .takes(v1::moves::FACTOR_TOPICS)
             .takes(v1::dry_run::DRY_RUN)
             .answers::<MovesReport>(),
         Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::policy))

@@ -6,7 +6,7 @@
 mod partition_problems;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,9 +15,12 @@ use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::kafka_3_9;
 use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::moves::report::{MoveState, MovesReport, count_text};
+use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
-use partition_problems::PartitionProblems;
+pub use partition_problems::FailedLogDirs;
+use partition_problems::{PartitionProblems, failed_dirs_hint};
 
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
@@ -66,7 +69,7 @@ pub struct HealthProblem {
     pub summary: String,
     /// What to do, in one or two sentences.
     pub hint: Cow<'static, str>,
-    /// What the objects are: `partition`, `topic`, `broker`, `controller` or `rule`.
+    /// What the objects are: `partition`, `topic`, `broker`, `controller`, `operation` or `rule`.
     pub object_type: Cow<'static, str>,
     /// The first few of them: `topic-0` for a partition, else an id or a name.
     pub objects: Vec<String>,
@@ -81,6 +84,12 @@ pub struct ClusterHealth {
     pub is_complete: bool,
     /// The problems, in the order of their kinds.
     pub problems: Vec<HealthProblem>,
+    /// The state of the controller's moves in one line, while an operation is requested. Only the leader knows it.
+    #[serde(default)]
+    pub moves: Option<String>,
+    /// The directories of the problem `failed_log_dirs`, on the node that has found it.
+    #[serde(skip)]
+    pub failed_dirs: FailedLogDirs,
 }
 
 /// A kind of problem. In texts, `{n}` stands for the number and the noun, with "is" or "are" behind it.
@@ -206,6 +215,13 @@ const KINDS: &[ProblemKind] = {
             "Producers with acks=all are refused. Start the brokers that have the other replicas.",
         ),
         kind(
+            "failed_log_dirs",
+            Warning,
+            "broker",
+            "{n} running with replicas in a failed log directory",
+            "",
+        ),
+        kind(
             "under_replicated_partitions",
             Warning,
             "partition",
@@ -253,6 +269,13 @@ const KINDS: &[ProblemKind] = {
             "controller",
             "{n} about to lose a certificate, which expires within 14 days",
             "Replace the certificate. A running controller loads the new file automatically.",
+        ),
+        kind(
+            "blocked_moves",
+            Warning,
+            "operation",
+            "Partition moves are blocked",
+            "An operator has to act. `yakt moves` shows the reasons and their remedies.",
         ),
         kind(
             "policy_not_supported",
@@ -328,6 +351,34 @@ impl ClusterHealth {
         self.problems.splice(0..0, problem);
     }
 
+    /// Names failed log directories by these paths.
+    pub fn add_paths(&mut self, paths: &BTreeMap<BrokerId, Vec<String>>) {
+        for problem in self.problems.iter_mut().filter(|it| it.name == "failed_log_dirs") {
+            problem.hint = failed_dirs_hint(&self.failed_dirs, paths).into();
+        }
+    }
+
+    /// Adds the state of the controller's moves. It names no topic, because not every caller may see them.
+    pub fn add_moves(&mut self, report: &MovesReport, operations: &[OperationKind]) {
+        let names: Vec<_> = operations.iter().map(|it| it.noun().to_owned()).collect();
+        self.moves = match report.state {
+            MoveState::Empty => {
+                Some("the decommissioned brokers are empty, and can be stopped".to_owned())
+            }
+            MoveState::Idle => None,
+            _ if names.is_empty() => None,
+            state => Some(format!(
+                "{}: {}, {} left",
+                names.join(", "),
+                state.name(),
+                count_text(report.partitions_left, "partition")
+            )),
+        };
+        if report.state == MoveState::Blocked {
+            self.problems.extend(HealthProblem::new("blocked_moves", names.len(), names));
+        }
+    }
+
     /// Adds the problems of the topic policy, unless the list has them. A leader of an older release does not know them.
     pub fn add_policy_problems(&mut self, view: &ReadContext<'_>, policy: &TopicPolicy) {
         let rules =
@@ -376,7 +427,7 @@ impl ClusterHealth {
             HealthProblem::of_nodes("lagging_controllers", lagging_controllers),
         ];
         let node_id = leader.map_or(-1, |leader| leader.0);
-        Self { node_id, is_complete: false, problems: found.into_iter().flatten().collect() }
+        Self { node_id, problems: found.into_iter().flatten().collect(), ..Self::default() }
     }
 }
 
@@ -384,16 +435,20 @@ impl ClusterHealth {
 pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let quorum = cluster.view.quorum;
     let (node_id, is_complete) = (quorum.node_id, quorum.active);
-    ClusterHealth { node_id, is_complete, problems: problems(cluster) }
+    let partitions = PartitionProblems::of(&cluster.view);
+    let failed_dirs = partitions.failed_dirs.clone();
+    let problems = problems(cluster, partitions);
+    let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
+    health.add_paths(&BTreeMap::new());
+    health
 }
 
 /// All problems of the cluster, in the order of their kinds: the most urgent ones first.
-fn problems(cluster: &ClusterCondition<'_>) -> Vec<HealthProblem> {
+fn problems(cluster: &ClusterCondition<'_>, partitions: PartitionProblems) -> Vec<HealthProblem> {
     let ClusterCondition { view, nodes, .. } = cluster;
     let image = view.image;
     let brokers = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
     let diverged = cluster.diverged_brokers.iter().map(|it| it.broker);
-    let partitions = PartitionProblems::of(view);
     let is_migrated = image.features().handed_over_by().is_some();
     let old = if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
     let no_leader = view.quorum.leader.is_none() && !is_migrated;
@@ -414,7 +469,13 @@ fn problems(cluster: &ClusterCondition<'_>) -> Vec<HealthProblem> {
         HealthProblem::of_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
         partitions.offline.problem("offline_partitions"),
         partitions.under_min_isr.problem("under_min_isr_partitions"),
-        partitions.under_replicated.problem("under_replicated_partitions"),
+        HealthProblem::of_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
+        partitions.under_replicated.problem("under_replicated_partitions").map(|mut problem| {
+            if !partitions.failed_dirs.is_empty() {
+                problem.hint += " That does not help those in a failed log directory.";
+            }
+            problem
+        }),
         HealthProblem::of_nodes("fenced_brokers", brokers),
         HealthProblem::of_nodes("demoted_brokers", Demotions::of(image).demoted()),
         HealthProblem::of_nodes("offline_controllers", cluster.voters_that(is_silent)),

@@ -10,7 +10,7 @@ use super::placement::directory_of;
 use super::{DecisionContext, reassignment};
 use crate::features;
 use crate::ids::{BrokerId, ConfigResource, TopicId, Uuid, directory};
-use crate::image::{BrokerRegistration, Image, Partition, TopicView};
+use crate::image::{BrokerRegistration, Image, Partition, PartitionView, TopicView};
 use crate::records::PartitionChangeRecord;
 
 /// The brokers that can lead, with the exceptions of the current decision.
@@ -191,6 +191,25 @@ pub fn is_online(broker: &BrokerRegistration, id: Uuid) -> bool {
         directory::LOST => false,
         id => broker.log_dirs.is_empty() || broker.log_dirs.contains(&id),
     }
+}
+
+/// The replicas in failed log directories of running brokers, each with the id of its directory.
+pub(super) fn offline_replicas<'a>(
+    image: &'a Image,
+    partition: PartitionView<'a>,
+) -> impl Iterator<Item = (BrokerId, Uuid)> + 'a {
+    let candidates = if partition.is_under_replicated() || partition.leader().is_none() {
+        partition.replica_count()
+    } else {
+        0
+    };
+    (0..candidates).filter_map(move |place| {
+        let (id, directory) = (partition.replicas()[place], *partition.directories().get(place)?);
+        image
+            .broker(id)
+            .filter(|it| it.is_active() && !is_online(it, directory))
+            .map(|_| (id, directory))
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Partition moves that the controller plans itself: `yakt decommission` and `yakt rebalance`.
+//! Partition moves that the controller plans itself: `yakt decommission`, `yakt rebalance` and `yakt replication-factor`.
 //!
 //! The metadata log holds the [`intent`] and Kafka's own reassignments, never a plan. The active controller plans
 //! from the current state, starts a few reassignments at a time, and plans again when the state requires it. Planning
@@ -9,12 +9,15 @@
 //! |---|---|
 //! | [`intent`] | what the operator has requested, as cluster-wide broker configurations |
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
-//! | [`planner`] [`planned_move`] `model` `balance` | which replica moves where |
+//! | [`planner`] [`planned_move`] `model` | which replica moves where |
+//! | `balance` `balance_topics` `balance_leaders` `unevenness` | the goals of a rebalance, and why one is missed |
+//! | `replication_factor` | which replicas are added or removed |
 //! | `rack_spread` | which moves make the failure of a rack worse |
 //! | [`scheduler`] `wait_reasons` `stalled_copies` | which moves start next, and why others wait |
 //! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
+//! | [`summary`] | the result of the last operation |
 
 pub mod intent;
 pub mod sizes;
@@ -22,6 +25,10 @@ pub mod planned_move;
 pub mod planner;
 mod model;
 mod balance;
+mod balance_topics;
+mod balance_leaders;
+mod unevenness;
+mod replication_factor;
 mod rack_spread;
 pub mod scheduler;
 mod wait_reasons;
@@ -32,6 +39,11 @@ pub mod other_tools;
 pub mod report;
 mod progress;
 mod notes;
+pub mod summary;
+#[cfg(test)]
+mod balance_tests;
+#[cfg(test)]
+mod factor_tests;
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]
@@ -79,8 +91,20 @@ impl MoveContext<'_> {
     }
 }
 
-/// The records that end all of this: they delete the intent and the throttles. Running reassignments continue.
+/// The records that end all of this: they delete the intent, the throttles and the summary of the last operation. Running
+/// reassignments continue.
 pub fn removal_records(image: &Image) -> Vec<Record> {
+    let mut records = cancellation_records(image);
+    records.extend(config_change(image, &ConfigResource::cluster(), intent::LAST_OPERATION, None));
+    records
+}
+
+/// Whether [`removal_records`] would end an operation.
+pub fn has_operation(image: &Image) -> bool {
+    !cancellation_records(image).is_empty()
+}
+
+fn cancellation_records(image: &Image) -> Vec<Record> {
     let mut lists = throttles::ThrottleLists::new(image);
     for (topic, index) in throttles::marked_partitions(image) {
         lists.release(topic, index);

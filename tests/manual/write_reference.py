@@ -409,6 +409,7 @@ class Calls:
             "/v1/brokers/{id}/decommission": "?dry_run=true",
             "/v1/brokers/{id}/demote": "?dry_run=true" if method == "POST" else "",
             "/v1/rebalance": "?dry_run=true",
+            "/v1/replication-factor": "?factor=2&topics=orders&dry_run=true",
             "/v1/deltas": "?after=0",
             "/v1/diff": "?from=0",
             "/v1/timeline": "?from=0&slots=1",

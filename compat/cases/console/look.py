@@ -288,7 +288,7 @@ def a_decommission_shows_its_moves(look: Look) -> None:
     look.go("moves")
     look.cluster.decommission(103)
     try:
-        look.sees(r"planned moves left.*Planned moves.*payments\.events\s+0\s+101, 103 → 101, 104")
+        look.sees(r"planned moves left.*Planned moves.*payments\.events\s+0\s+101, 103 → (101, 104|104, 101)")
     finally:
         look.cluster.cancel_decommission(103)
     look.sees("No decommission or rebalance is in progress")

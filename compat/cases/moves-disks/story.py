@@ -67,7 +67,8 @@ def logins_and_racks(cluster: MovesCluster, authority: Authority) -> None:
     say(f"with a wrong password: {plan['bytes_left']} bytes; {plan['notes'][0].split('). ')[-1]}")
     log_in_with(cluster, authority, "secret")
     plan = cluster.report("rebalance")
-    say(f"with the right one: {[round(it['bytes'] / MB) for it in plan['brokers']]} MB; notes: {plan['notes']}")
+    notes = [it for it in plan["notes"] if "stay uneven" not in it]
+    say(f"with the right one: {[round(it['bytes'] / MB) for it in plan['brokers']]} MB; notes: {notes}")
     refused = cluster.run("decommission", "2", "--yes")
     # The largest partitions are named first, and their sizes differ by chance.
     obstacle = re.sub(r"large-\d+", "large-N", refused.stdout.splitlines()[1].strip())

@@ -100,7 +100,7 @@ def migration(cluster: ToolsCluster) -> None:
     cluster.await_copies()
     cluster.hand_back()
     admin = clients.admin(cluster.servers())
-    until("the moves end", lambda: [it.replicas for it in clients.described(admin, "last").values()] == [[2, 1]] * 3)
+    until("the moves end", lambda: [sorted(it.replicas) for it in clients.described(admin, "last").values()] == [[1, 2]] * 3)
     say("Apache's controllers took the quorum back, and completed the running moves")
     cluster.check_no_throttle()
     defaults = f"kafka-configs --bootstrap-server {cluster.servers()} --describe --entity-type brokers --entity-default"

@@ -1,4 +1,4 @@
-# A broker is decommissioned under load, and an empty one is filled by a rebalance.
+# A broker is decommissioned under load, an empty one is filled by a rebalance, and replication factors change.
 # subjects: mixed
 # stages: offline
 # seconds: 600

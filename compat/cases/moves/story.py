@@ -1,4 +1,5 @@
-"""Brokers of four releases at metadata.version 4.0: one is decommissioned under load, then an empty one is filled."""
+"""Brokers of four releases at metadata.version 4.0: one is decommissioned under load, an empty one is filled, and
+replication factors go up and down."""
 
 import time
 
@@ -72,6 +73,28 @@ def rebalance(cluster: MovesCluster) -> None:
     cluster.check_no_throttle()
 
 
+def replication_factor(cluster: MovesCluster) -> None:
+    def factors() -> list[int]:
+        return sorted({len(replicas) for (topic, _), replicas in cluster.replicas().items() if topic in ("single", "account")})
+
+    first = cluster.replicas()["single", 0][0]
+    cluster.command("replication-factor", "3", "--topic", "single,account", "--throttle", "1kB", "--yes")
+    cluster.await_copies()
+    say(f"replication factors go up to 3: {cluster.command('status').splitlines()[-2].split(':')[0]}")
+    leader = cluster.controllers[cluster.leading()]
+    leader.kill()
+    leader.start()
+    last = cluster.report("moves", "--throttle", "50MB", "--wait")["last"]
+    say(f"  under another controller, the {last['operation']} ends: {factors()}")
+    lines = cluster.command("replication-factor", "2", "--topic", "single,account", "--yes", "--wait").splitlines()
+    moved = next(it for it in lines if " moved in " in it)
+    say(f"and down to 2: {factors()}; {moved.split(' in ')[0].strip()}")
+    cluster.check_no_throttle()
+    cluster.brokers[first].terminate()
+    records = sum(map(len, clients.read_all(cluster.servers(), "single").values()))
+    say(f"  without a broker that had the only replica, the topic has {records} records")
+
+
 def main() -> None:
     with MovesCluster("moves", controllers=3, brokers=4) as cluster:
         cluster.add_controllers(release="4.0", min_insync_replicas=1)
@@ -82,6 +105,7 @@ def main() -> None:
         account = clients.Account(cluster.servers(), "account")
         decommission(cluster)
         rebalance(cluster)
+        replication_factor(cluster)
         cluster.check_account(account)
 
 

@@ -1,19 +1,25 @@
-//! `yakt decommission`, `yakt rebalance` and `yakt moves`: requests that change the intent of `rules/moves`.
+//! `yakt decommission`, `yakt rebalance`, `yakt replication-factor` and `yakt moves`: requests that change the intent of
+//! `rules/moves`.
 //!
 //! The decision here only stores the intent. `controller/move_service.rs` receives these requests first, plans them, and
 //! makes the response.
+
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
 use crate::api::{AnyResponse, AnyWriteRequest};
-use crate::ids::BrokerId;
-use crate::image::Image;
+use crate::ids::{BrokerId, ConfigResource};
+use crate::image::{Image, PartitionView, TopicView};
 use crate::refusal::{Refusal, invalid_request};
-use crate::rules::moves::intent::{Decommission, MoveIntent};
+use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::moves::intent::{Decommission, FactorChange, MoveIntent, RebalanceLimits};
 use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::throttles;
+use crate::rules::policy::guard::PolicyGuard;
+use crate::rules::reassignment::target_of;
 use crate::rules::{Decision, DecisionContext};
 
 /// Most brokers that are decommissioned at one time. With these limits the stored values stay below the 32,767 bytes of a
@@ -21,10 +27,10 @@ use crate::rules::{Decision, DecisionContext};
 const DECOMMISSIONS_MAX: usize = 500;
 /// The same with the brokers that are gone.
 const DECOMMISSIONS_AND_GONE_MAX: usize = 1_000;
-/// Most topics that a rebalance names.
+/// Most topics that a rebalance names, and most whose replication factor changes at one time.
 const TOPICS_MAX: usize = 100;
 
-/// A request about decommissions and rebalances.
+/// A request about the controller's moves.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MovesRequest {
     /// What to do.
@@ -37,7 +43,8 @@ pub struct MovesRequest {
     pub is_command: bool,
 }
 
-/// What a [`MovesRequest`] does, apart from its throttle.
+/// What a [`MovesRequest`] does, apart from its throttle. Older releases refuse a variant that they do not know, but would
+/// ignore a new field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MovesAction {
     /// Nothing.
@@ -57,12 +64,55 @@ pub enum MovesAction {
     CancelDecommission(Vec<i32>),
     /// Begins a rebalance of these topics, or of all.
     Rebalance(Vec<String>),
+    /// Begins a rebalance that leaves something as it is.
+    LimitedRebalance {
+        /// The topics; all if there are none.
+        topics: Vec<String>,
+        /// Topics that stay as they are.
+        excluded: Vec<String>,
+        /// Whether only leaders change.
+        is_leaders_only: bool,
+    },
     /// Ends the rebalance.
     CancelRebalance,
+    /// Begins to add or remove replicas of topics.
+    ChangeReplicationFactor {
+        /// Their names.
+        topics: Vec<String>,
+        /// The number of replicas that each partition is to have.
+        factor: i16,
+        /// Whether a new replica may share a rack although another rack has a broker that is unavailable.
+        allows_fewer_racks: bool,
+        /// Whether to begin although some partitions cannot get the factor.
+        is_forced: bool,
+    },
+    /// Ends that change for these topics, or for all.
+    CancelReplicationFactor(Vec<String>),
     /// Starts no further move.
     Pause,
     /// Ends a pause.
     Resume,
+}
+
+impl MovesAction {
+    /// A rebalance. One without limits is the request that older releases know.
+    pub fn rebalance(topics: Vec<String>, excluded: Vec<String>, is_leaders_only: bool) -> Self {
+        match excluded.is_empty() && !is_leaders_only {
+            true => Self::Rebalance(topics),
+            false => Self::LimitedRebalance { topics, excluded, is_leaders_only },
+        }
+    }
+
+    /// Whether it begins an operation.
+    pub fn begins(&self) -> bool {
+        matches!(
+            self,
+            Self::Decommission { .. }
+                | Self::Rebalance(_)
+                | Self::LimitedRebalance { .. }
+                | Self::ChangeReplicationFactor { .. }
+        )
+    }
 }
 
 impl MovesRequest {
@@ -105,22 +155,31 @@ impl MovesRequest {
                 intent.gone.retain(|broker| !brokers.contains(&broker.0));
             }
             MovesAction::Rebalance(topics) => {
-                if topics.len() > TOPICS_MAX {
+                set_rebalance(&mut intent, image, topics, &[], false)?
+            }
+            MovesAction::LimitedRebalance { topics, excluded, is_leaders_only } => {
+                set_rebalance(&mut intent, image, topics, excluded, *is_leaders_only)?;
+            }
+            MovesAction::ChangeReplicationFactor { topics, factor, allows_fewer_racks, .. } => {
+                add_factors(&mut intent, image, topics, *factor, *allows_fewer_racks)?;
+            }
+            MovesAction::CancelReplicationFactor(topics) => {
+                if let Some(name) = topics.iter().find(|it| !intent.factors.contains_key(*it)) {
                     return Err(invalid_request(format!(
-                        "A rebalance can name at most {TOPICS_MAX} topics."
+                        "The replication factor of {name} is not being changed."
                     )));
                 }
-                if let Some(name) = topics.iter().find(|name| image.topic_by_name(name).is_none()) {
-                    let text = format!("Topic {name} does not exist.");
-                    return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, text));
+                if intent.factors.is_empty() {
+                    return Err(invalid_request("No replication factor is being changed."));
                 }
-                intent.rebalance = Some(topics.iter().cloned().collect());
+                intent.factors.retain(|name, _| !topics.is_empty() && !topics.contains(name));
             }
             MovesAction::CancelRebalance => {
                 intent
                     .rebalance
                     .take()
                     .ok_or_else(|| invalid_request("No rebalance is in progress."))?;
+                intent.rebalance_limits = RebalanceLimits::default();
             }
         }
         if intent.is_idle() {
@@ -133,15 +192,114 @@ impl MovesRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
+        let (mut guard, mut records) = (PolicyGuard::of(ctx), Vec::new());
+        if let MovesAction::ChangeReplicationFactor { topics, factor, .. } = &self.action {
+            self.intent(ctx.image)?;
+            if let Err(refusal) = check_factor(ctx, &mut guard, topics, *factor) {
+                return Ok(guard.save_unless(
+                    self.is_dry_run,
+                    Decision::answer(YaktResponse::refused(&refusal)),
+                ));
+            }
+            let names: BTreeSet<_> = topics.iter().collect();
+            records.extend(
+                names.into_iter().filter_map(|it| throttles::unmark_internal_topic(ctx.image, it)),
+            );
+        }
         if self.is_dry_run || self.is_read() {
             return Ok(Decision::answer(YaktResponse::Nothing));
         }
-        let mut records = self.intent(ctx.image)?.records(ctx.image);
+        records.extend(self.intent(ctx.image)?.records(ctx.image));
         if let Some(rate) = self.throttle.filter(|_| throttles::has_rates(ctx.image)) {
             records.extend(throttles::set_rates(ctx.image, rate));
         }
-        Ok(Decision::write(records, YaktResponse::Nothing))
+        Ok(guard.save_in(Decision::write(records, YaktResponse::Nothing)))
     }
+}
+
+fn find_topic<'a>(image: &'a Image, name: &str) -> Result<TopicView<'a>, Refusal> {
+    image.topic_by_name(name).ok_or_else(|| {
+        Refusal::new(
+            ResponseError::UnknownTopicOrPartition,
+            format!("Topic {name} does not exist."),
+        )
+    })
+}
+
+fn set_rebalance(
+    intent: &mut MoveIntent,
+    image: &Image,
+    topics: &[String],
+    excluded: &[String],
+    is_leaders_only: bool,
+) -> Result<(), Refusal> {
+    if topics.len() + excluded.len() > TOPICS_MAX {
+        return Err(invalid_request(format!("A rebalance can name at most {TOPICS_MAX} topics.")));
+    }
+    topics.iter().chain(excluded).try_for_each(|name| find_topic(image, name).map(drop))?;
+    if let Some(name) = topics.iter().find(|it| excluded.contains(it)) {
+        return Err(invalid_request(format!(
+            "Topic {name} cannot be both rebalanced and excluded."
+        )));
+    }
+    intent.rebalance = Some(topics.iter().cloned().collect());
+    intent.rebalance_limits =
+        RebalanceLimits { is_leaders_only, excluded: excluded.iter().cloned().collect() };
+    Ok(())
+}
+
+fn add_factors(
+    intent: &mut MoveIntent,
+    image: &Image,
+    topics: &[String],
+    factor: i16,
+    allows_fewer_racks: bool,
+) -> Result<(), Refusal> {
+    let brokers = image.brokers().count();
+    let factor = usize::try_from(factor).ok().filter(|it| (1..=brokers).contains(it)).ok_or_else(|| {
+        let text = format!(
+            "The replication factor is {factor}. It must be at least 1, and at most the number of registered brokers, which is {brokers}."
+        );
+        Refusal::new(ResponseError::InvalidReplicationFactor, text)
+    })?;
+    for name in topics {
+        let topic_id = find_topic(image, name)?.id();
+        intent.factors.insert(name.clone(), FactorChange { topic_id, factor, allows_fewer_racks });
+    }
+    if topics.is_empty() || topics.len().max(intent.factors.len()) > TOPICS_MAX {
+        return Err(invalid_request(format!(
+            "The replication factor of 1 to {TOPICS_MAX} topics can be changed at one time."
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a factor that `min.insync.replicas` or a topic policy forbids.
+fn check_factor(
+    ctx: &DecisionContext<'_>,
+    guard: &mut PolicyGuard<'_>,
+    topics: &[String],
+    factor: i16,
+) -> Result<(), Refusal> {
+    let (layers, after) = (ConfigLayers::of(ctx), usize::try_from(factor).unwrap_or(0));
+    for name in topics.iter().collect::<BTreeSet<_>>() {
+        let partitions = find_topic(ctx.image, name)?.partitions();
+        let count = |it: PartitionView<'_>| {
+            if it.is_reassigning() { target_of(it).len() } else { it.replica_count() }
+        };
+        let counts: BTreeSet<_> = partitions.map(count).collect();
+        let min_isr = layers
+            .min_insync_replicas(&overrides(ctx.image, &ConfigResource::topic(name.as_str())));
+        if i32::from(factor) < min_isr && counts.last().is_some_and(|it| *it > after) {
+            let text = format!(
+                "Topic {name} has min.insync.replicas={min_isr}, so its replication factor cannot be lowered to {factor}. \
+                 Lower that setting first."
+            );
+            return Err(Refusal::new(ResponseError::InvalidReplicationFactor, text));
+        }
+        counts.into_iter().try_for_each(|before| guard.check_replicas(name, before, after))?;
+    }
+    Ok(())
 }
 
 fn add_decommissions(

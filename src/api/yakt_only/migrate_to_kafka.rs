@@ -68,7 +68,7 @@ impl MigrateToKafka {
         let is_done = self.is_agreed && obstacles.is_empty();
         // Apache's controllers complete running reassignments, but would never remove their throttles.
         let mut records = moves::removal_records(ctx.image);
-        let ends_moves = !records.is_empty();
+        let ends_moves = moves::has_operation(ctx.image);
         // They do not know demotions, which would take effect again after a later migration to YAKt.
         let demotions = Demotions::of(ctx.image);
         records.extend(demotions.brokers().into_iter().filter_map(|id| demotions.remove(id)));

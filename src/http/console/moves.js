@@ -1,7 +1,7 @@
-// Decommissions and rebalances: which brokers and partitions move, how far they are, and why anything waits.
+// The controller's moves: which brokers and partitions move, how far they are, and why anything waits.
 
 import { link } from "./address.js";
-import { many, number, roughly } from "./format.js";
+import { many, number, roughly, when } from "./format.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, BrokerLink, Command, State, Table, TopicLink, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
@@ -36,6 +36,9 @@ export function size(bytes) {
  */
 const change = (now, after) => (now === after ? now : `${now} → ${after}`);
 
+/** @param {{ from: number[], to: number[] }} move */
+const isCopy = ({ from, to }) => to.some((broker) => !from.includes(broker));
+
 /** @param {{ state: string, reason?: string | null }} props */
 const MoveState = ({ state, reason }) =>
   html`<${State} is=${LEVELS[state] ?? "muted"}>${state}<//>${reason && html` <span class="note">· ${reason}</span>`}`;
@@ -61,8 +64,8 @@ export const PARTITIONS = [
   { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", cell: (it) => change(it.from.join(", "), it.to.join(", ")) },
-  { label: "To copy", isNumber: true, isWide: true, cell: (it) => size(it.bytes) },
-  { label: "Left", isNumber: true, cell: (it) => size(it.bytes_left) },
+  { label: "To copy", isNumber: true, isWide: true, cell: (it) => (isCopy(it) ? size(it.bytes) : "–") },
+  { label: "Left", isNumber: true, cell: (it) => (isCopy(it) ? size(it.bytes_left) : "–") },
   { label: "State", cell: (it) => html`<${MoveState} state=${it.state} reason=${it.reason} />` },
 ];
 
@@ -75,27 +78,44 @@ export function Moves() {
   return html`
     <h1>Moves</h1>
     <${Answer} read=${read}>${(/** @type {any} */ it) =>
-      it.state === "idle" ? html`<${Idle} notes=${it.notes} />` : html`<${Progress} report=${it} />`}<//>
+      it.state === "idle" ? html`<${Idle} report=${it} />` : html`<${Progress} report=${it} />`}<//>
     <h2>Reassignments in progress, of any tool</h2>
     <${PartitionTable} query=${{ state: "reassigning" }} none="No partition is being reassigned." />`;
 }
 
-/** @param {{ notes: string[] }} props */
-const Idle = ({ notes }) => html`
+/** @param {{ last: any }} props */
+function LastOperation({ last }) {
+  if (!last) return null;
+  const parts = [
+    `${many(last.partitions_moved, "partition")} moved`,
+    last.leader_changes > 0 && many(last.leader_changes, "leader change"),
+    last.bytes_copied > 0 && `${size(last.bytes_copied)} copied`,
+  ];
+  const figures = `${parts.filter(Boolean).join(", ")}${last.is_partial ? " since the active controller changed" : ""}`;
+  const result = last.is_cancelled ? "cancelled" : "completed";
+  return html`
+    <p class="sentence">Last operation: the ${last.operation} was ${result}, ${when(last.ended_ms)}; ${figures}.</p>
+    ${last.notes.map((/** @type {string} */ text) => html`<p class="note" key=${text}>${text}.</p>`)}`;
+}
+
+/** @param {{ report: any }} props */
+const Idle = ({ report: { notes, last } }) => html`
   <p class="none">No decommission or rebalance is in progress.</p>
-  ${notes.map((text) => html`<p class="note" key=${text}>${text}.</p>`)}
+  ${notes.map((/** @type {string} */ text) => html`<p class="note" key=${text}>${text}.</p>`)}
+  <${LastOperation} last=${last} />
   <p class="actions"><a href=${link("moves", "plan", { decommission: "" })}>Show the plan for removing a broker</a>
     <a href=${link("moves", "plan")}>Show the plan for an even distribution</a></p>`;
 
 /** @param {any} report */
 function summary(report) {
   if (report.partitions_left === 0) return "No partition is planned to move.";
+  const copies = report.partitions_left > report.leader_changes_left + report.removals_left;
   const parts = [
     `${many(report.partitions_left, "planned move")} left, ${number(report.partitions_moving)} moving`,
-    report.bytes_left !== null && `${size(report.bytes_done)} done, ${size(report.bytes_left)} left`,
+    copies && report.bytes_left !== null && `${size(report.bytes_done)} done, ${size(report.bytes_left)} left`,
     report.bytes_per_second !== null && `${size(report.bytes_per_second)}/s`,
     report.seconds_left > 0 && `about ${roughly(report.seconds_left * 1000)}`,
-    `throttle ${size(report.throttle)}/s for each broker`,
+    copies && `throttle ${size(report.throttle)}/s for each broker`,
   ];
   return `${parts.filter(Boolean).join("; ")}.`;
 }
@@ -104,10 +124,12 @@ function summary(report) {
 function Progress({ report }) {
   const rows = report.moves.slice(0, LISTED_MAX);
   const more = report.partitions_left - rows.length;
+  const operations = report.operations.join("; ");
   const band = report.state === "blocked" ? "band bad" : "band";
   const [about, option] = report.state === "paused" ? ["Resume", "--resume"] : ["Pause", "--pause"];
   return html`
-    <p class="sentence"><${MoveState} state=${report.state} /> · ${report.is_rebalancing && "Rebalance: "}${summary(report)}</p>
+    <p class="sentence"><${MoveState} state=${report.state} /> · ${operations && `${operations[0].toUpperCase()}${operations.slice(1)}: `}${summary(report)}</p>
+    ${report.state === "empty" && html`<${LastOperation} last=${report.last} />`}
     ${report.reasons.map((/** @type {string} */ text) => html`<p class=${band} key=${text}>${text}.</p>`)}
     ${report.notes.map((/** @type {string} */ text) => html`<p class="note" key=${text}>${text}.</p>`)}
     <${Command} about=${`${about} the moves`} command=${`yakt moves HOST:PORT ${option}`} />
@@ -118,7 +140,7 @@ function Progress({ report }) {
       rows.length > 0 &&
       html`<h2>Planned moves</h2>
       <${Table} label="Planned moves" columns=${PARTITIONS} rows=${rows}
-        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition}`} />`
+        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition} ${it.from}`} />`
     }
     ${more > 0 && html`<p class="note">And ${number(more)} more.</p>`}`;
 }

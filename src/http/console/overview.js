@@ -75,6 +75,7 @@ const LISTS = /** @type {Record<string, string>} */ ({
   under_min_isr_partitions: link("partitions", "", { state: "under_min_isr" }),
   under_replicated_partitions: link("partitions", "", { state: "under_replicated" }),
   fenced_brokers: link("brokers", "", { state: "down" }),
+  blocked_moves: link("moves"),
 });
 
 /** @param {string} severity */

@@ -23,6 +23,9 @@ pub(crate) struct ClusterHealthJson {
     is_complete: bool,
     /// The problems, the most urgent ones first.
     problems: Vec<ProblemJson>,
+    /// The state of a decommission, rebalance or change of replication factors in one line; absent if none is requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moves: Option<String>,
 }
 
 /// A problem of the cluster.
@@ -38,7 +41,7 @@ struct ProblemJson {
     summary: String,
     /// What to do.
     hint: String,
-    /// What the objects are: `partition`, `topic`, `broker`, `controller` or `rule`.
+    /// What the objects are: `partition`, `topic`, `broker`, `controller`, `operation` or `rule`.
     object_type: String,
     /// The first few of them: `topic-0` for a partition, else an id or a name. Topics that the caller may not describe are left out.
     objects: Vec<String>,
@@ -51,6 +54,7 @@ impl From<ClusterHealth> for ClusterHealthJson {
             node_id: health.node_id,
             is_complete: health.is_complete,
             problems: health.problems.into_iter().map(ProblemJson::from).collect(),
+            moves: health.moves,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `/v1/moves`, `/v1/brokers/{id}/decommission` and `/v1/rebalance`. The leader answers all of them.
+//! `/v1/moves`, `/v1/brokers/{id}/decommission`, `/v1/rebalance` and `/v1/replication-factor`. The leader answers all of them.
 
 use std::sync::Arc;
 
@@ -50,11 +50,48 @@ pub(crate) const DECOMMISSION: &[Parameter] = &[
 ];
 
 /// The parameters of a rebalance.
-pub(crate) const REBALANCE: &[Parameter] = &[Parameter {
-    name: "topics",
-    about: "Only these topics, separated by commas.",
-    kind: "string",
-}];
+pub(crate) const REBALANCE: &[Parameter] = &[
+    Parameter { name: "topics", about: "Only these topics, separated by commas.", kind: "string" },
+    Parameter {
+        name: "exclude",
+        about: "Topics that stay as they are, separated by commas.",
+        kind: "string",
+    },
+    Parameter {
+        name: "leaders_only",
+        about: "true: change only leaders, and copy nothing.",
+        kind: "boolean",
+    },
+];
+
+/// The parameters of a change of the replication factor.
+pub(crate) const REPLICATION_FACTOR: &[Parameter] = &[
+    Parameter {
+        name: "factor",
+        about: "The number of replicas of each partition. Required.",
+        kind: "integer",
+    },
+    Parameter {
+        name: "allow_fewer_racks",
+        about: "true: a new replica may share a rack although the brokers of another rack are only unavailable.",
+        kind: "boolean",
+    },
+    Parameter {
+        name: "force",
+        about: "true: begin although some partitions cannot get the factor yet.",
+        kind: "boolean",
+    },
+];
+
+/// The topics of a change of the replication factor.
+pub(crate) const FACTOR_TOPICS: &[Parameter] = &[
+    Parameter {
+        name: "topics",
+        about: "The topics, separated by commas. A cancellation without them is for all.",
+        kind: "string",
+    },
+    Parameter { name: "topic", about: "Another name of topics.", kind: "string" },
+];
 
 /// The parameters of a pause.
 pub(crate) const PAUSE: &[Parameter] = &[Parameter {
@@ -72,11 +109,50 @@ pub(crate) struct MovesQuery {
     allow_fewer_racks: Option<bool>,
     force: Option<bool>,
     topics: Option<String>,
+    topic: Option<String>,
+    exclude: Option<String>,
+    leaders_only: Option<bool>,
+    factor: Option<i16>,
     paused: Option<bool>,
     #[serde(rename = "dry_run")]
     _dry_run: Option<String>,
     #[serde(rename = "consistent")]
     _consistent: Option<String>,
+}
+
+impl MovesQuery {
+    /// Refuses the parameters that only other routes have.
+    fn check_names(&self, action: &MovesAction) -> Result<(), HttpError> {
+        let is_limited =
+            matches!(action, MovesAction::Rebalance(_) | MovesAction::LimitedRebalance { .. });
+        let is_factor = matches!(
+            action,
+            MovesAction::ChangeReplicationFactor { .. } | MovesAction::CancelReplicationFactor(_)
+        );
+        let misplaced = [
+            ("exclude", self.exclude.is_some() && !is_limited),
+            ("leaders_only", self.leaders_only.is_some() && !is_limited),
+            ("factor", self.factor.is_some() && !is_factor),
+            ("topic", self.topic.is_some() && !is_factor),
+            ("to", self.to.is_some() && is_factor),
+            ("paused", self.paused.is_some() && is_factor),
+        ];
+        match misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
+            Some((name, _)) => {
+                Err(HttpError::bad(format!("The query has the unknown field `{name}`.")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// The names in a parameter. One without any is refused: it may be an empty variable, and would mean all topics or none.
+fn topic_names(parameter: &str, text: Option<&str>) -> Result<Vec<String>, HttpError> {
+    let names: Vec<_> = list(text.unwrap_or_default()).map(str::to_owned).collect();
+    match text.is_some() && names.is_empty() {
+        true => Err(HttpError::bad(format!("{parameter} must name a topic, or be absent."))),
+        false => Ok(names),
+    }
 }
 
 /// Refuses a body, because parameters in it, such as `dry_run`, would be ignored.
@@ -166,15 +242,37 @@ pub(crate) async fn rebalance(
     uri: Uri,
     _: NoBody,
 ) -> MovesReply {
+    let action = |query: &MovesQuery| match method {
+        Method::DELETE => Ok(MovesAction::CancelRebalance),
+        _ => Ok(MovesAction::rebalance(
+            topic_names("topics", query.topics.as_deref())?,
+            topic_names("exclude", query.exclude.as_deref())?,
+            query.leaders_only.unwrap_or(false),
+        )),
+    };
+    change(&context, &client, &uri, action).await
+}
+
+/// `POST` and `DELETE /v1/replication-factor`.
+pub(crate) async fn replication_factor(
+    State(context): State<HttpContext>,
+    Extension(client): Client,
+    method: Method,
+    uri: Uri,
+    _: NoBody,
+) -> MovesReply {
     let action = |query: &MovesQuery| {
-        let topics: Option<Vec<_>> =
-            query.topics.as_deref().map(|it| list(it).map(str::to_owned).collect());
-        match (&method, topics) {
-            (&Method::DELETE, _) => Ok(MovesAction::CancelRebalance),
-            (_, Some(topics)) if topics.is_empty() => {
-                Err(HttpError::bad("topics must name a topic, or be absent."))
-            }
-            (_, topics) => Ok(MovesAction::Rebalance(topics.unwrap_or_default())),
+        let mut topics = topic_names("topics", query.topics.as_deref())?;
+        topics.extend(topic_names("topic", query.topic.as_deref())?);
+        match query.factor {
+            _ if method == Method::DELETE => Ok(MovesAction::CancelReplicationFactor(topics)),
+            Some(factor) if !topics.is_empty() => Ok(MovesAction::ChangeReplicationFactor {
+                topics,
+                factor,
+                allows_fewer_racks: query.allow_fewer_racks.unwrap_or(false),
+                is_forced: query.force.unwrap_or(false),
+            }),
+            _ => Err(HttpError::bad("The query must have factor and topics.")),
         }
     };
     change(&context, &client, &uri, action).await
@@ -201,6 +299,7 @@ async fn change(
     let throttle = query.throttle.as_deref().map(parse_throttle).transpose();
     request.throttle = throttle.map_err(|why| HttpError::bad(format!("throttle: {why}.")))?;
     request.action = action(&query)?;
+    query.check_names(&request.action)?;
     ask_leader(context, client, request).await
 }
 
@@ -218,7 +317,7 @@ pub(super) async fn ask_leader(
     match response {
         YaktResponse::Moves { refusal: Some(why), .. } if writes => Err(HttpError::new(
             StatusCode::CONFLICT,
-            format!("{why}. Nothing was changed; force=true moves the others."),
+            format!("{why}. Nothing was changed; force=true begins with the others."),
         )),
         YaktResponse::Moves { report, .. } => Ok(JsonReply::at_end(&now.image, *report)),
         _ => Err(refusal::internal().into()),

@@ -132,6 +132,12 @@ pub async fn status_over_http(web: &HttpClient) -> Result<ClusterStatus> {
 impl ClusterStatus {
     /// Sets the health that the controllers report, or what follows from the numbers.
     pub(crate) fn with_health(mut self, reported: Option<ClusterHealth>) -> Self {
+        if let Some(health) = &reported {
+            // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
+            let problem =
+                health.problems.iter().find(|it| it.name == "under_replicated_partitions");
+            self.under_replicated = self.under_replicated.min(problem.map_or(0, |it| it.count));
+        }
         self.health = reported.unwrap_or_else(|| {
             let quorum = self.quorum.as_ref();
             let leader = quorum.map(|quorum| quorum.leader);

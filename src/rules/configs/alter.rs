@@ -120,7 +120,7 @@ fn check_key(
     }
     if is_managed_key(resource, key) && existing.get(key).copied() != value {
         return Err(invalid_config(format!(
-            "{key} cannot be altered: use yakt decommission, yakt rebalance or yakt moves."
+            "{key} cannot be altered: use yakt decommission, yakt rebalance, yakt replication-factor or yakt moves."
         )));
     }
     if is_policy_key(resource, key) && existing.get(key).copied() != value {

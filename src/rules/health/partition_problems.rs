@@ -1,11 +1,19 @@
-//! The partitions without a leader, without enough replicas in sync, and without all of them.
+//! The partitions without a leader, without enough replicas in sync, and without all of them; the failed log
+//! directories that have some of them.
 
-use crate::ids::ConfigResource;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ids::{BrokerId, ConfigResource, Uuid, base64, directory};
 use crate::image::PartitionView;
 use crate::rules::ReadContext;
 use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::leader_eligibility::offline_replicas;
+use crate::text_escaping::escape_line;
 
 use super::{HealthProblem, NAMED_MAX};
+
+/// The ids of the failed log directories that have replicas, by broker.
+pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
 
 /// The partitions with problems, counted.
 #[derive(Default)]
@@ -16,6 +24,7 @@ pub(super) struct PartitionProblems {
     pub(super) under_min_isr: NamedPartitions,
     /// Some replicas are out of sync.
     pub(super) under_replicated: NamedPartitions,
+    pub(super) failed_dirs: FailedLogDirs,
 }
 
 /// A number of partitions, and the names of the first ones.
@@ -47,6 +56,9 @@ impl PartitionProblems {
             if partition.leader().is_none() {
                 found.offline.add(partition);
             }
+            for (broker, id) in offline_replicas(view.image, partition) {
+                found.failed_dirs.entry(broker).or_default().insert(id);
+            }
             if partition.is_under_replicated() {
                 found.under_replicated.add(partition);
                 if partition.leader().is_some()
@@ -58,6 +70,28 @@ impl PartitionProblems {
         }
         found
     }
+}
+
+/// The hint for failed log directories. It names them by their paths, or by their ids where the path is unknown.
+pub(super) fn failed_dirs_hint(
+    dirs: &FailedLogDirs,
+    paths: &BTreeMap<BrokerId, Vec<String>>,
+) -> String {
+    let name_id = |id: &Uuid| match *id {
+        directory::LOST => "a directory that failed before the broker started".to_owned(),
+        id => format!("directory.id {}", base64(id)),
+    };
+    let of_broker = |(broker, ids): (&BrokerId, &BTreeSet<Uuid>)| {
+        let names: Vec<_> = match paths.get(broker) {
+            Some(paths) => {
+                paths.iter().take(NAMED_MAX).map(|it| escape_line(it).into_owned()).collect()
+            }
+            None => ids.iter().take(NAMED_MAX).map(name_id).collect(),
+        };
+        format!("Broker {}: {}. ", broker.0, names.join(", "))
+    };
+    dirs.iter().take(NAMED_MAX).map(of_broker).collect::<String>()
+        + "Replace the disk and restart the broker, or move the replicas to other brokers with `yakt rebalance`."
 }
 
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).

@@ -44,7 +44,7 @@ fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<Healt
         nodes: vec![NodeCondition { node_id: 3000, ..NodeCondition::default() }],
     };
     edit(&mut known);
-    problems(&ClusterCondition {
+    evaluate(&ClusterCondition {
         view: cluster.ctx(0).view,
         replicas: &known.replicas,
         diverged_brokers: &known.diverged_brokers,
@@ -54,6 +54,7 @@ fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<Healt
         nodes: &known.nodes,
         now,
     })
+    .problems
 }
 
 fn replica(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis) -> ReplicaState {
@@ -101,6 +102,44 @@ fn partitions_and_brokers() {
         "1 broker is down (fenced)",
     ];
     assert_eq!(summaries, expected);
+}
+
+#[test]
+fn a_failed_log_directory_is_named_by_its_id_or_its_path() {
+    let mut cluster = healthy().partition("a-b", 0, &[1, 3], 1, &[]);
+    let change =
+        crate::rules::broker_changes::change_of(cluster.image.broker(BrokerId(2)).unwrap());
+    let log_dirs = vec![Uuid::from_u128(777)];
+    cluster.write([crate::records::BrokerRegistrationChangeRecord { log_dirs, ..change }]);
+    let problems = check(&cluster, |_| {});
+    assert_eq!(short(&problems), ["failed_log_dirs 1: 2", "under_replicated_partitions 1: a-b-0"]);
+    let id = crate::rules::test_cluster::directory_id(2);
+    assert!(
+        problems[0]
+            .hint
+            .starts_with(&format!("Broker 2: directory.id {}. Replace", crate::ids::base64(id)))
+    );
+    let failed_dirs = [(BrokerId(2), [id].into())].into();
+    let mut health = ClusterHealth { problems, failed_dirs, ..ClusterHealth::default() };
+    health.add_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
+    assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. Replace"));
+    // A broker that starts with new disks has not assigned its replicas to them yet.
+    assert!(check(&cluster.fenced(&[2]), |_| {}).iter().all(|it| it.name != "failed_log_dirs"));
+}
+
+#[test]
+fn only_blocked_moves_are_a_problem() {
+    let health_in = |state| {
+        let mut health = ClusterHealth::default();
+        let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };
+        health.add_moves(&report, &[OperationKind::Decommission]);
+        (health.moves.unwrap(), short(&health.problems))
+    };
+    assert_eq!(
+        health_in(MoveState::Moving),
+        ("decommission: moving, 2 partitions left".to_owned(), vec![])
+    );
+    assert_eq!(health_in(MoveState::Blocked).1, ["blocked_moves 1: decommission"]);
 }
 
 #[test]

@@ -1,12 +1,15 @@
-//! Evens out racks, replicas, bytes and preferred leaders in the model, with few moves.
+//! Evens out racks, topics, replicas, bytes and preferred leaders in the model, with few moves.
 //!
 //! The goals have a fixed order, and no move worsens an earlier goal, so replicas never move back and forth: racks, then
-//! bytes, then the number of replicas, then leaders. For each measure, the broker with the highest load gives a replica
-//! to the one with the lowest, while one of the two is more than 5% from the mean. A broker offers its replicas in an order
-//! that alternates between topics, so a new broker gets a share of each.
+//! each topic, then bytes, then the number of replicas, then leaders. For the sums, the broker with the highest load gives
+//! a replica to the one with the lowest, while one of the two is more than 5% from the mean. The destination must have
+//! fewer replicas of that topic, or give a smaller one back.
 
-use std::collections::{BTreeSet, BinaryHeap};
+use std::cell::OnceCell;
+use std::collections::BinaryHeap;
 
+use super::balance_leaders::balance_leaders;
+use super::balance_topics::even_out_topics;
 use super::model::{ClusterModel, Measure};
 
 /// A load may differ from the mean by the mean divided by this.
@@ -14,16 +17,18 @@ const TOLERANCE_PART: u64 = 20;
 /// A smaller difference of bytes is no reason to move.
 const TOLERANCE_BYTES_MIN: u64 = 1_000_000;
 /// Most passes over all measures. A pass without a move ends the plan earlier.
-const PASSES_MAX: usize = 16;
+pub(super) const PASSES_MAX: usize = 16;
 /// Most brokers of a rack that are tried for one replica. A partition that is too large for them would otherwise be
 /// offered to all.
 const TRIES_MAX: usize = 8;
+/// Most partitions of a topic that are examined for one exchange.
+const EXCHANGES_MAX: usize = 128;
 /// 2^32 divided by the golden ratio. Its multiples are spread evenly over the range of `u32`.
 const GOLDEN: u32 = 0x9E37_79B9;
 
 /// The loads that need no correction.
 #[derive(Clone, Copy)]
-struct LoadBand {
+pub(super) struct LoadBand {
     low: u64,
     high: u64,
     /// Two loads that differ by at most this much count as equal.
@@ -31,7 +36,7 @@ struct LoadBand {
 }
 
 impl LoadBand {
-    fn of(model: &ClusterModel<'_>, measure: Measure) -> Self {
+    pub(super) fn of(model: &ClusterModel<'_>, measure: Measure) -> Self {
         let sum =
             model.destinations().map(|it| model.load(it, measure)).fold(0, u64::saturating_add);
         let count = model.destinations().count().max(1) as u64;
@@ -43,9 +48,14 @@ impl LoadBand {
 
     /// The load below which a broker should take `weight` from one with this load. The two come closer by at least a
     /// quarter of the weight.
-    fn limit(self, load: u64, weight: u64) -> u64 {
+    pub(super) fn limit(self, load: u64, weight: u64) -> u64 {
         let closer = load.saturating_sub(self.tolerance.max(weight + weight / 8));
         if load > self.high { closer } else { closer.min(self.low) }
+    }
+
+    /// Whether this load needs no correction.
+    pub(super) fn contains(self, load: u64) -> bool {
+        (self.low..=self.high).contains(&load)
     }
 
     /// Whether moving `weight` between two loads takes neither further out of the band than the other was.
@@ -61,6 +71,7 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
     // A full broker keeps the lowest load, and would be tried for every replica.
     let space_min = model.mean_bytes().max(1);
     for _ in 0..PASSES_MAX {
+        let has_evened_topics = even_out_topics(model);
         // Replicas first: taken from all topics, they bring most of the bytes along. Brokers below the band come
         // first, because a move from above the band to one of them corrects two brokers.
         let steps =
@@ -69,60 +80,11 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
             .as_flattened()
             .iter()
             .map(|(measure, fills)| even_out_replicas(model, *measure, *fills, space_min));
-        if has_moved.filter(|it| *it).count() == 0 {
+        if has_moved.filter(|it| *it).count() == 0 && !has_evened_topics {
             break;
         }
     }
     balance_leaders(model);
-}
-
-/// Changes only the order of replicas.
-pub(super) fn balance_leaders(model: &mut ClusterModel<'_>) {
-    let band = LoadBand::of(model, Measure::Leaders);
-    model.rank_by(Measure::Leaders, 0);
-    for _ in 0..PASSES_MAX {
-        if !even_out_leaders(model, band, false) && !even_out_leaders(model, band, true) {
-            break;
-        }
-    }
-}
-
-/// One pass for preferred leaders. With `relays`, a follower that leads enough takes a partition if it can pass another
-/// one on. Returns whether anything changed.
-fn even_out_leaders(model: &mut ClusterModel<'_>, band: LoadBand, relays: bool) -> bool {
-    let (mut has_changed, mut cannot_relay) = (false, BTreeSet::new());
-    each_offer(model, Measure::Leaders, band, |model, partition, from| {
-        let limit = band.limit(model.load(from, Measure::Leaders), 1);
-        let Some(to) = lightest_follower(model, partition, from) else { return false };
-        if model.load(to, Measure::Leaders) >= limit {
-            if !relays || cannot_relay.contains(&to) {
-                return false;
-            }
-            let relay = model.broker(to).partitions.iter().find_map(|other| {
-                let next = lightest_follower(model, *other, to)?;
-                (model.load(next, Measure::Leaders) < limit).then_some((*other, next))
-            });
-            let Some((other, next)) = relay else {
-                cannot_relay.insert(to);
-                return false;
-            };
-            model.prefer(other, next);
-        }
-        model.prefer(partition, to);
-        has_changed = true;
-        true
-    });
-    has_changed
-}
-
-/// The follower that is preferred least often, if `leader` is the preferred leader of this partition.
-fn lightest_follower(model: &ClusterModel<'_>, partition: u32, leader: u32) -> Option<u32> {
-    let (first, followers) = model.replicas(partition).split_first()?;
-    if *first != leader || !model.partition(partition).is_movable {
-        return None;
-    }
-    let followers = followers.iter().copied().filter(|it| model.broker(*it).accepts);
-    followers.min_by_key(|it| model.load(*it, Measure::Leaders))
 }
 
 /// Moves replicas out of racks that have two more of a partition than another rack.
@@ -163,29 +125,74 @@ fn even_out_replicas(
     model.rank_by(measure, space_min);
     let mut has_moved = false;
     each_offer(model, measure, band, |model, partition, from| {
-        let bytes = model.partition(partition).bytes;
+        let (bytes, topic) = (model.partition(partition).bytes, model.partition(partition).topic);
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
-        let crowding = model.others_in_rack(partition, from, model.broker(from).rack);
-        let keeps_spread = |rack: usize| {
-            // A broker without a rack may be in any rack.
-            let is_known = model.brokers[rack].has_rack || !model.broker(from).has_rack;
-            is_known && model.others_in_rack(partition, from, rack) <= crowding
-        };
-        let keeps_bytes = |to| {
-            let load = |broker| model.load(broker, Measure::Bytes);
-            measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes)
-        };
         let limit = if weight == 0 { 0 } else { band.limit(model.load(from, measure), weight) };
-        let to = model.lightest(partition, limit, TRIES_MAX, keeps_spread, keeps_bytes);
-        has_moved |= to.is_some();
-        to.inspect(|to| model.move_replica(partition, from, *to)).is_some()
+        let held = OnceCell::new();
+        let is_allowed = |to| {
+            let load = |broker| model.load(broker, Measure::Bytes);
+            let held = || *held.get_or_init(|| model.topic_replicas(topic, from));
+            (measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes))
+                && model.topic_replicas(topic, to) < held()
+        };
+        let keeps_spread = |rack| model.keeps_spread(partition, from, rack);
+        let found = match model.lightest(partition, limit, TRIES_MAX, keeps_spread, is_allowed) {
+            Some(to) => Some((to, None)),
+            None if measure == Measure::Bytes => {
+                find_exchange(model, band, partition, from).map(|(to, other)| (to, Some(other)))
+            }
+            None => None,
+        };
+        let Some((to, other)) = found else { return false };
+        model.move_replica(partition, from, to);
+        other.inspect(|other| model.move_replica(*other, to, from));
+        has_moved = true;
+        true
     });
     has_moved
 }
 
+/// A broker with fewer bytes that takes this replica, and the smaller partition of the same topic that it gives back.
+fn find_exchange(
+    model: &ClusterModel<'_>,
+    band: LoadBand,
+    partition: u32,
+    from: u32,
+) -> Option<(u32, u32)> {
+    let (bytes, load) = (model.partition(partition).bytes, model.load(from, Measure::Bytes));
+    let topic = &model.topics[model.partition(partition).topic as usize];
+    // Two copies must be worth more than a small difference of sizes.
+    let smaller_max = bytes - bytes / 4;
+    if topic.bytes_min >= smaller_max {
+        return None;
+    }
+    let can_take = |partition, from, to| {
+        !model.replicas(partition).contains(&to)
+            && model.fits(partition, to)
+            && model.keeps_spread(partition, from, model.broker(to).rack)
+    };
+    // The candidates are spread over the topic, and differ for each partition.
+    let step = topic.partitions.len().div_ceil(EXCHANGES_MAX);
+    let others = topic.partitions.clone().skip(partition as usize % step).step_by(step);
+    let is_smaller =
+        |it: &u32| model.partition(*it).is_movable && model.partition(*it).bytes < smaller_max;
+    let replicas =
+        others.filter(is_smaller).flat_map(|it| model.replicas(it).iter().map(move |to| (*to, it)));
+    let helps = |(to, other): &(u32, u32)| {
+        model.broker(*to).accepts
+            && model.load(*to, Measure::Bytes)
+                < band.limit(load, bytes - model.partition(*other).bytes)
+            && can_take(partition, from, *to)
+            && can_take(*other, *to, from)
+    };
+    replicas
+        .filter(helps)
+        .min_by_key(|(to, other)| (model.load(*to, Measure::Bytes), model.partition(*other).bytes))
+}
+
 /// Lets the broker with the highest load offer its replicas until `take` takes one, again and again. Each replica is
 /// offered once.
-fn each_offer(
+pub(super) fn each_offer(
     model: &mut ClusterModel<'_>,
     measure: Measure,
     band: LoadBand,
@@ -220,8 +227,11 @@ fn each_offer(
 /// Orders the partitions of a broker so that each part of the list has an equal share of every topic.
 fn alternate_topics(model: &mut ClusterModel<'_>, broker: u32) {
     let mut partitions = std::mem::take(&mut model.brokers[broker as usize].partitions);
-    // The partitions of a topic have consecutive positions. Each broker begins elsewhere.
-    let start = broker.wrapping_mul(GOLDEN).rotate_left(16);
-    partitions.sort_unstable_by_key(|it| it.wrapping_mul(GOLDEN).wrapping_add(start));
+    partitions.sort_unstable_by_key(|it| offer_order(broker, *it));
     model.brokers[broker as usize].partitions = partitions;
+}
+
+/// The key by which a broker offers its partitions. It separates consecutive ones, and each broker begins elsewhere.
+pub(super) fn offer_order(broker: u32, partition: u32) -> u32 {
+    partition.wrapping_mul(GOLDEN).wrapping_add(broker.wrapping_mul(GOLDEN).rotate_left(16))
 }

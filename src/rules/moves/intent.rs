@@ -8,28 +8,38 @@
 //! | `yakt.decommission` | brokers, separated by commas: `3`, `3;to=7`, `3;fewer-racks` |
 //! | `yakt.decommission.epochs` | the same brokers and those that are gone, each with its broker epoch: `3:120,4:-1` |
 //! | `yakt.rebalance` | `*`, or topics |
+//! | `yakt.rebalance.limited` | the same with options: `*;leaders-only;exclude=a,b` |
+//! | `yakt.replication.factor` | topics, each with its factor and its id: `a:3:ID,b:2:ID:fewer-racks` |
 //! | `yakt.moves.paused` | the reason |
 //! | `yakt.moves.throttle` | bytes per second |
 //!
 //! A decommission outlasts the registration of its broker, because a broker that has stopped may only be restarting. Older
 //! releases delete its entry in `yakt.decommission` when they unregister it. They keep `yakt.decommission.epochs`, also
 //! when they cancel a decommission. The epoch distinguishes the two cases: a cancellation leaves the registration as it is.
+//!
+//! A rebalance with options has a key of its own, because an older release would ignore the options and move everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::config_change;
-use crate::ids::{BrokerEpoch, BrokerId, ConfigKind, ConfigResource};
-use crate::image::Image;
+use crate::ids::{BrokerEpoch, BrokerId, ConfigKind, ConfigResource, TopicId};
+use crate::image::{Image, TopicView};
 use crate::records::Record;
 use crate::text_normalization::list;
 
 const DECOMMISSION: &str = "yakt.decommission";
 const EPOCHS: &str = "yakt.decommission.epochs";
 const REBALANCE: &str = "yakt.rebalance";
+const LIMITED_REBALANCE: &str = "yakt.rebalance.limited";
+const FACTORS: &str = "yakt.replication.factor";
 const PAUSED: &str = "yakt.moves.paused";
 const THROTTLE: &str = "yakt.moves.throttle";
 /// The cluster-wide rates from before the operation, as `leader/follower`. It exists while the controller's are set.
 pub(super) const SAVED_RATES: &str = "yakt.moves.saved.rates";
+/// The summary of the last operation.
+pub(super) const LAST_OPERATION: &str = "yakt.moves.last";
+const LEADERS_ONLY: &str = "leaders-only";
+const EXCLUDE: &str = "exclude=";
 const ALL_TOPICS: &str = "*";
 const FEWER_RACKS: &str = "fewer-racks";
 const NOT_REGISTERED: BrokerEpoch = -1;
@@ -43,6 +53,10 @@ pub struct MoveIntent {
     pub gone: BTreeSet<BrokerId>,
     /// The topics to rebalance; an empty set means all. `None`: no rebalance.
     pub rebalance: Option<BTreeSet<String>>,
+    /// The options of the rebalance.
+    pub rebalance_limits: RebalanceLimits,
+    /// The topics whose replication factor is being changed, by name.
+    pub factors: BTreeMap<String, FactorChange>,
     /// Why no move may start.
     pub paused: Option<String>,
     /// The requested throttle in bytes per second.
@@ -58,15 +72,41 @@ pub struct Decommission {
     pub allows_fewer_racks: bool,
 }
 
+/// What a rebalance must leave as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RebalanceLimits {
+    /// Whether it changes only leaders, and copies nothing.
+    pub is_leaders_only: bool,
+    /// Topics that it does not change. They count in the load of their brokers.
+    pub excluded: BTreeSet<String>,
+}
+
+/// The requested replication factor of one topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FactorChange {
+    /// The id of the topic. A later topic of the same name is not changed.
+    pub topic_id: TopicId,
+    /// The number of replicas of each partition.
+    pub factor: usize,
+    /// Whether a new replica may share a rack although another rack has a broker that is unavailable.
+    pub allows_fewer_racks: bool,
+}
+
 impl MoveIntent {
     /// The stored intent. Entries that this release cannot read are ignored.
     pub fn of(image: &Image) -> Self {
         let Some(config) = image.config(&ConfigResource::cluster()) else { return Self::default() };
-        let topics = |text| list(text).filter(|it| *it != ALL_TOPICS).map(str::to_owned).collect();
+        // Both keys exist if an older release has accepted a rebalance since. That request is the newer one.
+        let rebalance = config.get(REBALANCE).or_else(|| config.get(LIMITED_REBALANCE));
+        let (rebalance, limits) = rebalance.and_then(parse_rebalance).unzip();
         let mut intent = Self {
             decommissions: list(stored_decommissions(image)).filter_map(parse_entry).collect(),
             gone: BTreeSet::new(),
-            rebalance: config.get(REBALANCE).map(topics),
+            rebalance,
+            rebalance_limits: limits.unwrap_or_default(),
+            factors: list(config.get(FACTORS).unwrap_or_default())
+                .filter_map(parse_factor)
+                .collect(),
             paused: config.get(PAUSED).map(str::to_owned),
             throttle: config.get(THROTTLE).and_then(|text| text.parse().ok()),
         };
@@ -102,9 +142,9 @@ impl MoveIntent {
         self.gone.insert(broker);
     }
 
-    /// Whether neither a decommission nor a rebalance is requested.
+    /// Whether no operation is requested.
     pub fn is_idle(&self) -> bool {
-        self.decommissions.is_empty() && self.rebalance.is_none()
+        self.decommissions.is_empty() && self.rebalance.is_none() && self.factors.is_empty()
     }
 
     /// Whether this broker is being decommissioned.
@@ -114,7 +154,32 @@ impl MoveIntent {
 
     /// Whether this topic is being rebalanced.
     pub fn rebalances(&self, topic: &str) -> bool {
+        self.counts_in_rebalance(topic) && !self.rebalance_limits.excluded.contains(topic)
+    }
+
+    /// Whether the rebalance counts this topic in the load of the brokers.
+    pub(super) fn counts_in_rebalance(&self, topic: &str) -> bool {
         self.rebalance.as_ref().is_some_and(|it| it.is_empty() || it.contains(topic))
+    }
+
+    /// Whether a rebalance is requested, and waits for no other operation.
+    pub(super) fn is_rebalance_due(&self, image: &Image) -> bool {
+        self.rebalance.is_some() && self.factors.is_empty() && !self.is_emptying(image)
+    }
+
+    /// The requested replication factor of this topic.
+    pub(super) fn factor_of(&self, topic: TopicView<'_>) -> Option<FactorChange> {
+        self.factors.get(topic.name()).copied().filter(|it| it.topic_id == topic.id())
+    }
+
+    /// Whether a change of replication factors is requested, and all partitions have theirs or are deleted.
+    pub(super) fn are_factors_reached(&self, image: &Image) -> bool {
+        let is_reached = |change: &FactorChange| {
+            let mut partitions =
+                image.topic(change.topic_id).into_iter().flat_map(TopicView::partitions);
+            partitions.all(|it| !it.is_reassigning() && it.replica_count() == change.factor)
+        };
+        !self.factors.is_empty() && self.factors.values().all(is_reached)
     }
 
     /// Whether a broker that is being decommissioned still has replicas. A rebalance waits for that.
@@ -125,10 +190,10 @@ impl MoveIntent {
     /// The records that make this the stored intent. Pause and throttle end with the last operation.
     pub fn records(&self, image: &Image) -> Vec<Record> {
         let entries: Vec<_> = self.decommissions.iter().map(format_entry).collect();
-        let topics = |topics: &BTreeSet<String>| match topics.is_empty() {
-            true => ALL_TOPICS.to_owned(),
-            false => topics.iter().map(String::as_str).collect::<Vec<_>>().join(","),
-        };
+        let factors: Vec<_> = self.factors.iter().map(format_factor).collect();
+        let limits = &self.rebalance_limits;
+        let rebalance = self.rebalance.as_ref().map(|topics| format_rebalance(topics, limits));
+        let is_limited = *limits != RebalanceLimits::default();
         let leaving = self.decommissions.keys().map(|id| (id, current_epoch(image, *id)));
         let epochs: BTreeMap<_, _> =
             self.gone.iter().map(|id| (id, NOT_REGISTERED)).chain(leaving).collect();
@@ -136,7 +201,9 @@ impl MoveIntent {
         let values = [
             (DECOMMISSION, (!entries.is_empty()).then(|| entries.join(","))),
             (EPOCHS, (!epochs.is_empty()).then(|| epochs.join(","))),
-            (REBALANCE, self.rebalance.as_ref().map(topics)),
+            (REBALANCE, rebalance.clone().filter(|_| !is_limited)),
+            (LIMITED_REBALANCE, rebalance.filter(|_| is_limited)),
+            (FACTORS, (!factors.is_empty()).then(|| factors.join(","))),
             (PAUSED, self.paused.clone().filter(|_| !self.is_idle())),
             (THROTTLE, self.throttle.filter(|_| !self.is_idle()).map(|rate| rate.to_string())),
         ];
@@ -169,7 +236,18 @@ fn current_epoch(image: &Image, broker: BrokerId) -> BrokerEpoch {
 pub fn is_managed_key(resource: &ConfigResource, key: &str) -> bool {
     resource.kind == ConfigKind::Broker
         && resource.name.is_empty()
-        && [DECOMMISSION, EPOCHS, REBALANCE, PAUSED, THROTTLE, SAVED_RATES].contains(&key)
+        && [
+            DECOMMISSION,
+            EPOCHS,
+            REBALANCE,
+            LIMITED_REBALANCE,
+            FACTORS,
+            PAUSED,
+            THROTTLE,
+            SAVED_RATES,
+            LAST_OPERATION,
+        ]
+        .contains(&key)
 }
 
 fn parse_epoch(entry: &str) -> Option<(BrokerId, BrokerEpoch)> {
@@ -195,4 +273,46 @@ fn format_entry((broker, options): (&BrokerId, &Decommission)) -> String {
     parts.extend(options.to.map(|to| format!("to={}", to.0)));
     parts.extend(options.allows_fewer_racks.then(|| FEWER_RACKS.to_owned()));
     parts.join(";")
+}
+
+/// `None` if an option is unknown: without it, the rebalance might move what it must not.
+fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
+    let names = |text| list(text).filter(|it| *it != ALL_TOPICS).map(str::to_owned).collect();
+    let mut parts = text.split(';');
+    let (topics, mut limits) = (names(parts.next()?), RebalanceLimits::default());
+    for part in parts {
+        match part {
+            LEADERS_ONLY => limits.is_leaders_only = true,
+            _ => limits.excluded = names(part.strip_prefix(EXCLUDE)?),
+        }
+    }
+    Some((topics, limits))
+}
+
+fn format_rebalance(topics: &BTreeSet<String>, limits: &RebalanceLimits) -> String {
+    let names = |it: &BTreeSet<String>| it.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+    let mut parts = vec![if topics.is_empty() { ALL_TOPICS.to_owned() } else { names(topics) }];
+    parts.extend(limits.is_leaders_only.then(|| LEADERS_ONLY.to_owned()));
+    parts.extend(
+        (!limits.excluded.is_empty()).then(|| format!("{EXCLUDE}{}", names(&limits.excluded))),
+    );
+    parts.join(";")
+}
+
+fn parse_factor(entry: &str) -> Option<(String, FactorChange)> {
+    let mut parts = entry.split(':');
+    let name = parts.next()?.to_owned();
+    let factor = parts.next()?.parse().ok().filter(|it| *it > 0)?;
+    let topic_id = parts.next()?.parse().ok()?;
+    Some((
+        name,
+        FactorChange { topic_id, factor, allows_fewer_racks: parts.any(|it| it == FEWER_RACKS) },
+    ))
+}
+
+fn format_factor((name, change): (&String, &FactorChange)) -> String {
+    let mut parts =
+        vec![name.clone(), change.factor.to_string(), change.topic_id.simple().to_string()];
+    parts.extend(change.allows_fewer_racks.then(|| FEWER_RACKS.to_owned()));
+    parts.join(":")
 }

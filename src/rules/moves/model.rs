@@ -3,7 +3,10 @@
 //! The model begins with the state after all running reassignments. Brokers, racks and partitions are positions in its
 //! lists.
 
+mod ranking;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use hashbrown::HashMap;
 use rustc_hash::FxBuildHasher;
@@ -14,10 +17,18 @@ use super::{MoveContext, PartitionKey, key_of};
 use crate::ids::{BrokerId, PartitionIndex};
 use crate::image::{PartitionView, TopicView};
 use crate::rules::new_partitions::has_uncordoned_dirs;
+use ranking::Ranking;
+
+/// A place in the list of replicas that is kept free for a higher replication factor.
+const FREE_PLACE: u32 = u32::MAX;
+/// A topic with this many replicas for each broker has a table of its counts. Smaller ones are counted when needed, so
+/// the tables take less memory than the replicas.
+const TABLE_REPLICAS_MIN: usize = 2;
 
 /// What is spread over the brokers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Measure {
+    #[default]
     Replicas,
     Bytes,
     /// Preferred leaders.
@@ -51,46 +62,39 @@ pub(super) struct ModelPartition {
     is_changed: bool,
 }
 
+pub(super) struct ModelTopic<'a> {
+    pub(super) view: TopicView<'a>,
+    pub(super) partitions: Range<u32>,
+    /// The size of its smallest partition.
+    pub(super) bytes_min: u64,
+    /// The places of its replicas.
+    places: Range<usize>,
+    /// The replicas and preferred leaders of each broker; empty for a small topic.
+    counts: Vec<[u32; 2]>,
+}
+
 pub(super) struct ClusterModel<'a> {
     pub(super) brokers: Vec<ModelBroker>,
     pub(super) partitions: Vec<ModelPartition>,
-    topics: Vec<TopicView<'a>>,
+    pub(super) topics: Vec<ModelTopic<'a>>,
     /// By broker.
     locations: Vec<ReplicaLocation<'a>>,
     replicas: Vec<u32>,
     positions: HashMap<BrokerId, u32, FxBuildHasher>,
     /// The number of racks with a destination.
-    rack_count: usize,
+    pub(super) rack_count: usize,
     ranking: Ranking,
 }
 
-/// The possible destinations in ascending order of one measure.
-struct Ranking {
-    measure: Measure,
-    /// Brokers with less space are left out.
-    space_min: u64,
-    /// The brokers of each rack.
-    racks: Vec<BTreeSet<(u64, u32)>>,
-    /// The first broker of each rack.
-    heads: BTreeSet<(u64, u32)>,
-}
-
 impl<'a> ClusterModel<'a> {
-    /// The model of these topics. `is_movable` is asked for partitions that are not being reassigned.
+    /// The model of these topics.
     pub(super) fn of(
         ctx: &MoveContext<'a>,
         topics: impl Iterator<Item = TopicView<'a>>,
         mut is_movable: impl FnMut(PartitionView<'a>) -> bool,
     ) -> Self {
         let mut model = Self::of_brokers(ctx);
-        for topic in topics {
-            model.topics.push(topic);
-            let bytes = ctx.sizes.of_topic(topic.id());
-            for partition in topic.partitions() {
-                let is_movable = !partition.is_reassigning() && is_movable(partition);
-                model.add_partition(partition, bytes(partition.index()), is_movable);
-            }
-        }
+        topics.for_each(|topic| model.add_topic(ctx, topic, &mut is_movable));
         for partition in ctx.view.image.reassigning() {
             for broker in partition.adding() {
                 let position = model.position(*broker);
@@ -102,12 +106,6 @@ impl<'a> ClusterModel<'a> {
 
     fn of_brokers(ctx: &MoveContext<'a>) -> Self {
         let image = ctx.view.image;
-        let ranking = Ranking {
-            measure: Measure::Replicas,
-            space_min: 0,
-            racks: Vec::new(),
-            heads: BTreeSet::new(),
-        };
         let mut model = Self {
             brokers: Vec::new(),
             partitions: Vec::with_capacity(image.counts().partitions),
@@ -118,7 +116,7 @@ impl<'a> ClusterModel<'a> {
             ),
             positions: HashMap::default(),
             rack_count: 0,
-            ranking,
+            ranking: Ranking::default(),
         };
         let mut racks = BTreeMap::new();
         for registration in image.brokers() {
@@ -141,6 +139,36 @@ impl<'a> ClusterModel<'a> {
         model
     }
 
+    fn add_topic(
+        &mut self,
+        ctx: &MoveContext<'a>,
+        view: TopicView<'a>,
+        is_movable: &mut impl FnMut(PartitionView<'a>) -> bool,
+    ) {
+        let (first, first_place) = (self.partitions.len() as u32, self.replicas.len());
+        let (bytes, mut bytes_min) = (ctx.sizes.of_topic(view.id()), u64::MAX);
+        // A partition cannot have more replicas than there are brokers.
+        let factor = ctx.intent.factor_of(view).map_or(0, |it| it.factor.min(self.brokers.len()));
+        for partition in view.partitions() {
+            let (size, end) = (bytes(partition.index()), self.replicas.len() + factor);
+            self.add_partition(partition, size, is_movable(partition));
+            self.replicas.resize(end.max(self.replicas.len()), FREE_PLACE);
+            bytes_min = bytes_min.min(size);
+        }
+        let (partitions, places) =
+            (first..self.partitions.len() as u32, first_place..self.replicas.len());
+        let has_table = places.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
+        let counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
+        self.topics.push(ModelTopic {
+            view,
+            partitions: partitions.clone(),
+            bytes_min,
+            places,
+            counts,
+        });
+        partitions.filter(|_| has_table).for_each(|partition| self.count_in_topic(partition, 1));
+    }
+
     fn add_partition(&mut self, view: PartitionView<'a>, bytes: u64, is_movable: bool) {
         let (partition, first) = (self.partitions.len() as u32, self.replicas.len());
         for id in view.replicas().iter().filter(|id| !view.removing().contains(id)) {
@@ -152,7 +180,7 @@ impl<'a> ClusterModel<'a> {
         }
         self.partitions.push(ModelPartition {
             bytes,
-            topic: self.topics.len() as u32 - 1,
+            topic: self.topics.len() as u32,
             index: view.index(),
             first: first as u32,
             count: (self.replicas.len() - first) as u16,
@@ -183,10 +211,23 @@ impl<'a> ClusterModel<'a> {
         }
     }
 
+    /// Keeps all partitions as they are that the plan has not touched so far.
+    pub(super) fn pin_unchanged(&mut self) {
+        self.partitions.iter_mut().for_each(|it| it.is_movable &= it.is_changed);
+        // Later passes over the brokers then take time only for the others.
+        self.brokers.iter_mut().for_each(|it| it.partitions.clear());
+        for partition in self.changed().collect::<Vec<_>>() {
+            for place in 0..self.replicas(partition).len() {
+                let broker = self.replicas(partition)[place];
+                self.brokers[broker as usize].partitions.push(partition);
+            }
+        }
+    }
+
     /// Makes these brokers the last choice in their racks.
     pub(super) fn avoid(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
         let avoided = self.brokers.iter_mut().filter(|it| is_avoided(it.id));
-        avoided.for_each(|it| it.add([u64::MAX / 2; 3]));
+        avoided.for_each(|it| it.add([u64::MAX / 2, u64::MAX / 2, 0]));
     }
 
     /// The position of a broker. One that is not registered is added, in a rack of its own.
@@ -219,12 +260,15 @@ impl<'a> ClusterModel<'a> {
 
     pub(super) fn view(&self, partition: u32) -> PartitionView<'a> {
         let ModelPartition { topic, index, .. } = *self.partition(partition);
-        self.topics[topic as usize].partition(index).expect("the model is made from this topic")
+        self.topics[topic as usize]
+            .view
+            .partition(index)
+            .expect("the model is made from this topic")
     }
 
     pub(super) fn key(&self, partition: u32) -> PartitionKey {
         let ModelPartition { topic, index, .. } = *self.partition(partition);
-        (self.topics[topic as usize].id(), index)
+        (self.topics[topic as usize].view.id(), index)
     }
 
     /// The replicas, the preferred leader first.
@@ -235,6 +279,22 @@ impl<'a> ClusterModel<'a> {
 
     pub(super) fn load(&self, broker: u32, measure: Measure) -> u64 {
         self.broker(broker).loads[measure as usize]
+    }
+
+    /// The replicas that a broker has of a topic.
+    pub(super) fn topic_replicas(&self, topic: u32, broker: u32) -> u32 {
+        let topic = &self.topics[topic as usize];
+        let count =
+            || self.replicas[topic.places.clone()].iter().map(|it| u32::from(*it == broker)).sum();
+        topic.counts.get(broker as usize).map_or_else(count, |it| it[0])
+    }
+
+    /// The partitions of a topic that prefer a broker as their leader.
+    pub(super) fn topic_leaders(&self, topic: u32, broker: u32) -> u32 {
+        let topic = &self.topics[topic as usize];
+        let leads = |it: &u32| self.replicas(*it).first() == Some(&broker);
+        let count = || topic.partitions.clone().filter(leads).count() as u32;
+        topic.counts.get(broker as usize).map_or_else(count, |it| it[1])
     }
 
     /// The brokers that can get replicas.
@@ -269,72 +329,20 @@ impl<'a> ClusterModel<'a> {
         rack_spread::loss(replicas.iter().map(locate), after)
     }
 
-    /// The racks with a ranked destination that lacks the partition.
-    pub(super) fn free_racks(&self, partition: u32) -> impl Iterator<Item = usize> + '_ {
-        let lacks = move |(_, broker): &(u64, u32)| !self.replicas(partition).contains(broker);
-        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
-        racks.filter(move |rack| self.ranking.racks[*rack].iter().any(lacks))
-    }
-
     /// Whether this broker has the space for the partition.
     pub(super) fn fits(&self, partition: u32, broker: u32) -> bool {
         let FreeSpace { at_once, in_all } = self.broker(broker).space;
         in_all > 0 && self.partition(partition).bytes <= at_once.min(in_all)
     }
 
-    /// Orders the destinations with at least this space by a measure, for [`Self::lightest`].
-    pub(super) fn rank_by(&mut self, measure: Measure, space_min: u64) {
-        let racks = vec![BTreeSet::new(); self.brokers.len()];
-        self.ranking = Ranking { measure, space_min, racks, heads: BTreeSet::new() };
-        (0..self.brokers.len() as u32).for_each(|broker| self.rank(broker, true));
-    }
-
-    /// The lowest load of a destination.
-    pub(super) fn lowest_load(&self) -> Option<u64> {
-        self.ranking.heads.first().map(|(load, _)| *load)
-    }
-
-    /// The lowest load among the destinations that the replicas of this broker can reach.
-    pub(super) fn lowest_reachable_load(&self, from: u32) -> Option<u64> {
-        match self.broker(from) {
-            it if it.is_rack_bound => self.ranking.racks[it.rack].first().map(|(load, _)| *load),
-            _ => self.lowest_load(),
-        }
-    }
-
-    /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
-    /// checks. At most `tries_max` brokers of each rack are tried.
-    pub(super) fn lightest(
-        &self,
-        partition: u32,
-        mut limit: u64,
-        tries_max: usize,
-        is_rack_allowed: impl Fn(usize) -> bool,
-        is_broker_allowed: impl Fn(u32) -> bool,
-    ) -> Option<u32> {
-        let mut best = None;
-        for (lowest, head) in &self.ranking.heads {
-            let rack = self.broker(*head).rack;
-            if *lowest >= limit {
-                break;
-            }
-            if !is_rack_allowed(rack) {
-                continue;
-            }
-            let mut members = self.ranking.racks[rack]
-                .iter()
-                .take(tries_max)
-                .take_while(|(load, _)| *load < limit);
-            let found = members.find(|(_, broker)| {
-                !self.replicas(partition).contains(broker)
-                    && self.fits(partition, *broker)
-                    && is_broker_allowed(*broker)
-            });
-            if let Some((load, broker)) = found {
-                (limit, best) = (*load, Some(*broker));
-            }
-        }
-        best
+    /// Whether a replica may go from this broker to this rack without making the spread of its partition worse.
+    pub(super) fn keeps_spread(&self, partition: u32, from: u32, rack: usize) -> bool {
+        let source = self.broker(from);
+        // A broker without a rack may be in any rack.
+        rack == source.rack
+            || ((self.brokers[rack].has_rack || !source.has_rack)
+                && self.others_in_rack(partition, from, rack)
+                    <= self.others_in_rack(partition, from, source.rack))
     }
 
     /// Moves a replica. The new one takes the place of the old one in the list.
@@ -343,7 +351,9 @@ impl<'a> ClusterModel<'a> {
         let it = &mut self.partitions[partition as usize];
         it.is_changed = true;
         let (bytes, is_first) = (it.bytes, place == it.first as usize);
+        self.count_in_topic(partition, -1);
         self.replicas[place] = to;
+        self.count_in_topic(partition, 1);
         let is_rack_bound = self.broker(from).is_rack_bound;
         self.brokers[to as usize].is_rack_bound &= is_rack_bound;
         self.brokers[to as usize].partitions.push(partition);
@@ -357,8 +367,43 @@ impl<'a> ClusterModel<'a> {
         let it = &mut self.partitions[partition as usize];
         it.is_changed = true;
         let first = it.first as usize;
+        self.count_in_topic(partition, -1);
         self.replicas.swap(first, place);
+        self.count_in_topic(partition, 1);
         self.shift_loads(self.replicas[place], broker, [0, 0, 1]);
+    }
+
+    /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
+    pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
+        let (before, bytes) = (self.replicas(partition).to_vec(), self.partition(partition).bytes);
+        self.count_in_topic(partition, -1);
+        let it = &mut self.partitions[partition as usize];
+        (it.is_changed, it.count) = (true, replicas.len() as u16);
+        let places = &mut self.replicas[it.first as usize..];
+        places[..before.len()].fill(FREE_PLACE);
+        places[..replicas.len()].copy_from_slice(replicas);
+        self.count_in_topic(partition, 1);
+        for (place, broker) in before.iter().enumerate() {
+            self.change_loads(*broker, [1, bytes, u64::from(place == 0)], u64::saturating_sub);
+        }
+        for (place, broker) in replicas.iter().enumerate() {
+            if !before.contains(broker) {
+                self.reserve(*broker, bytes);
+            }
+            self.change_loads(*broker, [1, bytes, u64::from(place == 0)], u64::saturating_add);
+        }
+    }
+
+    /// Adds the replicas of a partition to the table of its topic, or with -1 subtracts them.
+    fn count_in_topic(&mut self, partition: u32, sign: i32) {
+        let ModelPartition { topic, first, count, .. } = *self.partition(partition);
+        let replicas = &self.replicas[first as usize..][..usize::from(count)];
+        for (place, broker) in replicas.iter().enumerate() {
+            if let Some(counts) = self.topics[topic as usize].counts.get_mut(*broker as usize) {
+                let changed = &mut counts[..if place == 0 { 2 } else { 1 }];
+                changed.iter_mut().for_each(|it| *it = it.saturating_add_signed(sign));
+            }
+        }
     }
 
     fn place(&self, partition: u32, broker: u32) -> Option<usize> {
@@ -372,30 +417,15 @@ impl<'a> ClusterModel<'a> {
     }
 
     fn shift_loads(&mut self, from: u32, to: u32, loads: [u64; 3]) {
-        self.rank(from, false);
-        self.rank(to, false);
-        let source = self.brokers[from as usize].loads.iter_mut().zip(loads);
-        source.for_each(|(load, less)| *load = load.saturating_sub(less));
-        self.brokers[to as usize].add(loads);
-        self.rank(from, true);
-        self.rank(to, true);
+        self.change_loads(from, loads, u64::saturating_sub);
+        self.change_loads(to, loads, u64::saturating_add);
     }
 
-    /// Adds a broker to the ranking if it belongs there, or removes it.
-    fn rank(&mut self, broker: u32, is_added: bool) {
-        let (it, ranking) = (&self.brokers[broker as usize], &mut self.ranking);
-        let Some(members) = ranking.racks.get_mut(it.rack) else { return };
-        let (entry, head) =
-            ((it.loads[ranking.measure as usize], broker), members.first().copied());
-        if is_added && it.accepts && it.space.in_all >= ranking.space_min {
-            members.insert(entry);
-        } else {
-            members.remove(&entry);
-        }
-        if head != members.first().copied() {
-            head.inspect(|head| _ = ranking.heads.remove(head));
-            ranking.heads.extend(members.first());
-        }
+    fn change_loads(&mut self, broker: u32, by: [u64; 3], change: impl Fn(u64, u64) -> u64) {
+        self.rank(broker, false);
+        let loads = self.brokers[broker as usize].loads.iter_mut().zip(by);
+        loads.for_each(|(load, by)| *load = change(*load, by));
+        self.rank(broker, true);
     }
 }
 

@@ -9,6 +9,8 @@ use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Most brokers in a note.
 const NAMED_MAX: usize = 10;
+/// Most partitions or topics in a text.
+const NAMES_MAX: usize = 3;
 
 /// The notes of a report in this state.
 pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
@@ -48,25 +50,27 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
             name_brokers(own.iter().map(|(id, _)| *id))
         ));
     }
-    let staying = || image.brokers().filter(|it| !ctx.intent.is_leaving(it.id));
-    let without_rack: Vec<_> = staying().filter(|it| it.rack.is_none()).map(|it| it.id).collect();
+    notes.extend(unusable_brokers(ctx));
+    if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
+        notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
+    } else if ctx.intent.rebalance.is_some() && !ctx.intent.factors.is_empty() {
+        notes.push("The rebalance begins when the replication factors are changed".to_owned());
+    }
+    notes
+}
+
+/// The brokers that a plan leaves out, although they are not decommissioned.
+pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
+    let (image, mut notes) = (ctx.view.image, Vec::new());
+    let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);
+    let without_rack = image.brokers().filter(|it| it.rack.is_none()).map(|it| it.id);
+    let without_rack: Vec<_> = without_rack.filter(stays).collect();
     if !without_rack.is_empty() && image.brokers().any(|it| it.rack.is_some()) {
         notes.push(format!(
             "Brokers without broker.rack may be in any rack, so they do not replace brokers that have one: {}",
             name_brokers(without_rack)
         ));
     }
-    notes.extend(unusable_brokers(ctx));
-    if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
-        notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
-    }
-    notes
-}
-
-/// The brokers that a plan leaves out, although they are not decommissioned.
-fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
-    let (image, mut notes) = (ctx.view.image, Vec::new());
-    let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);
     let cordoned = image.brokers().filter(|it| !has_uncordoned_dirs(it)).map(|it| it.id);
     let cordoned: Vec<_> = cordoned.filter(stays).collect();
     if !cordoned.is_empty() {
@@ -106,4 +110,11 @@ pub(super) fn name_brokers(brokers: impl IntoIterator<Item = BrokerId>) -> Strin
         0 => named,
         more => format!("{named} and {more} more"),
     }
+}
+
+/// The first names, and `…` if there are more.
+pub(super) fn name_first(mut names: impl Iterator<Item = String>) -> String {
+    let mut first: Vec<_> = names.by_ref().take(NAMES_MAX).collect();
+    first.extend(names.next().map(|_| "…".to_owned()));
+    first.join(", ")
 }

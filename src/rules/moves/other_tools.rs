@@ -1,4 +1,4 @@
-//! What AlterPartitionReassignments requests of other tools mean for a decommission or a rebalance.
+//! What AlterPartitionReassignments requests of other tools mean for the controller's own operations.
 //!
 //! Such a request has the same result as with Apache's controllers. If it contradicts the intent, the controller pauses
 //! its own moves, because it would undo the request in its next round. The pause is written in the same batch, so that
@@ -48,13 +48,16 @@ impl<'a> MoveConflicts<'a> {
         if mark == Some(true) {
             self.lists.release(partition.topic_name(), partition.index());
         }
-        let name = name_of(partition);
+        let (name, factor) = (name_of(partition), self.intent.factor_of(partition.topic()));
         let reason = match (target, returning) {
             (None, _) if is_own || returning.is_some() => {
                 format!("another tool cancelled the move of {name}")
             }
             (Some(_), _) if is_own => format!("another tool changed the move of {name}"),
             (Some(_), Some(it)) => format!("another tool assigned {name} to broker {}", it.0),
+            (Some(target), None) if factor.is_some_and(|it| it.factor != target.len()) => {
+                format!("another tool gave {name} another number of replicas")
+            }
             (Some(_), None) if self.intent.rebalances(partition.topic_name()) => {
                 format!("another tool reassigned {name}")
             }

@@ -1,7 +1,10 @@
 //! One entry of a plan: the replicas of a partition before and after its move.
 
 use super::PartitionKey;
+use super::sizes::ReplicaSizes;
 use crate::ids::BrokerId;
+use crate::image::PartitionView;
+use crate::rules::reassignment::target_of;
 
 /// The change of one partition. With the same brokers in both lists, only the leader changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +18,22 @@ pub struct PlannedMove {
 }
 
 impl PlannedMove {
+    /// The move that a reassignment carries out. The order of the replicas before it is not stored, so each old replica is
+    /// taken to have had the place of a new one.
+    pub(super) fn of_running(partition: PartitionView<'_>) -> Self {
+        let (to, is_new) = (target_of(partition), |it: &BrokerId| partition.adding().contains(it));
+        let mut old = partition.removing().iter().copied().filter(|it| !is_new(it));
+        let mut from: Vec<_> =
+            to.iter().filter_map(|it| if is_new(it) { old.next() } else { Some(*it) }).collect();
+        from.extend(old);
+        Self { partition: super::key_of(partition), from: from.into(), to: to.into() }
+    }
+
+    /// The bytes of all its copies.
+    pub(super) fn bytes(&self, sizes: &ReplicaSizes) -> u64 {
+        sizes.bytes(self.partition).saturating_mul(self.adding().count() as u64)
+    }
+
     /// The brokers that get a copy.
     pub fn adding(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.to.iter().copied().filter(|broker| !self.from.contains(broker))
@@ -28,5 +47,15 @@ impl PlannedMove {
     /// Whether any data is copied.
     pub fn copies(&self) -> bool {
         self.adding().next().is_some()
+    }
+
+    /// Whether the number of replicas changes.
+    pub fn changes_factor(&self) -> bool {
+        self.from.len() != self.to.len()
+    }
+
+    /// Whether the brokers stay the same.
+    pub fn is_leader_change(&self) -> bool {
+        !self.copies() && !self.changes_factor()
     }
 }

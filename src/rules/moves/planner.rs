@@ -1,25 +1,31 @@
 //! Decides which replica moves where. The same input gives the same plan.
 //!
 //! A decommission moves the replicas of its brokers and no others, the largest first. Each goes to the rack with the
-//! fewest replicas of its partition, and there to the broker with the lowest load. `balance.rs` plans a rebalance.
+//! fewest replicas of its partition, and there to the broker with the lowest load. Then it evens out the preferred
+//! leaders of the partitions that it moves. `balance.rs` plans a rebalance, and `replication_factor.rs` another number of
+//! replicas.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::balance_leaders::balance_leaders;
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
-use super::notes::name_brokers;
+use super::notes::{name_brokers, name_first};
 use super::planned_move::PlannedMove;
 use super::rack_spread::RackLoss;
 use super::report::{count_text, size_text};
-use super::{MoveContext, PartitionKey, balance, key_of, name_of, wait_reasons};
-use crate::ids::BrokerId;
+use super::{
+    MoveContext, PartitionKey, balance, key_of, name_of, replication_factor, unevenness,
+    wait_reasons,
+};
+use crate::ids::{BrokerId, TopicId};
 use crate::image::PartitionView;
 use crate::rules::configs::ConfigLayers;
+use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::reassignment::target_of;
 
-/// Most partitions that an obstacle names.
-const NAMED_MAX: usize = 3;
 /// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
 /// brokers.
 const SMALL_PART: u64 = 4;
@@ -31,6 +37,10 @@ pub struct MovePlan {
     pub moves: Vec<PlannedMove>,
     /// The replicas of decommissioned brokers that have no destination.
     pub obstacles: Vec<MoveObstacle>,
+    /// The partitions that cannot get their replication factor: the topic, and the cause with its remedy.
+    pub factor_obstacles: Vec<(String, String)>,
+    /// What stays uneven or is left out, and why.
+    pub notes: Vec<String>,
 }
 
 /// Replicas of one broker that cannot move for the same reason.
@@ -50,45 +60,77 @@ enum ObstacleCause {
     ReplacementUnavailable,
 }
 
-/// The plan for the intent: that of the decommissions while their brokers have replicas, then that of the rebalance.
-/// A rebalance leaves the `pinned` partitions where they are.
+impl MovePlan {
+    /// Whether some requested change has no move.
+    pub(super) fn has_obstacles(&self) -> bool {
+        !self.obstacles.is_empty() || !self.factor_obstacles.is_empty()
+    }
+}
+
+/// The plan for the intent: that of the decommissions and replication factors while any are left, then that of the
+/// rebalance. `pinned` are the partitions that other tools have moved. A rebalance leaves them where they are.
 pub fn plan(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
-    match ctx.intent.is_emptying(ctx.view.image) {
-        true => plan_decommissions(ctx),
-        false => plan_rebalance(ctx, pinned, balance::balance),
+    if ctx.intent.is_emptying(ctx.view.image) || !ctx.intent.factors.is_empty() {
+        plan_required_moves(ctx, pinned)
+    } else {
+        plan_rebalance(ctx, pinned, !ctx.intent.rebalance_limits.is_leaders_only)
     }
 }
 
 /// The last step of a rebalance, which copies nothing: preferred leaders, and their elections.
 pub fn plan_leaders(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
-    plan_rebalance(ctx, pinned, balance::balance_leaders)
+    plan_rebalance(ctx, pinned, false)
 }
 
 fn plan_rebalance(
     ctx: &MoveContext<'_>,
     pinned: &BTreeSet<PartitionKey>,
-    improve: fn(&mut ClusterModel<'_>),
+    may_copy: bool,
 ) -> MovePlan {
     if ctx.intent.rebalance.is_none() {
         return MovePlan::default();
     }
     let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
-    let topics = image.topics().filter(|it| ctx.intent.rebalances(it.name()));
-    let mut last_topic = None;
+    let topics = image.topics().filter(|it| ctx.intent.counts_in_rebalance(it.name()));
+    let mut last_topic: Option<(TopicId, usize, bool)> = None;
+    let mut left_out = unevenness::LeftOutPartitions::default();
+    let mut offline = Vec::new();
+    let mut positions = 0u32..;
     let is_movable = |partition: PartitionView<'_>| {
-        let key = key_of(partition);
-        last_topic.take_if(|(topic, _)| *topic != key.0);
-        let of_topic = || (key.0, wait_reasons::min_isr(image, &layers, partition.topic_name()));
-        let (_, min_isr) = *last_topic.get_or_insert_with(of_topic);
-        partition.leader().is_some()
-            && partition.replica_count() >= min_isr
-            && !pinned.contains(&key)
+        let (key, name, position) = (key_of(partition), partition.topic_name(), positions.next());
+        last_topic.take_if(|(topic, ..)| *topic != key.0);
+        let of_topic =
+            || (key.0, wait_reasons::min_isr(image, &layers, name), ctx.intent.rebalances(name));
+        let (_, min_isr, is_included) = *last_topic.get_or_insert_with(of_topic);
+        offline
+            .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));
+        let is_pinned = pinned.contains(&key);
+        let stops_writes =
+            !ctx.intent.rebalance_limits.is_leaders_only && partition.replica_count() < min_isr;
+        if is_included {
+            left_out.add(partition, is_pinned, stops_writes);
+        }
+        is_included
+            && partition.leader().is_some()
+            && !partition.is_reassigning()
+            && !is_pinned
+            && !stops_writes
     };
     let mut model = ClusterModel::of(ctx, topics, is_movable);
     model.pin_partitions_on(|id| {
         image.broker(id).is_none_or(|it| !it.is_active()) || image.is_sessionless(id)
     });
-    improve(&mut model);
+    let offline: Vec<_> = offline.into_iter().map(|(it, id)| (it, model.position(id))).collect();
+    for (_, broker) in &offline {
+        model.brokers[*broker as usize].accepts = false;
+    }
+    if may_copy {
+        replace_offline_replicas(&mut model, &offline);
+        balance::balance(&mut model);
+    } else {
+        balance_leaders(&mut model);
+    }
+    let notes = unevenness::of_rebalance(ctx, &model, &left_out, &offline);
     if image.counts().not_preferred > 0 {
         for partition in 0..model.partitions.len() as u32 {
             let first = model.replicas(partition).first().copied();
@@ -97,7 +139,19 @@ fn plan_rebalance(
             }
         }
     }
-    MovePlan { moves: moves_of(&model, true), obstacles: Vec::new() }
+    MovePlan { moves: moves_of(model, true), notes, ..MovePlan::default() }
+}
+
+/// Moves the replicas in failed log directories to other brokers, as a decommission would.
+fn replace_offline_replicas(model: &mut ClusterModel<'_>, offline: &[(u32, u32)]) {
+    model.rank_by(Measure::Replicas, 0);
+    for &(partition, from) in offline {
+        if model.partition(partition).is_movable
+            && let Ok(to) = destination(model, partition, from, Decommission::default())
+        {
+            model.move_replica(partition, from, to);
+        }
+    }
 }
 
 /// Whether the preferred leader could lead but does not.
@@ -109,10 +163,28 @@ pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
         })
 }
 
-fn plan_decommissions(ctx: &MoveContext<'_>) -> MovePlan {
-    let mut model = ClusterModel::of(ctx, ctx.view.image.topics(), |_| true);
+/// Replication factors come first, because a decommission may be impossible without them.
+fn plan_required_moves(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
+    let (image, intent) = (ctx.view.image, ctx.intent);
+    // A partition that the controller is moving can get a second move.
+    let is_movable = |it: PartitionView<'_>| !it.is_reassigning() || !pinned.contains(&key_of(it));
+    let mut model = ClusterModel::of(ctx, image.topics(), is_movable);
     // No copy starts to a broker that does not report its free space while others do.
     model.avoid(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
+    let factor_obstacles = replication_factor::plan(ctx, &mut model);
+    let mut plan = MovePlan { factor_obstacles, ..MovePlan::default() };
+    if intent.is_emptying(image) {
+        plan.obstacles = empty_brokers(ctx, &mut model);
+        model.pin_unchanged();
+        balance_leaders(&mut model);
+        if !plan.has_obstacles() && intent.rebalance.is_none() {
+            plan.notes.extend(unevenness::of_decommission(&model));
+        }
+    }
+    MovePlan { moves: moves_of(model, false), ..plan }
+}
+
+fn empty_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<MoveObstacle> {
     let mut replicas: Vec<(u32, u32)> = Vec::new();
     for id in ctx.intent.decommissions.keys() {
         let broker = model.position(*id);
@@ -135,21 +207,18 @@ fn plan_decommissions(ctx: &MoveContext<'_>) -> MovePlan {
         }
         let id = model.broker(from).id;
         let options = ctx.intent.decommissions.get(&id).copied().unwrap_or_default();
-        match destination(&mut model, partition, from, options) {
+        match destination(model, partition, from, options) {
             Ok(to) => model.move_replica(partition, from, to),
             Err(cause) => stuck.entry((id, cause)).or_default().push(partition),
         }
     }
     let obstacle = |((broker, cause), partitions): ((BrokerId, ObstacleCause), Vec<u32>)| {
-        MoveObstacle { broker, text: describe_obstacle(ctx, &model, broker, cause, &partitions) }
+        MoveObstacle { broker, text: describe_obstacle(ctx, model, broker, cause, &partitions) }
     };
-    MovePlan {
-        moves: moves_of(&model, false),
-        obstacles: stuck.into_iter().map(obstacle).collect(),
-    }
+    stuck.into_iter().map(obstacle).collect()
 }
 
-/// The new place of a replica of a decommissioned broker.
+/// The new place of a replica that must leave its broker.
 fn destination(
     model: &mut ClusterModel<'_>,
     partition: u32,
@@ -193,9 +262,7 @@ fn describe_obstacle(
     cause: ObstacleCause,
     partitions: &[u32],
 ) -> String {
-    let mut names: Vec<_> =
-        partitions.iter().take(NAMED_MAX).map(|it| name_of(model.view(*it))).collect();
-    names.extend((partitions.len() > NAMED_MAX).then(|| "…".to_owned()));
+    let names = name_partitions(model, partitions);
     let why = match cause {
         ObstacleCause::TooFewBrokers => {
             let factor = partitions.iter().map(|it| model.replicas(*it).len()).max().unwrap_or(0);
@@ -226,7 +293,12 @@ fn describe_obstacle(
         }
     };
     let count = count_text(partitions.len(), "replica");
-    format!("{count} of broker {} cannot move ({}): {why}", broker.0, names.join(", "))
+    format!("{count} of broker {} cannot move ({names}): {why}", broker.0)
+}
+
+/// `a-0, a-1, a-2, …`.
+pub(super) fn name_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
+    name_first(partitions.iter().map(|it| name_of(model.view(*it))))
 }
 
 fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -> String {
@@ -268,11 +340,16 @@ fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -
 
 /// The changes of the model. Partitions that lack a replica come first. Internal topics come last, because a new leader
 /// of theirs interrupts groups and transactions. Otherwise the largest come first, because they determine the end.
-fn moves_of(model: &ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
+fn moves_of(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
+    // Their memory is needed for the moves.
+    model.brokers.iter_mut().for_each(|it| it.partitions = Vec::new());
     let mut moves = Vec::with_capacity(model.changed().count());
     for partition in model.changed() {
         let view = model.view(partition);
-        let from: Box<[BrokerId]> = view.replicas().iter().copied().collect();
+        let from: Box<[BrokerId]> = match view.is_reassigning() {
+            true => target_of(view).into(),
+            false => view.replicas().iter().copied().collect(),
+        };
         let to = model.replicas(partition).iter().map(|it| model.broker(*it).id).collect();
         if from != to || (with_elections && needs_election(view)) {
             let is_internal = view.topic_name().starts_with("__");

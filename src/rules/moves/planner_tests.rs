@@ -183,7 +183,7 @@ proptest! {
     #[test]
     fn a_rebalanced_cluster_needs_no_further_move(layout in layouts(5, 1, 3, 60)) {
         let (after, _) = layout.after(&rebalance());
-        prop_assert_eq!(after.plan(&rebalance()), MovePlan::default());
+        prop_assert_eq!(after.plan(&rebalance()).moves, vec![]);
         let racks = layout.rack_count(&[1, 2, 3, 4, 5, 6]);
         for (replicas, _) in &after.partitions {
             prop_assert_eq!(after.rack_count(replicas), racks.min(replicas.len()));

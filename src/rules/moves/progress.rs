@@ -7,11 +7,12 @@ use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
 use super::stalled_copies::{STALLED_MS, StalledCopies};
+use super::summary::{OperationKind, OperationLog};
 use super::wait_reasons::MoveDelay;
 use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::PartitionView;
-use crate::rules::reassignment::without;
+use crate::rules::leader_eligibility::offline_replicas;
 
 /// Most moves in a report.
 const LISTED_MAX: usize = 1_000;
@@ -19,14 +20,17 @@ const LISTED_MAX: usize = 1_000;
 const REASONS_MAX: usize = 10;
 /// The rate is measured over this time.
 const RATE_WINDOW_MS: Millis = 60_000;
+/// No time is estimated if the bytes that are left have not decreased for this long.
+const BACKLOG_WINDOW_MS: Millis = 10_000;
 
 /// What the scheduler knows in a round.
 pub(super) struct RoundState<'a> {
     pub(super) plan: &'a MovePlan,
-    pub(super) running: &'a BTreeMap<PartitionKey, Vec<BrokerId>>,
+    pub(super) running: &'a BTreeMap<PartitionKey, PlannedMove>,
     pub(super) stalled: &'a StalledCopies,
     /// By position in the plan.
     pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
+    pub(super) operations: &'a OperationLog,
     /// The broker that the rebalance waits for.
     pub(super) down: Option<BrokerId>,
 }
@@ -34,10 +38,8 @@ pub(super) struct RoundState<'a> {
 /// The progress of an operation under this leader.
 #[derive(Clone, Default)]
 pub(super) struct MoveProgress {
-    /// The bytes of the moves that have ended.
-    bytes_ended: u64,
-    /// Times of measurements, each with all bytes copied until then.
-    samples: VecDeque<(Millis, u64)>,
+    /// Times of measurements, each with the bytes that were copied and that were left then.
+    samples: VecDeque<(Millis, u64, u64)>,
     blocked_since: Option<Millis>,
     /// Whether the last report had a planned move that only the limits held back.
     has_ready_moves: bool,
@@ -66,9 +68,9 @@ enum ReasonKind {
 }
 
 impl MoveProgress {
-    /// Notes that a move of this size has ended.
-    pub(super) fn note_end(&mut self, bytes: u64) {
-        self.bytes_ended = self.bytes_ended.saturating_add(bytes);
+    /// Measures the rate anew, because the work has changed.
+    pub(super) fn forget_rate(&mut self) {
+        self.samples.clear();
     }
 
     /// Whether every planned move had a reason to wait in the last report.
@@ -79,31 +81,30 @@ impl MoveProgress {
     /// The report of this round.
     pub(super) fn report(&mut self, ctx: &MoveContext<'_>, state: &RoundState<'_>) -> MovesReport {
         let image = ctx.view.image;
-        let throttle = throttles::rate(image, ctx.intent);
+        let (throttle, last) = (throttles::rate(image, ctx.intent), state.operations.last(image));
         if ctx.intent.is_idle() && state.running.is_empty() {
             let notes = notes(ctx, MoveState::Idle);
-            return MovesReport { throttle, notes, ..MovesReport::default() };
+            return MovesReport { throttle, notes, last, ..MovesReport::default() };
         }
         let mut draft = ReportDraft::new(ctx, throttle);
         let find = |key: &PartitionKey| image.partition(key.0, key.1);
-        for (key, to) in state.running {
+        for (key, running) in state.running {
             let Some(partition) = find(key) else { continue };
-            let from = without(&partition.replicas(), partition.adding()).into();
-            let running = PlannedMove { partition: *key, from, to: to.as_slice().into() };
-            draft.add(partition, &running, running_reason(ctx, state.stalled, partition));
+            draft.add(partition, running, true, running_reason(ctx, state.stalled, partition));
         }
         for (position, planned) in state.plan.moves.iter().enumerate() {
             let Some(partition) = find(&planned.partition) else { continue };
-            draft.add(
-                partition,
-                planned,
-                state.delays.get(&position).copied().map(ReasonKind::Delay),
-            );
+            let delay =
+                state.delays.get(&position).filter(|it| **it != MoveDelay::AfterRunningMove);
+            draft.add(partition, planned, false, delay.copied().map(ReasonKind::Delay));
         }
         self.has_ready_moves = state.delays.len() < state.plan.moves.len();
         draft.add_obstacles(state);
-        self.add_rate(&mut draft);
-        let mut report = draft.finish(state.down, self.has_ready_moves);
+        let (partitions_done, bytes_ended) = state.operations.done();
+        self.add_rate(&mut draft, bytes_ended);
+        let mut report =
+            MovesReport { partitions_done, last, ..draft.finish(state.down, self.has_ready_moves) };
+        report.notes.extend(state.plan.notes.iter().cloned());
         let is_blocked = report.state == MoveState::Blocked;
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(ctx.now));
         let blocked_ms = self.blocked_since.map_or(0, |since| ctx.now - since);
@@ -111,14 +112,14 @@ impl MoveProgress {
         report
     }
 
-    fn add_rate(&mut self, draft: &mut ReportDraft<'_>) {
+    fn add_rate(&mut self, draft: &mut ReportDraft<'_>, bytes_ended: u64) {
         let (sizes, report) = (draft.ctx.sizes, &mut draft.report);
         if !sizes.is_known() {
             return;
         }
-        let (at, done) = (sizes.measured_at, self.bytes_ended.saturating_add(draft.bytes_copied));
-        if self.samples.back().is_none_or(|(last, _)| *last != at) {
-            self.samples.push_back((at, done));
+        let (at, done) = (sizes.measured_at, bytes_ended.saturating_add(draft.bytes_copied));
+        if self.samples.back().is_none_or(|(last, ..)| *last != at) {
+            self.samples.push_back((at, done, draft.bytes_left));
         }
         while self.samples.len() > 2
             && self.samples.front().is_some_and(|it| (at - it.0).abs() > RATE_WINDOW_MS)
@@ -137,7 +138,11 @@ impl MoveProgress {
         let at_throttle = draft.traffic.iter().map(seconds).max().unwrap_or(0);
         let measured = rate.filter(|rate| *rate > 0).map(|rate| draft.bytes_left.div_ceil(rate));
         report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
-        report.seconds_left = Some(measured.unwrap_or(0).max(at_throttle));
+        let is_no_closer = report.partitions_moving > 0
+            && window.is_some_and(|(first, last)| {
+                last.0 - first.0 >= BACKLOG_WINDOW_MS && last.2 >= first.2
+            });
+        report.seconds_left = (!is_no_closer).then(|| measured.unwrap_or(0).max(at_throttle));
         (report.bytes_done, report.bytes_left) = (Some(done), Some(draft.bytes_left));
     }
 }
@@ -186,6 +191,10 @@ impl<'a> ReportDraft<'a> {
             ctx,
             report: MovesReport {
                 throttle,
+                operations: OperationKind::requested(ctx.intent, image)
+                    .iter()
+                    .map(|it| it.describe(ctx.intent))
+                    .collect(),
                 is_rebalancing: ctx.intent.rebalance.is_some(),
                 ..Default::default()
             },
@@ -198,8 +207,14 @@ impl<'a> ReportDraft<'a> {
     }
 
     /// Adds a running or planned move.
-    fn add(&mut self, partition: PartitionView<'_>, it: &PlannedMove, reason: Option<ReasonKind>) {
-        let (sizes, is_running) = (self.ctx.sizes, partition.is_reassigning());
+    fn add(
+        &mut self,
+        partition: PartitionView<'_>,
+        it: &PlannedMove,
+        is_running: bool,
+        reason: Option<ReasonKind>,
+    ) {
+        let sizes = self.ctx.sizes;
         let size = sizes.bytes(it.partition);
         let (mut bytes, mut left) = (0, 0);
         for broker in it.adding() {
@@ -219,7 +234,12 @@ impl<'a> ReportDraft<'a> {
         }
         self.bytes_left = self.bytes_left.saturating_add(left);
         self.bytes_copied += bytes - left;
-        self.add_leader_change(partition, it);
+        // The second move of a partition begins with the leader that the first one leaves.
+        let is_second = partition.is_reassigning() && !is_running;
+        self.add_leader_change(
+            if is_second { it.from.first().copied() } else { partition.leader() },
+            it,
+        );
         let state = match reason {
             Some(ReasonKind::Delay(delay)) if !delay.blocks() => MoveState::Waiting,
             Some(_) => MoveState::Blocked,
@@ -229,6 +249,10 @@ impl<'a> ReportDraft<'a> {
         let text =
             reason.map(|kind| self.note_reason(kind, state, self.reason_text(kind, partition)));
         for broker in it.removing() {
+            // A broker does not report the replicas of a failed log directory.
+            let is_offline =
+                offline_replicas(self.ctx.view.image, partition).any(|(id, _)| id == broker);
+            let size = if is_offline { 0 } else { size };
             self.edit(broker, |row| {
                 row.replicas_after = row.replicas_after.saturating_sub(1);
                 row.bytes_after = row.bytes_after.map(|it| it.saturating_sub(size));
@@ -236,6 +260,8 @@ impl<'a> ReportDraft<'a> {
             self.note_broker_state(broker, state, text.as_deref());
         }
         self.report.partitions_left += 1;
+        self.report.leader_changes_left += usize::from(it.is_leader_change());
+        self.report.removals_left += usize::from(it.changes_factor() && !it.copies());
         self.report.partitions_moving += usize::from(is_running);
         self.report.state = self.report.state.max(state);
         if self.report.moves.len() < LISTED_MAX {
@@ -254,9 +280,9 @@ impl<'a> ReportDraft<'a> {
         }
     }
 
-    fn add_leader_change(&mut self, partition: PartitionView<'_>, it: &PlannedMove) {
-        let is_replaced = |leader: &BrokerId| self.report.is_rebalancing || !it.to.contains(leader);
-        if let Some((old, new)) = partition.leader().filter(is_replaced).zip(it.to.first()) {
+    fn add_leader_change(&mut self, leader: Option<BrokerId>, it: &PlannedMove) {
+        let is_replaced = |leader: &BrokerId| !it.changes_factor() || !it.to.contains(leader);
+        if let Some((old, new)) = leader.filter(is_replaced).zip(it.to.first()) {
             self.edit(*new, |row| row.leaders_after += 1);
             self.edit(old, |row| row.leaders_after = row.leaders_after.saturating_sub(1));
         }
@@ -288,7 +314,7 @@ impl<'a> ReportDraft<'a> {
         }
     }
 
-    /// Adds the replicas of decommissioned brokers that have no move.
+    /// Adds the requested changes that have no move.
     fn add_obstacles(&mut self, state: &RoundState<'_>) {
         for (position, obstacle) in state.plan.obstacles.iter().enumerate() {
             self.note_reason(
@@ -298,10 +324,19 @@ impl<'a> ReportDraft<'a> {
             );
             self.note_broker_state(obstacle.broker, MoveState::Blocked, Some(&obstacle.text));
         }
+        for (position, (_, text)) in
+            (state.plan.obstacles.len()..).zip(&state.plan.factor_obstacles)
+        {
+            self.note_reason(ReasonKind::Obstacle(position), MoveState::Blocked, text.clone());
+        }
         let ctx = self.ctx;
         for partition in
             ctx.view.image.reassigning().filter(|it| !state.running.contains_key(&key_of(*it)))
         {
+            if ctx.intent.factor_of(partition.topic()).is_some() {
+                let text = self.reason_text(ReasonKind::OtherTool, partition);
+                self.note_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
+            }
             for broker in partition.replicas().iter().filter(|it| ctx.intent.is_leaving(**it)) {
                 let text = self.reason_text(ReasonKind::OtherTool, partition);
                 let text = self.note_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
@@ -337,7 +372,7 @@ impl<'a> ReportDraft<'a> {
         let Self { ctx, mut report, mut brokers, reasons, .. } = self;
         let mut reasons: Vec<_> = reasons.into_values().collect();
         reasons.sort_by_key(|(state, ..)| *state != MoveState::Blocked);
-        let is_empty = ctx.intent.rebalance.is_none() && !ctx.intent.is_emptying(ctx.view.image);
+        let is_empty = report.operations.is_empty();
         report.state = match report.state {
             _ if is_empty && report.partitions_left == 0 => MoveState::Empty,
             _ if ctx.intent.paused.is_some() => MoveState::Paused,

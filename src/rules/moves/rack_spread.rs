@@ -52,7 +52,8 @@ pub(super) fn forbidden_loss(
     planned: &PlannedMove,
 ) -> Option<RackLoss> {
     let is_allowed = |id| intent.decommissions.get(&id).is_some_and(|it| it.allows_fewer_racks);
-    if !planned.copies() || planned.removing().any(is_allowed) {
+    // Further replicas take no rack away.
+    if !planned.copies() || planned.changes_factor() || planned.removing().any(is_allowed) {
         return None;
     }
     let locate = |list: &[BrokerId]| -> Vec<_> {

@@ -1,18 +1,21 @@
-//! The state of decommissions and rebalances, as `yakt moves`, `GET /v1/moves`, the console and the metrics show it.
+//! The state of the controller's moves, as `yakt moves`, `GET /v1/moves`, the console and the metrics show it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::intent::MoveIntent;
+use super::summary::MoveSummary;
 use crate::ids::BrokerId;
 use crate::image::Image;
 
-/// The state of decommissions and rebalances; in a dry run, the state right after the request.
+/// The state of decommissions, rebalances and changes of replication factors; in a dry run, the state right after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct MovesReport {
     /// The state of all moves together.
     pub state: MoveState,
+    /// The operations that have work left, such as `decommission of broker 3`.
+    pub operations: Vec<String>,
     /// Why moves are paused, blocked or waiting, the most urgent reason first.
     pub reasons: Vec<String>,
     /// What else the operator should know, such as brokers whose sizes are unknown.
@@ -25,13 +28,19 @@ pub struct MovesReport {
     pub partitions_moving: usize,
     /// Partitions that are moving or planned.
     pub partitions_left: usize,
+    /// Those of them that only get another leader.
+    pub leader_changes_left: usize,
+    /// Those of them that only lose replicas.
+    pub removals_left: usize,
+    /// Partitions that were changed since the operation began or the active controller changed.
+    pub partitions_done: usize,
     /// Bytes copied since the operation began or the active controller changed. Null without sizes, like all bytes.
     pub bytes_done: Option<u64>,
     /// Bytes still to copy.
     pub bytes_left: Option<u64>,
     /// The measured rate of the last minute.
     pub bytes_per_second: Option<u64>,
-    /// Estimated from the measured rate, or from the throttle.
+    /// Estimated from the measured rate, or from the throttle. Null while the copies come no closer to their end.
     pub seconds_left: Option<u64>,
     /// How long the state has been `blocked`.
     pub seconds_blocked: u64,
@@ -39,6 +48,8 @@ pub struct MovesReport {
     pub brokers: Vec<BrokerMoves>,
     /// The running moves, then the planned ones in their order; at most 1,000.
     pub moves: Vec<PartitionMove>,
+    /// The last operation that has ended.
+    pub last: Option<MoveSummary>,
 }
 
 /// The state of moves.

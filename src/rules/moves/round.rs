@@ -10,14 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::intent::{MoveIntent, is_gone};
 use super::planned_move::PlannedMove;
 use super::rack_spread::ReplicaLocation;
+use super::summary::MoveSummary;
 use super::throttles::{self, ThrottleLists};
-use super::{PartitionKey, key_of, wait_reasons};
-use crate::ids::BrokerId;
+use super::{PartitionKey, key_of, planner, wait_reasons};
+use crate::ids::{BrokerId, ConfigResource, Offset};
 use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
-use crate::rules::partition_change::Election;
+use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::reassignment::target_of;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
 use crate::settings::Settings;
@@ -39,6 +40,10 @@ pub struct MoveRound {
     pub is_quiet: bool,
     /// Whether the rebalance is complete.
     pub ends_rebalance: bool,
+    /// Whether all partitions have their requested replication factors.
+    pub ends_factor_change: bool,
+    /// The result of an operation that this round ends, or that has ended.
+    pub summary: Option<MoveSummary>,
     /// Whether the decommissioned brokers have been gone for so long that their ids are free for ordinary brokers.
     pub frees_broker_ids: bool,
 }
@@ -48,6 +53,8 @@ pub struct MoveRound {
 pub struct RunningTarget {
     /// The partition.
     pub partition: PartitionKey,
+    /// Its replicas before the move.
+    pub from: Vec<BrokerId>,
     /// Its target.
     pub to: Vec<BrokerId>,
     /// New replicas that are no longer wanted.
@@ -107,6 +114,17 @@ impl MoveRound {
             self.ended.iter().filter_map(|it| find(*it)).filter(|it| !it.is_reassigning())
         {
             lists.release(partition.topic_name(), partition.index());
+            // A decommission evens out leaders through the order of the targets, and has no later step that elects them.
+            let starts_again = self.start.iter().any(|it| it.partition == key_of(partition));
+            if is_current
+                && !intent.decommissions.is_empty()
+                && !starts_again
+                && planner::needs_election(partition)
+            {
+                let elect =
+                    |change: &mut PartitionChange<'_>| change.election = Election::Preferred;
+                changes.extend(eligibility.change(partition.topic(), &partition.to_owned(), elect));
+            }
         }
         for running in &self.running {
             let is_same =
@@ -114,7 +132,7 @@ impl MoveRound {
             let Some(partition) = find(running.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running.abandoned.is_empty() {
-                changes.extend(abandon(image, &eligibility, partition, &running.abandoned));
+                changes.extend(abandon(image, &eligibility, partition, running));
             }
         }
         let mut slots = running_slots(ctx, &self.stalled, &mut lists);
@@ -145,6 +163,14 @@ impl MoveRound {
         if self.ends_rebalance {
             intent.rebalance = None;
         }
+        // A partition may have been added since.
+        let ends_factor_change = self.ends_factor_change && intent.are_factors_reached(image);
+        if ends_factor_change {
+            intent.factors.clear();
+        }
+        let summary =
+            self.summary.as_ref().filter(|_| ends_factor_change == self.ends_factor_change);
+        records.extend(summary.and_then(|it| it.record(image)));
         if self.frees_broker_ids {
             intent.gone.clear();
         }
@@ -192,6 +218,10 @@ fn start<'a>(
         return None;
     }
     wait_reasons::check_start(ctx.image, intent, layers, view, planned).ok()?;
+    if planned.to.len() < planned.from.len() {
+        let is_safe = planned.to.iter().all(|it| is_active(ctx, *it) && has_read_intent(ctx, *it));
+        return eligibility.reassign(view.topic(), &partition, &planned.to).filter(|_| is_safe);
+    }
     if !planned.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
             change.replicas = planned.to.to_vec().into();
@@ -211,7 +241,14 @@ fn start<'a>(
     Some(record)
 }
 
-/// Keeps an old replica for each of these new ones. Unlike a cancellation, this preserves the order of the replicas and
+/// Whether this broker has shown since the operator's request that it runs. A broker whose host has failed stays in the ISR
+/// until its session ends, so a replica that is removed meanwhile may be the only one that is left.
+fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
+    let stored_at = ctx.image.config(&ConfigResource::cluster()).map(|it| it.stamp().offset);
+    stored_at.is_some_and(|at| ctx.soft_state.has_received(broker, &(at..Offset::MAX)))
+}
+
+/// Keeps an old replica for each abandoned one, unless the move only adds replicas. Unlike a cancellation, this preserves the order of the replicas and
 /// new ones that are in sync already, and never needs an unclean election.
 ///
 /// A broker deletes a replica that is given up. So nothing is given up while the partition has no leader: the copy may be
@@ -220,7 +257,7 @@ fn abandon(
     image: &Image,
     eligibility: &LeaderEligibility<'_>,
     view: PartitionView<'_>,
-    abandoned: &[BrokerId],
+    RunningTarget { from, abandoned, .. }: &RunningTarget,
 ) -> Option<PartitionChangeRecord> {
     view.leader()?;
     let partition = view.to_owned();
@@ -238,7 +275,13 @@ fn abandon(
             let in_rack = staying().filter(|it| rack(it) == rack(old)).count();
             (partition.isr.contains(old), partition.elr.contains(old), Reverse(in_rack))
         });
-        target[place] = *old.pop()?;
+        match old.pop() {
+            Some(old) => target[place] = *old,
+            None => _ = target.remove(place),
+        }
+    }
+    if target.len() == from.len() && from.iter().all(|it| target.contains(it)) {
+        target.clone_from(from);
     }
     eligibility.reassign(view.topic(), &partition, &target)
 }

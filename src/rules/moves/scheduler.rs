@@ -14,6 +14,7 @@ use super::rack_spread::{self, RackLoss};
 use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::stalled_copies::StalledCopies;
+use super::summary::{OperationKind, OperationLog};
 use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, key_of, throttles};
 use crate::ids::{BrokerId, Millis};
@@ -21,12 +22,12 @@ use crate::image::{Image, PartitionView};
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
-use crate::rules::reassignment::{target_of, without};
+use crate::rules::reassignment::target_of;
 
 /// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
 const REPLAN_MS: Millis = 5_000;
 const PARTITIONS_PER_MS: usize = 50;
-/// Most changes of preferred leaders in a round.
+/// Most changes in a round that copy nothing.
 const ELECTIONS_MAX: usize = 100;
 /// A copy can end this long after the round that saw it last.
 const ROUND_MS_MAX: Millis = 2_000;
@@ -47,8 +48,8 @@ pub struct MoveScheduler {
     is_provisional: bool,
     /// Whether the copies of the rebalance are done.
     only_leaders: bool,
-    /// The targets of the controller's running moves.
-    running: BTreeMap<PartitionKey, Vec<BrokerId>>,
+    /// The controller's running moves.
+    running: BTreeMap<PartitionKey, PlannedMove>,
     stalled: StalledCopies,
     /// Copies of any tool that the newest sizes may not include yet, and when they were seen last.
     copies: BTreeMap<(PartitionKey, BrokerId), Millis>,
@@ -63,6 +64,7 @@ pub struct MoveScheduler {
     /// Since when this leader has seen that all decommissioned brokers are gone.
     gone_since: Option<Millis>,
     progress: MoveProgress,
+    operations: OperationLog,
 }
 
 /// What a plan depends on, apart from its partitions.
@@ -89,6 +91,11 @@ impl MoveScheduler {
         &self.plan.obstacles
     }
 
+    /// The partitions that cannot get their replication factor: the topic, and the cause with its remedy.
+    pub fn factor_obstacles(&self) -> &[(String, String)] {
+        &self.plan.factor_obstacles
+    }
+
     /// Discards the plan, so that the next round makes a new one.
     pub fn discard_plan(&mut self) {
         self.basis = None;
@@ -102,7 +109,9 @@ impl MoveScheduler {
             self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
         self.take_started(ctx);
         let ended = self.follow_running(ctx);
-        let running: Vec<_> = self.running_views(image).map(|it| running_target(ctx, it)).collect();
+        self.operations.follow(ctx, &self.plan.notes);
+        let running: Vec<_> =
+            self.running.values().filter_map(|it| running_target(ctx, it)).collect();
         self.is_outdated |= running.iter().any(|it| !it.abandoned.is_empty());
         let views =
             self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
@@ -115,6 +124,12 @@ impl MoveScheduler {
         let may_plan = down.is_none() || self.basis.is_none();
         self.is_provisional |= down.is_some() && may_plan;
         let ends_rebalance = may_plan && self.update_plan(ctx);
+        let ends_factor_change = intent.are_factors_reached(image);
+        let ending = match ends_factor_change {
+            true => Some(OperationKind::ReplicationFactor),
+            false => ends_rebalance.then_some(OperationKind::Rebalance),
+        };
+        let summary = self.operations.next_summary(ctx, ending, &self.plan.notes);
         let may_start = down.is_none() && intent.paused.is_none();
         let (start, delays) = self.choose(ctx, may_start, &stalled);
         let state = RoundState {
@@ -122,6 +137,7 @@ impl MoveScheduler {
             running: &self.running,
             stalled: &self.stalled,
             delays: &delays,
+            operations: &self.operations,
             down,
         };
         let report = self.progress.report(ctx, &state);
@@ -130,8 +146,9 @@ impl MoveScheduler {
         }) || intent.paused.is_some();
         let frees_broker_ids = self.have_brokers_stayed_away(ctx);
         if intent.is_idle() && running.is_empty() {
-            let gone_since = self.gone_since;
-            *self = Self { is_clean: ended.is_empty(), gone_since, ..Self::default() };
+            let (gone_since, operations) = (self.gone_since, std::mem::take(&mut self.operations));
+            let is_clean = ended.is_empty() && operations.is_settled();
+            *self = Self { is_clean, gone_since, operations, ..Self::default() };
         } else {
             self.is_clean = false;
         }
@@ -144,6 +161,8 @@ impl MoveScheduler {
             ended,
             is_quiet,
             ends_rebalance,
+            ends_factor_change,
+            summary,
             frees_broker_ids,
         };
         (round, report)
@@ -160,19 +179,27 @@ impl MoveScheduler {
 
     /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
     fn take_started(&mut self, ctx: &MoveContext<'_>) {
-        let Self { plan, running, copies, is_outdated, .. } = self;
+        let Self { plan, running, copies, is_outdated, operations, .. } = self;
         plan.moves.retain(|planned| {
             let (topic, index) = planned.partition;
             let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
-            if !partition.is_reassigning() && *partition.replicas() == *planned.from {
-                return planned.from != planned.to || planner::needs_election(partition);
+            let is_unchanged = match partition.is_reassigning() {
+                true => running
+                    .get(&planned.partition)
+                    .is_some_and(|it| it.to == planned.from && *it.to == *target_of(partition)),
+                false => *partition.replicas() == *planned.from,
+            };
+            if is_unchanged && (planned.from != planned.to || planner::needs_election(partition)) {
+                return true;
             }
             if *target_of(partition) != *planned.to {
                 *is_outdated = true;
             } else if planned.copies() {
-                running.insert(planned.partition, planned.to.to_vec());
+                running.insert(planned.partition, planned.clone());
                 copies
                     .extend(planned.adding().map(|broker| ((planned.partition, broker), ctx.now)));
+            } else {
+                operations.count(ctx, planned);
             }
             false
         });
@@ -183,12 +210,14 @@ impl MoveScheduler {
     fn follow_running(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
         let image = ctx.view.image;
         let mut ended = BTreeSet::new();
-        self.running.retain(|key, target| {
+        self.running.retain(|key, running| {
             let Some(partition) = image.partition(key.0, key.1) else { return false };
-            let is_same = target_of(partition) == *target;
+            let is_same = *target_of(partition) == *running.to;
             if !partition.is_reassigning() {
                 ended.insert(*key);
-                self.progress.note_end(if is_same { ctx.sizes.bytes(*key) } else { 0 });
+                if is_same && running.copies() {
+                    self.operations.count(ctx, running);
+                }
             }
             self.is_outdated |= !is_same;
             is_same && partition.is_reassigning()
@@ -198,7 +227,9 @@ impl MoveScheduler {
             marked.filter_map(|(topic, index)| image.topic_by_name(topic)?.partition(index))
         {
             if partition.is_reassigning() {
-                self.running.insert(key_of(partition), target_of(partition));
+                self.running
+                    .entry(key_of(partition))
+                    .or_insert_with(|| PlannedMove::of_running(partition));
             } else {
                 ended.insert(key_of(partition));
             }
@@ -219,11 +250,14 @@ impl MoveScheduler {
     /// Plans again if that is necessary. Returns whether the rebalance is complete.
     fn update_plan(&mut self, ctx: &MoveContext<'_>) -> bool {
         let basis = PlanBasis::of(ctx);
-        let is_rebalancing = ctx.intent.rebalance.is_some() && !basis.is_emptying;
+        let is_rebalancing = ctx.intent.is_rebalance_due(ctx.view.image);
         let planned_at = self.basis.as_ref().filter(|(old, _)| *old == basis).map(|(_, at)| *at);
         let is_done = self.plan.moves.is_empty() && self.running.is_empty();
         match planned_at {
-            None => self.only_leaders = false,
+            None => {
+                self.only_leaders = false;
+                self.progress.forget_rate();
+            }
             Some(_) if is_rebalancing && is_done && !self.is_outdated => {
                 // Sizes change all the time, so a new plan of copies would never be empty.
                 if std::mem::replace(&mut self.only_leaders, true) {
@@ -233,7 +267,7 @@ impl MoveScheduler {
             Some(at) => {
                 let is_copying = self.running_views(ctx.view.image).any(|it| it.leader().is_some());
                 let is_stuck = !is_copying && self.progress.is_delayed_or_done();
-                let is_doubtful = is_stuck || self.is_outdated || !self.plan.obstacles.is_empty();
+                let is_doubtful = is_stuck || self.is_outdated || self.plan.has_obstacles();
                 let partitions = ctx.view.image.counts().partitions;
                 let is_due =
                     (ctx.now - at).abs() >= REPLAN_MS + (partitions / PARTITIONS_PER_MS) as Millis;
@@ -243,9 +277,13 @@ impl MoveScheduler {
             }
         }
         // The old plan is freed first.
-        self.plan = MovePlan::default();
+        let notes = std::mem::take(&mut self.plan).notes;
         let plan = if self.only_leaders { planner::plan_leaders } else { planner::plan };
         self.plan = plan(ctx, &self.pinned);
+        if self.only_leaders {
+            // The plan of the copies knew why it left something as it is.
+            self.plan.notes = notes;
+        }
         (self.basis, self.is_outdated) = (Some((basis, ctx.now)), false);
         false
     }
@@ -351,14 +389,18 @@ impl PlanBasis {
 
 /// A running move with the new replicas that should be given up: all if its operation was cancelled, or if a broker has
 /// restarted in a rack that makes the move harmful.
-fn running_target(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> RunningTarget {
+fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<RunningTarget> {
     let intent = ctx.intent;
-    let is_requested =
-        intent.rebalance.is_some() || partition.removing().iter().any(|it| intent.is_leaving(*it));
-    let from = without(&partition.replicas(), partition.adding()).into();
-    let running =
-        PlannedMove { partition: key_of(partition), from, to: target_of(partition).into() };
-    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, &running);
+    let partition = ctx.view.image.partition(running.partition.0, running.partition.1)?;
+    let is_requested = match running.changes_factor() {
+        true => intent.factor_of(partition.topic()).is_some_and(|it| it.factor >= running.to.len()),
+        false => {
+            let copies = intent.rebalances(partition.topic_name())
+                && !intent.rebalance_limits.is_leaders_only;
+            copies || partition.removing().iter().any(|it| intent.is_leaving(*it))
+        }
+    };
+    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running);
     // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.
     let is_wanted = is_requested && loss.is_none_or(|it| it == RackLoss::WhileBrokerIsDown);
     let new = partition.adding().iter().copied().filter(|it| !partition.is_in_sync(*it));
@@ -369,7 +411,8 @@ fn running_target(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> Runnin
     if abandoned.len() < partition.adding().len() && is_old_replica_returning(ctx, partition) {
         abandoned.clear();
     }
-    RunningTarget { partition: running.partition, to: running.to.into(), abandoned }
+    let (from, to) = (running.from.to_vec(), running.to.to_vec());
+    Some(RunningTarget { partition: running.partition, from, to, abandoned })
 }
 
 /// Whether a replica that the move removes is out of sync, and is expected to catch up.
@@ -386,7 +429,7 @@ fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>)
 /// A broker that a rebalance waits for. It may be restarting, and a plan without it would be uneven.
 fn awaited_broker(ctx: &MoveContext<'_>) -> Option<BrokerId> {
     let image = ctx.view.image;
-    if ctx.intent.rebalance.is_none() || ctx.intent.is_emptying(image) {
+    if !ctx.intent.is_rebalance_due(image) {
         return None;
     }
     let mut down = image.brokers().filter(|it| !it.is_active()).map(|it| it.id);

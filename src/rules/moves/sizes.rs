@@ -23,6 +23,8 @@ pub struct ReplicaSizes {
     /// The replicas that reassignments are adding.
     copies: BTreeMap<(PartitionKey, BrokerId), u64>,
     brokers: BTreeMap<BrokerId, BrokerDisks>,
+    /// The paths of the log directories that have failed.
+    failed_dirs: BTreeMap<BrokerId, Vec<String>>,
     /// Why a broker has not reported.
     failures: BTreeMap<BrokerId, String>,
 }
@@ -57,6 +59,9 @@ impl ReplicaSizes {
     pub fn add(&mut self, image: &Image, broker: BrokerId, response: &DescribeLogDirsResponse) {
         let cordoned = image.config_value(&ConfigResource::broker(broker), CORDONED_LOG_DIRS);
         let mut disks = BrokerDisks::default();
+        for dir in response.results.iter().filter(|dir| dir.error_code != 0) {
+            self.failed_dirs.entry(broker).or_default().push(dir.log_dir.to_string());
+        }
         for dir in response.results.iter().filter(|dir| dir.error_code == 0) {
             let is_cordoned = list(cordoned.unwrap_or_default()).any(|it| it == &*dir.log_dir);
             let volume = u64::try_from(dir.total_bytes).ok().zip(dir.usable_bytes.try_into().ok());
@@ -84,6 +89,11 @@ impl ReplicaSizes {
     /// Notes why a broker has not reported.
     pub fn add_failure(&mut self, broker: BrokerId, why: String) {
         self.failures.insert(broker, why);
+    }
+
+    /// The paths of the log directories that have failed, by broker.
+    pub fn failed_dirs(&self) -> &BTreeMap<BrokerId, Vec<String>> {
+        &self.failed_dirs
     }
 
     /// Whether any broker has reported.

@@ -23,7 +23,7 @@ use crate::ids::{BrokerId, ConfigResource};
 use crate::records::{ConfigRecord, RemoveTopicRecord, UnregisterBrokerRecord};
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, MIN_INSYNC_REPLICAS, overrides};
-use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
+use crate::rules::leader_eligibility::{LeaderEligibility, is_active, offline_replicas};
 use crate::rules::test_cluster::{TestCluster, ids, numbers, topic_id};
 use crate::rules::{BrokerChangePlan, Decision, SoftStateChange, broker_changes, new_partitions};
 
@@ -142,8 +142,13 @@ impl Operation {
         let ctx = self.cluster.ctx(0);
         let eligibility = LeaderEligibility::of(&ctx);
         let changes = ctx.image.partitions().filter(|it| it.leader().is_some()).filter_map(|it| {
-            let isr: Vec<_> =
-                it.replicas().iter().copied().filter(|id| is_active(&ctx, *id)).collect();
+            let is_offline = |id| offline_replicas(ctx.image, it).any(|(other, _)| other == id);
+            let isr: Vec<_> = it
+                .replicas()
+                .iter()
+                .copied()
+                .filter(|id| is_active(&ctx, *id) && !is_offline(*id))
+                .collect();
             eligibility.change(it.topic(), &it.to_owned(), |change| change.isr = isr.into())
         });
         let changes: Vec<_> = changes.collect();
@@ -167,7 +172,7 @@ impl Operation {
     }
 
     /// A request of `kafka-reassign-partitions` for topic `a`.
-    fn reassign(&mut self, index: i32, target: Option<&[i32]>) {
+    pub(super) fn reassign(&mut self, index: i32, target: Option<&[i32]>) {
         let partition = ReassignablePartition::default()
             .with_partition_index(index)
             .with_replicas(target.map(ids));
@@ -187,12 +192,14 @@ impl Operation {
         numbers(&self.cluster.image.partition(topic_id("a"), index).unwrap().replicas())
     }
 
-    /// The configurations that moves write, as `key=value`, without the broker epochs.
+    /// The configurations that moves write, as `key=value`, without the broker epochs and the summary.
     pub(super) fn configs(&self) -> Vec<String> {
         let all = self.cluster.image.configs().flat_map(|(_, config)| config.iter());
-        all.filter(|(key, _)| ![MIN_INSYNC_REPLICAS, "yakt.decommission.epochs"].contains(key))
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect()
+        all.filter(|(key, _)| {
+            ![MIN_INSYNC_REPLICAS, "yakt.decommission.epochs", "yakt.moves.last"].contains(key)
+        })
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect()
     }
 
     pub(super) fn list(&self, key: &str) -> Option<&str> {

@@ -144,6 +144,14 @@ fn stored(image: &Image, topic: &str, key: &str) -> Option<Entries> {
     }
 }
 
+/// The record that removes that mark from an internal topic, so that the controller does not add replicas by itself.
+pub fn unmark_internal_topic(image: &Image, topic: &str) -> Option<Record> {
+    let resource = ConfigResource::topic(topic);
+    let is_marked =
+        topic.starts_with("__") && image.config_value(&resource, FOLLOWER_LIST) == Some("");
+    config_change(image, &resource, FOLLOWER_LIST, None).filter(|_| is_marked)
+}
+
 fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
     let (index, broker) = entry.split_once(':')?;
     Some((index.parse().ok()?, broker.parse().ok()?))

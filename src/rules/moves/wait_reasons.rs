@@ -4,6 +4,8 @@
 //! sync. But a copy competes with replicas that catch up, so a partition that lacks replicas is moved only if that does
 //! not delay its recovery.
 //!
+//! A lower replication factor is reached in one step, and only while every replica that stays is in sync.
+//!
 //! A broker requires `min.insync.replicas` in-sync replicas, or all if the partition has fewer. New replicas count from
 //! the start of their copy, so a move stops the writes to a partition whose replication factor is below that minimum.
 
@@ -22,18 +24,21 @@ pub(super) enum MoveDelay {
     NoLeader,
     NoSpace(BrokerId),
     StopsWrites,
+    BelowMinIsr,
     UnderMinIsr,
     CatchingUp(BrokerId),
     DestinationUnavailable(BrokerId),
     LosesRacks,
     SizesUnknown(BrokerId),
     SpaceReserved(BrokerId),
+    /// It is the second move of a partition.
+    AfterRunningMove,
 }
 
 impl MoveDelay {
     /// Whether only an operator can end it.
     pub(super) fn blocks(self) -> bool {
-        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites)
+        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites | Self::BelowMinIsr)
     }
 
     /// The reason, for this partition.
@@ -54,6 +59,10 @@ impl MoveDelay {
                  during the copy. Set min.insync.replicas={} for its topic",
                 partition.replica_count()
             ),
+            Self::BelowMinIsr => format!(
+                "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic"
+            ),
+            Self::AfterRunningMove => format!("{name} waits for the end of its running move"),
             Self::SpaceReserved(it) => {
                 format!("{name} does not fit on broker {} beside the running copies", it.0)
             }
@@ -85,6 +94,9 @@ pub(super) fn check_start(
     partition: PartitionView<'_>,
     planned: &PlannedMove,
 ) -> Result<(), MoveDelay> {
+    if partition.is_reassigning() {
+        return Err(MoveDelay::AfterRunningMove);
+    }
     if partition.leader().is_none() {
         return Err(MoveDelay::NoLeader);
     }
@@ -96,6 +108,13 @@ pub(super) fn check_start(
         return Err(MoveDelay::LosesRacks);
     }
     let min_isr = min_isr(image, layers, partition.topic_name());
+    if planned.to.len() < planned.from.len() {
+        return match planned.to.iter().find(|it| !partition.is_in_sync(**it)) {
+            _ if planned.to.len() < min_isr => Err(MoveDelay::BelowMinIsr),
+            Some(broker) => Err(MoveDelay::CatchingUp(*broker)),
+            None => Ok(()),
+        };
+    }
     if planned.copies() && partition.replica_count() < min_isr && !partition.is_under_replicated() {
         return Err(MoveDelay::StopsWrites);
     }
@@ -103,7 +122,8 @@ pub(super) fn check_start(
     if !partition.is_under_replicated() || planned.removing().any(|it| !partition.is_in_sync(it)) {
         return Ok(());
     }
-    if partition.isr_count() < min_isr {
+    // So does a further replica.
+    if partition.isr_count() < min_isr && !planned.changes_factor() {
         return Err(MoveDelay::UnderMinIsr);
     }
     recovering_replica(image, &partition.to_owned())

@@ -46,6 +46,14 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
         ("POST", "/v1/rebalance?topics=b", 404, "Topic b does not exist"),
         ("POST", "/v1/rebalance?throttle=0", 400, "positive number"),
         ("DELETE", "/v1/rebalance", 400, "No rebalance"),
+        ("POST", "/v1/rebalance?exclude=", 400, "exclude must name a topic"),
+        ("POST", "/v1/rebalance?exclude=b", 404, "Topic b does not exist"),
+        ("POST", "/v1/rebalance?topics=a&exclude=a", 400, "both rebalanced and excluded"),
+        ("POST", "/v1/brokers/1/decommission?exclude=a", 400, "unknown field `exclude`"),
+        ("POST", "/v1/replication-factor?factor=1", 400, "must have factor and topics"),
+        ("POST", "/v1/replication-factor?factor=1&topic=b", 404, "Topic b does not exist"),
+        ("POST", "/v1/replication-factor?factor=2&topics=a", 400, "registered brokers, which is 1"),
+        ("DELETE", "/v1/replication-factor", 400, "No replication factor"),
         ("POST", "/v1/moves?paused=true", 400, "No decommission or rebalance"),
         ("POST", "/v1/moves", 400, "paused or throttle"),
     ] {
@@ -65,6 +73,12 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
     assert_eq!(client.post("/v1/brokers/1/decommission?force=true", "").await.status, 200);
     let state = client.get("/v1/moves").await.json();
     assert_eq!(state["brokers"][0]["decommission"], "blocked", "{state}");
+    tokio::spawn(node.context.health.clone().run(node.context.leader.clone()));
+    while client.get("/v1/health").await.json()["moves"].is_null() {
+        tokio::task::yield_now().await;
+    }
+    let health = client.get("/v1/health").await.json();
+    assert!(health["problems"].to_string().contains("blocked_moves"), "{health}");
     assert_eq!(client.post("/v1/moves?paused=true", "").await.json()["state"], "paused");
     assert!(
         format!("{:?}", client.get("/metrics").await)
@@ -76,5 +90,49 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
     );
     assert_eq!(client.get("/v1/moves").await.json()["state"], "paused");
     assert_eq!(client.delete("/v1/brokers/1/decommission", "").await.status, 200);
-    assert_eq!(client.get("/v1/moves").await.json(), idle.json());
+    let mut state = client.get("/v1/moves").await.json();
+    let last = state["last"].take();
+    assert_eq!(
+        (&last["operation"], &last["is_cancelled"]),
+        (&json!("decommission of broker 1"), &json!(true))
+    );
+    assert_eq!(state, idle.json());
+}
+
+#[tokio::test]
+async fn a_replication_factor_is_planned_begun_and_cancelled() {
+    let (node, client) = Node::with_client().await;
+    tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
+    for id in 1..=3 {
+        let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": id}});
+        assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
+    }
+    node.write(crate::requests::create_topic("a", 2, 2), 7).await;
+    let path = |query: &str| format!("/v1/replication-factor?topics=a&{query}");
+    let plan = client.post(&path("factor=1&dry_run=true"), "").await.json();
+    assert_eq!(
+        (&plan["removals_left"], &plan["partitions_left"]),
+        (&json!(2), &json!(2)),
+        "{plan}"
+    );
+    let refused = client.post(&path("factor=3"), "").await;
+    assert!(
+        refused.status == 409
+            && refused.json()["error"].to_string().contains("cannot get replication factor 3"),
+        "{refused:?}"
+    );
+    assert_eq!(client.get("/v1/moves").await.json()["state"], "idle");
+
+    let begun = client.post(&path("factor=3&force=true"), "").await.json();
+    assert_eq!(
+        (&begun["state"], &begun["operations"][0]),
+        (&json!("blocked"), &json!("change of the replication factor of a to 3"))
+    );
+    assert_eq!(client.delete("/v1/replication-factor?topics=a", "").await.json()["state"], "idle");
+
+    assert_eq!(client.call("PUT", "/v1/policy", "all.replication.factor=2").await.status, 200);
+    for query in ["factor=1", "factor=1&dry_run=true", "factor=3"] {
+        let refused = client.post(&path(query), "").await;
+        assert!(refused.json()["error"].to_string().contains("Rule all"), "{query}: {refused:?}");
+    }
 }

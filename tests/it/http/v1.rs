@@ -284,6 +284,7 @@ async fn a_dry_run_changes_nothing_by_any_route() {
                     "/v1/moves",
                     "/v1/brokers/",
                     "/v1/rebalance",
+                    "/v1/replication-factor",
                     "/v1/policy",
                     "/v1/topics/"
                 ]

@@ -187,7 +187,8 @@ fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
         world.calm_down();
         let image = &world.nodes[0].applied.image;
         let keys = image.configs().flat_map(|(_, config)| config.iter()).map(|(key, _)| key);
-        let left: Vec<_> = keys.filter(|key| *key != "min.insync.replicas").collect();
+        let left: Vec<_> =
+            keys.filter(|key| !["min.insync.replicas", "yakt.moves.last"].contains(key)).collect();
         assert!(left.is_empty(), "seed {seed}: {left:?}");
         assert_eq!(image.replica_count(id(LEAVING)), 0, "seed {seed}");
         tally.merge(&world.tally);

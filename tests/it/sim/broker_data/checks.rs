@@ -142,6 +142,7 @@ impl Cluster {
             self.check_election(old, partition);
         }
         self.check_isr_change(partition, matches!(record, Record::Partition(_)));
+        self.check_lower_factor(partition, before);
         self.check_empty_brokers();
     }
 

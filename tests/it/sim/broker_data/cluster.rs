@@ -194,6 +194,7 @@ impl Cluster {
                 self.brokers[broker].refuses_until_ms = until_ms;
                 self.give_up_heartbeat(broker);
             }
+            Fault::ReplicationFactor => self.operator.factor.begin(broker),
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
             Fault::Decommission => self.operator.decommission(broker),
             Fault::Demotion => {

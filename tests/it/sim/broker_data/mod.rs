@@ -13,6 +13,7 @@
 //! | `replication` | partition logs: appends, truncation, acknowledgements, ISR expansion |
 //! | `operator` | a decommission, and the deletion and restore of a topic |
 //! | `maintenance` | demotions, restarts after `--if-can-stop`, and their invariants |
+//! | `replication_factor` | a higher or lower replication factor among the faults |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
 
 mod broker;
@@ -22,6 +23,7 @@ mod connections;
 mod maintenance;
 mod operator;
 mod replication;
+mod replication_factor;
 mod schedule;
 
 use std::collections::BTreeMap;

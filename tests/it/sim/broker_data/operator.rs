@@ -13,12 +13,14 @@ use yakt::image::Image;
 use yakt::rules::Caller;
 use yakt::rules::moves::MoveContext;
 use yakt::rules::moves::intent::MoveIntent;
-use yakt::rules::moves::report::MoveState;
+use yakt::rules::moves::report::{MoveState, MovesReport};
+use yakt::rules::moves::round::MoveRound;
 use yakt::rules::moves::scheduler::MoveScheduler;
 
 use super::broker::Broker;
 use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
 use super::replication::key_of;
+use super::replication_factor::FactorRequest;
 use crate::requests;
 
 /// The topic that is deleted and restored.
@@ -32,6 +34,7 @@ pub(super) struct Operator {
     leaving: Option<BrokerId>,
     is_decommission_stored: bool,
     scheduler: MoveScheduler,
+    pub(super) factor: FactorRequest,
     /// The brokers that were reported as empty, each with its disk at that time.
     pub(super) reported_empty: BTreeMap<BrokerId, Uuid>,
     /// When to restore the topic.
@@ -56,6 +59,7 @@ impl Operator {
 
     pub(super) fn is_done(&self) -> bool {
         self.restore_at_ms.is_none()
+            && self.factor.is_done()
             && self.leaving.is_none_or(|broker| self.reported_empty.contains_key(&broker))
     }
 }
@@ -66,6 +70,7 @@ impl Cluster {
         if self.controller.is_none() {
             return;
         }
+        self.run_factor_change();
         if let Some(broker) = self.operator.leaving {
             self.run_decommission(broker);
         }
@@ -101,12 +106,7 @@ impl Cluster {
         {
             self.request_moves(MovesAction::CancelDecommission(brokers));
         }
-        let published = PublishedState { image: self.image.clone(), ..PublishedState::default() };
-        let (caller, intent) = (Caller::internal(), MoveIntent::of(&self.image));
-        let view = view(&published, &self.settings, &caller, 0);
-        let context =
-            MoveContext { view, intent: &intent, sizes: &Default::default(), now: self.now_ms };
-        let (round, report) = self.operator.scheduler.next_round(&context);
+        let (round, report) = self.next_round_of_moves();
         for empty in report.brokers.iter().filter(|it| it.decommission == Some(MoveState::Empty)) {
             self.operator
                 .reported_empty
@@ -116,7 +116,16 @@ impl Cluster {
         self.send(Box::new(round), 0);
     }
 
-    fn request_moves(&mut self, action: MovesAction) -> bool {
+    pub(super) fn next_round_of_moves(&mut self) -> (MoveRound, MovesReport) {
+        let published = PublishedState { image: self.image.clone(), ..PublishedState::default() };
+        let (caller, intent) = (Caller::internal(), MoveIntent::of(&self.image));
+        let view = view(&published, &self.settings, &caller, 0);
+        let context =
+            MoveContext { view, intent: &intent, sizes: &Default::default(), now: self.now_ms };
+        self.operator.scheduler.next_round(&context)
+    }
+
+    pub(super) fn request_moves(&mut self, action: MovesAction) -> bool {
         let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
         self.send(Box::new(YaktRequest::Moves(request)), 0).is_some()
     }

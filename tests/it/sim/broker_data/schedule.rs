@@ -33,6 +33,8 @@ pub(super) enum Fault {
     Firewall,
     /// The host refuses new connections of the controller, and the broker closes its heartbeat connection once.
     LaterFirewallRule,
+    /// The replication factor of a topic changes. `replication_factor.rs` adds it to the other schedules.
+    ReplicationFactor,
     /// A controlled shutdown.
     Restart,
     /// The broker is decommissioned.

@@ -1,0 +1,225 @@
+//! A report of moves as text.
+
+use crate::api::yakt_only::MovesAction;
+use crate::rules::moves::report::{
+    BrokerMoves, MoveState, MovesReport, PartitionMove, count_text, size_text,
+};
+use crate::rules::moves::summary::MoveSummary;
+use crate::time_and_random::utc;
+
+/// The response to this action, with at most `listed` partitions.
+pub(super) fn format_response(
+    action: &MovesAction,
+    report: &MovesReport,
+    is_plan: bool,
+    listed: usize,
+) -> String {
+    let mut lines = Vec::new();
+    match action {
+        MovesAction::CancelDecommission(_) | MovesAction::CancelRebalance => {
+            return "Cancelled. Running moves are taken back; completed moves stay.".to_owned();
+        }
+        MovesAction::CancelReplicationFactor(_) => {
+            return "Cancelled. Running copies are taken back. Completed changes stay, so the partitions of a topic may \
+                    differ in their number of replicas.".to_owned();
+        }
+        _ if report.state == MoveState::Idle => {
+            lines.push("No decommission or rebalance is in progress.".to_owned());
+            lines.extend(report.notes.iter().map(|text| format!("  {text}.")));
+            lines.extend(report.last.iter().flat_map(format_summary));
+            return lines.join("\n");
+        }
+        _ if is_plan => lines.push(format!("Plan: {}", format_totals(report, true))),
+        _ => {
+            lines.push(format!("State: {}; {}", report.state.name(), format_totals(report, false)))
+        }
+    }
+    if !report.operations.is_empty() && (!is_plan || report.operations.len() > 1) {
+        lines.push(format!("Operation: {}", report.operations.join("; ")));
+    }
+    lines.extend(report.reasons.iter().chain(&report.notes).map(|text| format!("  {text}.")));
+    let last = report.last.iter().filter(|_| report.state == MoveState::Empty && !is_plan);
+    lines.extend(last.flat_map(format_summary));
+    lines.push(String::new());
+    let head = ["Broker", "Rack", "Replicas", "Leaders", "Size", "Decommission"];
+    lines.extend(format_table(head, report.brokers.iter().map(|it| broker_row(it, is_plan))));
+    if !report.moves.is_empty() {
+        lines.push(String::new());
+        let rows = report.moves.iter().take(listed).map(partition_row);
+        lines.extend(format_table(["Partition", "From", "To", "Size", "Left", "State"], rows));
+        let more = report.partitions_left.saturating_sub(report.moves.len().min(listed));
+        lines.extend((more > 0).then(|| format!("and {more} more")));
+    }
+    let empty =
+        report.brokers.iter().filter(|it| !is_plan && it.decommission == Some(MoveState::Empty));
+    lines.extend(empty.map(|it| {
+        format!(
+            "\nBroker {} is empty and can be stopped. It is unregistered when it has stopped.",
+            it.id
+        )
+    }));
+    lines.join("\n") + if is_plan { "\n" } else { "" }
+}
+
+fn format_summary(it: &MoveSummary) -> Vec<String> {
+    let result = if it.is_cancelled { "was cancelled" } else { "was completed" };
+    let mut parts = vec![format!("{} moved", count_text(it.partitions_moved, "partition"))];
+    parts.extend((it.leader_changes > 0).then(|| count_text(it.leader_changes, "leader change")));
+    parts
+        .extend(it.bytes_copied.filter(|it| *it > 0).map(|it| format!("{} copied", size_text(it))));
+    let since = if it.is_partial { " since the active controller changed" } else { "" };
+    let head = format!("Last operation: the {} {result} at {}.", it.operation, utc(it.ended_ms));
+    let figures = format!("  {} in {}{since}.", parts.join(", "), format_seconds(it.seconds));
+    [head, figures].into_iter().chain(it.notes.iter().map(|text| format!("  {text}."))).collect()
+}
+
+/// What is left to do. A plan has no figures of what was done before.
+pub(super) fn format_totals(report: &MovesReport, is_plan: bool) -> String {
+    let (leaders, removals) = (report.leader_changes_left, report.removals_left);
+    let copies = report.partitions_left.saturating_sub(leaders + removals);
+    let mut parts = Vec::new();
+    parts.extend(
+        (copies > 0 || leaders + removals == 0)
+            .then(|| format!("{} to move", count_text(copies, "partition"))),
+    );
+    parts.extend(
+        (removals > 0)
+            .then(|| format!("{} to get fewer replicas", count_text(removals, "partition"))),
+    );
+    parts.extend((leaders > 0).then(|| count_text(leaders, "leader change")));
+    if copies > 0 {
+        parts.extend(report.bytes_left.map(|bytes| format!("{} to copy", size_text(bytes))));
+        parts.extend(
+            report
+                .bytes_done
+                .filter(|it| *it > 0 && !is_plan)
+                .map(|it| format!("{} done", size_text(it))),
+        );
+        parts.extend(
+            report
+                .bytes_per_second
+                .filter(|_| !is_plan)
+                .map(|rate| format!("{}/s", size_text(rate))),
+        );
+        parts.extend(match report.seconds_left {
+            Some(seconds) => Some(format!("about {}", format_seconds(seconds))),
+            None => report.bytes_left.map(|_| "the copies come no closer to their end".to_owned()),
+        });
+        parts.push(format!("throttle {}/s for each broker", size_text(report.throttle)));
+    }
+    parts.join(", ")
+}
+
+fn format_seconds(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds.div_ceil(60)),
+        _ => format!("{:.1} h", seconds as f64 / 3_600.0),
+    }
+}
+
+fn broker_row(it: &BrokerMoves, is_plan: bool) -> [String; 6] {
+    let change =
+        |now: String, after: String| if now == after { now } else { format!("{now} -> {after}") };
+    let state = it.decommission.map(|state| match state {
+        MoveState::Moving if is_plan => MoveState::Planned.name(),
+        state => state.name(),
+    });
+    [
+        it.id.to_string(),
+        it.rack.clone().unwrap_or_else(|| "-".to_owned()),
+        change(it.replicas.to_string(), it.replicas_after.to_string()),
+        change(it.leaders.to_string(), it.leaders_after.to_string()),
+        change(optional_size(it.bytes), optional_size(it.bytes_after)),
+        state.unwrap_or_default().to_owned(),
+    ]
+}
+
+fn partition_row(it: &PartitionMove) -> [String; 6] {
+    let ids = |list: &[i32]| list.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+    let copies = it.to.iter().any(|broker| !it.from.contains(broker));
+    let size = |bytes| if copies { optional_size(bytes) } else { "-".to_owned() };
+    let state = match it.to.first() {
+        _ if it.to.len() < it.from.len() => format!("{} (fewer replicas)", it.state.name()),
+        Some(leader) if !copies => format!("{} (broker {leader} becomes leader)", it.state.name()),
+        _ => it.state.name().to_owned(),
+    };
+    [
+        format!("{}-{}", it.topic, it.partition),
+        ids(&it.from),
+        if it.to == it.from { "same".to_owned() } else { ids(&it.to) },
+        size(it.bytes),
+        size(it.bytes_left),
+        state,
+    ]
+}
+
+fn optional_size(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "unknown".to_owned(), size_text)
+}
+
+fn format_table<const N: usize>(
+    head: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
+    let width =
+        |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(width);
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_separates_copies_removals_and_leader_changes() {
+        let planned = |partition, from: &[i32], to: &[i32]| PartitionMove {
+            topic: "a".to_owned(),
+            partition,
+            from: from.to_vec(),
+            to: to.to_vec(),
+            state: MoveState::Planned,
+            ..PartitionMove::default()
+        };
+        let report = MovesReport {
+            state: MoveState::Moving,
+            partitions_left: 3,
+            leader_changes_left: 2,
+            removals_left: 1,
+            bytes_left: Some(0),
+            bytes_done: Some(5_000),
+            moves: vec![
+                planned(0, &[1, 2], &[1]),
+                planned(1, &[1, 2], &[2, 1]),
+                planned(2, &[3, 1], &[3, 1]),
+            ],
+            ..MovesReport::default()
+        };
+        expect![[r#"
+            Plan: 1 partition to get fewer replicas, 2 leader changes
+
+            Broker  Rack  Replicas  Leaders  Size  Decommission
+
+            Partition  From  To    Size  Left  State
+            a-0        1,2   1     -     -     planned (fewer replicas)
+            a-1        1,2   2,1   -     -     planned (broker 2 becomes leader)
+            a-2        3,1   same  -     -     planned (broker 3 becomes leader)
+        "#]]
+        .assert_eq(&format_response(&MovesAction::Show, &report, true, 20));
+        let copying =
+            MovesReport { partitions_left: 4, bytes_left: Some(7), throttle: 9, ..report };
+        assert!(!format_totals(&copying, true).contains("done"));
+        assert!(
+            format_totals(&copying, false)
+                .contains("7 B to copy, 5.0 kB done, the copies come no closer")
+        );
+    }
+}

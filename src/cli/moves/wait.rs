@@ -1,0 +1,177 @@
+//! `--wait`: shows the progress of the moves on standard error until they end.
+
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+
+use super::report_text::format_totals;
+use crate::api::yakt_only::{MovesAction, MovesRequest};
+use crate::cli::print_to_stderr;
+use crate::client::kafka_client::BootstrapControllers;
+use crate::node;
+use crate::rules::moves::report::{MoveState, MovesReport};
+
+/// Exit status if the moves have not reached their goal; 1 means that no controller answered.
+const EXIT_INCOMPLETE: u8 = 2;
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// Most requests in a row that may fail, as during an election or a restart of the controllers.
+const FAILURES_MAX: usize = 60;
+/// Blocked or paused moves rest if nothing has moved in this many reports in a row.
+const RESTING_REPORTS: usize = 3;
+/// Without a terminal, a line is printed for a new state, and for one of this many reports.
+const REPORTS_PER_LINE: usize = 10;
+const BAR_WIDTH: usize = 20;
+
+/// Follows the moves from this report on. Returns the last report, and the exit status.
+pub(super) async fn until_end(
+    controllers: &BootstrapControllers,
+    mut report: MovesReport,
+) -> anyhow::Result<(MovesReport, ExitCode)> {
+    let (is_terminal, mut outcome) = (io::stderr().is_terminal(), WaitOutcome::default());
+    let (mut printed_state, mut reports) = (None, 0);
+    let is_complete = loop {
+        if let Some(is_complete) = outcome.after(&report) {
+            break is_complete;
+        }
+        if is_terminal {
+            // Line wrapping is off meanwhile, so that the next bar replaces all of this one.
+            write!(io::stderr(), "\r\x1b[K\x1b[?7l{}\x1b[?7h", format_bar(&report)).ok();
+        } else if printed_state.replace(report.state) != Some(report.state)
+            || reports % REPORTS_PER_LINE == 0
+        {
+            print_to_stderr(&format_bar(&report));
+        }
+        (report, reports) = (next_report(controllers).await?, reports + 1);
+    };
+    if is_terminal {
+        write!(io::stderr(), "\r\x1b[K").ok();
+    }
+    if outcome.is_unknown {
+        print_to_stderr(
+            "The operation has ended without a summary, because the active controller changed or runs an older release.",
+        );
+    }
+    Ok((report, if is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_INCOMPLETE) }))
+}
+
+async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<MovesReport> {
+    let request = MovesRequest {
+        action: MovesAction::Show,
+        throttle: None,
+        is_dry_run: false,
+        is_command: true,
+    };
+    let mut failures = 0;
+    loop {
+        tokio::time::sleep(POLL_EVERY).await;
+        match node::change_moves(controllers, request.clone()).await {
+            Ok((report, _)) => return Ok(report),
+            Err(_) if failures < FAILURES_MAX => failures += 1,
+            Err(error) => {
+                return Err(error).context("the progress is unknown; the moves are not cancelled");
+            }
+        }
+    }
+}
+
+/// Decides from consecutive reports whether the wait is over.
+#[derive(Default)]
+struct WaitOutcome {
+    previous: Option<MovesReport>,
+    /// Whether the newest summary is of an operation that ended during the wait.
+    has_summary: bool,
+    was_cancelled: bool,
+    resting: usize,
+    /// Whether an operation has ended without a summary.
+    is_unknown: bool,
+}
+
+impl WaitOutcome {
+    /// `None` to go on; else whether the moves are complete.
+    fn after(&mut self, report: &MovesReport) -> Option<bool> {
+        let previous = self.previous.replace(report.clone());
+        if let Some(last) = report
+            .last
+            .as_ref()
+            .filter(|it| previous.as_ref().is_some_and(|old| old.last.as_ref() != Some(it)))
+        {
+            self.has_summary = true;
+            self.was_cancelled |= last.is_cancelled;
+        }
+        let is_moving = report.moves.iter().any(|it| it.state == MoveState::Moving)
+            || previous.as_ref().is_some_and(|old| old.partitions_left != report.partitions_left);
+        match report.state {
+            MoveState::Empty => return Some(!self.was_cancelled),
+            MoveState::Idle => {
+                self.is_unknown = previous.is_some() && !self.has_summary;
+                return Some(!self.was_cancelled && !self.is_unknown);
+            }
+            MoveState::Blocked | MoveState::Paused if !is_moving => self.resting += 1,
+            _ => self.resting = 0,
+        }
+        (self.resting >= RESTING_REPORTS).then_some(false)
+    }
+}
+
+/// The part that is done: of the bytes, or of the partitions if there is nothing to copy or the sizes are unknown.
+fn format_bar(report: &MovesReport) -> String {
+    let bytes = report.bytes_done.zip(report.bytes_left).filter(|(_, left)| *left > 0);
+    let (done, left) =
+        bytes.unwrap_or((report.partitions_done as u64, report.partitions_left as u64));
+    let percent = (u128::from(done) * 100 / (u128::from(done) + u128::from(left)).max(1)) as usize;
+    let bar = "#".repeat(percent * BAR_WIDTH / 100);
+    format!(
+        "[{bar:-<BAR_WIDTH$}] {percent:3}% {}: {}",
+        report.state.name(),
+        format_totals(report, false)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::moves::summary::MoveSummary;
+
+    #[test]
+    fn the_wait_ends_with_the_result_of_its_own_operation() {
+        use MoveState::*;
+        // Each report has a state, and the end and the result of the last operation.
+        let outcome = |reports: &[(MoveState, i64, bool)]| {
+            let mut outcome = WaitOutcome::default();
+            let each = reports.iter().map(|&(state, ended_ms, is_cancelled)| {
+                let last = Some(MoveSummary { ended_ms, is_cancelled, ..MoveSummary::default() });
+                outcome.after(&MovesReport { state, last, ..MovesReport::default() })
+            });
+            each.last().flatten()
+        };
+        assert_eq!(outcome(&[(Idle, 1, true)]), Some(true));
+        assert_eq!(outcome(&[(Moving, 1, true), (Waiting, 1, true)]), None);
+        assert_eq!(outcome(&[(Moving, 1, true), (Idle, 2, false)]), Some(true));
+        assert_eq!(outcome(&[(Moving, 1, true), (Empty, 1, true)]), Some(true));
+        assert_eq!(outcome(&[(Moving, 1, false), (Idle, 1, false)]), Some(false));
+        assert_eq!(
+            outcome(&[(Moving, 1, false), (Moving, 2, true), (Idle, 3, false)]),
+            Some(false)
+        );
+        assert_eq!(outcome(&[(Blocked, 1, false); 2]), None);
+        assert_eq!(outcome(&[(Paused, 1, false); 3]), Some(false));
+    }
+
+    #[test]
+    fn the_bar_shows_bytes_or_else_partitions() {
+        let report = MovesReport {
+            state: MoveState::Moving,
+            partitions_done: 1,
+            partitions_left: 3,
+            ..MovesReport::default()
+        };
+        assert!(
+            format_bar(&report)
+                .starts_with("[#####---------------]  25% moving: 3 partitions to move")
+        );
+        let report = MovesReport { bytes_done: Some(90), bytes_left: Some(10), ..report };
+        assert!(format_bar(&report).starts_with("[##################--]  90%"));
+    }
+}

@@ -1,0 +1,106 @@
+//! Finds the destination with the lowest load, without looking at all brokers.
+
+use std::collections::BTreeSet;
+
+use super::{ClusterModel, Measure};
+
+/// The possible destinations in ascending order of one measure.
+#[derive(Default)]
+pub(super) struct Ranking {
+    measure: Measure,
+    /// Brokers with less space are left out.
+    space_min: u64,
+    /// The brokers of each rack.
+    racks: Vec<BTreeSet<(u64, u32)>>,
+    /// The first broker of each rack.
+    heads: BTreeSet<(u64, u32)>,
+}
+
+impl ClusterModel<'_> {
+    /// Orders the destinations with at least this space by a measure, for [`Self::lightest`].
+    pub(in super::super) fn rank_by(&mut self, measure: Measure, space_min: u64) {
+        let racks = vec![BTreeSet::new(); self.brokers.len()];
+        self.ranking = Ranking { measure, space_min, racks, heads: BTreeSet::new() };
+        (0..self.brokers.len() as u32).for_each(|broker| self.rank(broker, true));
+    }
+
+    /// The racks with a ranked destination, each with its destinations and their loads. Both are in ascending order.
+    pub(in super::super) fn ranked_racks(
+        &self,
+    ) -> impl Iterator<Item = (usize, &BTreeSet<(u64, u32)>)> {
+        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
+        racks.map(|rack| (rack, &self.ranking.racks[rack]))
+    }
+
+    /// The racks with a ranked destination that lacks the partition.
+    pub(in super::super) fn free_racks(&self, partition: u32) -> impl Iterator<Item = usize> + '_ {
+        let lacks = move |(_, broker): &(u64, u32)| !self.replicas(partition).contains(broker);
+        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
+        racks.filter(move |rack| self.ranking.racks[*rack].iter().any(lacks))
+    }
+
+    /// The lowest load of a destination.
+    pub(in super::super) fn lowest_load(&self) -> Option<u64> {
+        self.ranking.heads.first().map(|(load, _)| *load)
+    }
+
+    /// The lowest load among the destinations that the replicas of this broker can reach.
+    pub(in super::super) fn lowest_reachable_load(&self, from: u32) -> Option<u64> {
+        match self.broker(from) {
+            it if it.is_rack_bound => self.ranking.racks[it.rack].first().map(|(load, _)| *load),
+            _ => self.lowest_load(),
+        }
+    }
+
+    /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
+    /// checks. At most `tries_max` brokers of each rack are tried.
+    pub(in super::super) fn lightest(
+        &self,
+        partition: u32,
+        mut limit: u64,
+        tries_max: usize,
+        is_rack_allowed: impl Fn(usize) -> bool,
+        is_broker_allowed: impl Fn(u32) -> bool,
+    ) -> Option<u32> {
+        let mut best = None;
+        for (lowest, head) in &self.ranking.heads {
+            let rack = self.broker(*head).rack;
+            if *lowest >= limit {
+                break;
+            }
+            if !is_rack_allowed(rack) {
+                continue;
+            }
+            let mut members = self.ranking.racks[rack]
+                .iter()
+                .take(tries_max)
+                .take_while(|(load, _)| *load < limit);
+            let found = members.find(|(_, broker)| {
+                !self.replicas(partition).contains(broker)
+                    && self.fits(partition, *broker)
+                    && is_broker_allowed(*broker)
+            });
+            if let Some((load, broker)) = found {
+                (limit, best) = (*load, Some(*broker));
+            }
+        }
+        best
+    }
+
+    /// Adds a broker to the ranking if it belongs there, or removes it.
+    pub(super) fn rank(&mut self, broker: u32, is_added: bool) {
+        let (it, ranking) = (&self.brokers[broker as usize], &mut self.ranking);
+        let Some(members) = ranking.racks.get_mut(it.rack) else { return };
+        let (entry, head) =
+            ((it.loads[ranking.measure as usize], broker), members.first().copied());
+        if is_added && it.accepts && it.space.in_all >= ranking.space_min {
+            members.insert(entry);
+        } else {
+            members.remove(&entry);
+        }
+        if head != members.first().copied() {
+            head.inspect(|head| _ = ranking.heads.remove(head));
+            ranking.heads.extend(members.first());
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Adds and removes replicas in the model, so that partitions get the requested replication factor. No other replica moves.
+//!
+//! A new replica goes to the rack with the fewest replicas of its partition, and there to the broker with the fewest of its
+//! topic. It is appended, so the preferred leader stays. [`lower`] has the order in which replicas are removed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::balance_topics::TopicSpread;
+use super::intent::FactorChange;
+use super::model::{ClusterModel, Measure};
+use super::notes::name_brokers;
+use super::planner::name_partitions;
+use super::report::count_text;
+use super::{MoveContext, wait_reasons};
+use crate::rules::configs::ConfigLayers;
+use crate::rules::leader_eligibility::offline_replicas;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum FactorObstacle {
+    /// The partition has this many replicas, and would reject writes during the copy.
+    StopsWrites(usize),
+    BelowMinIsr,
+    TooFewBrokers,
+    /// A rack that lacks the partition has brokers, but none can take it.
+    RackUnavailable,
+    NoSpace,
+}
+
+/// Changes the partitions that can be changed, and pins them. Returns the obstacles of the others, by topic.
+pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(String, String)> {
+    let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
+    let (mut counts, mut obstacles) = (TopicSpread::new(model), Vec::new());
+    let racks = permanent_brokers(ctx, model);
+    model.rank_by(Measure::Replicas, 0);
+    for topic in 0..model.topics.len() as u32 {
+        let view = model.topics[topic as usize].view;
+        let Some(change) = ctx.intent.factor_of(view) else { continue };
+        let min_isr = wait_reasons::min_isr(image, &layers, view.name());
+        counts.count(model, topic, Measure::Replicas);
+        let mut stuck = BTreeMap::<_, Vec<u32>>::new();
+        for partition in model.topics[topic as usize].partitions.clone() {
+            let count = model.replicas(partition).len();
+            if count == change.factor || !model.partition(partition).is_movable {
+                continue;
+            }
+            let replicas = match count < change.factor {
+                true if count < min_isr => Err(FactorObstacle::StopsWrites(count)),
+                true => raise(model, &mut counts, &racks, partition, change),
+                false if change.factor < min_isr => Err(FactorObstacle::BelowMinIsr),
+                false => Ok(lower(ctx, model, &counts, partition, change.factor)),
+            };
+            match replicas {
+                Ok(replicas) => {
+                    replicas.iter().for_each(|it| counts.add(*it));
+                    model.replicas(partition).iter().for_each(|it| counts.remove(model, *it));
+                    model.set_replicas(partition, &replicas);
+                    model.partitions[partition as usize].is_movable = false;
+                }
+                Err(cause) => stuck.entry(cause).or_default().push(partition),
+            }
+        }
+        obstacles.extend(stuck.into_iter().map(|(cause, partitions)| {
+            let text = format!(
+                "{} cannot get replication factor {} ({}): {}",
+                count_text(partitions.len(), "partition"),
+                change.factor,
+                name_partitions(model, &partitions),
+                describe_obstacle(ctx, model, cause, min_isr)
+            );
+            (view.name().to_owned(), text)
+        }));
+    }
+    obstacles
+}
+
+/// The brokers of each named rack that are not decommissioned. They may be down, cordoned or full.
+fn permanent_brokers(ctx: &MoveContext<'_>, model: &ClusterModel<'_>) -> BTreeMap<usize, Vec<u32>> {
+    let mut racks = BTreeMap::<_, Vec<_>>::new();
+    for (position, broker) in (0..).zip(&model.brokers) {
+        if broker.has_rack
+            && !ctx.intent.is_leaving(broker.id)
+            && !ctx.view.image.is_sessionless(broker.id)
+        {
+            racks.entry(broker.rack).or_default().push(position);
+        }
+    }
+    racks
+}
+
+/// The replicas with the new ones behind them.
+fn raise(
+    model: &ClusterModel<'_>,
+    counts: &mut TopicSpread,
+    racks: &BTreeMap<usize, Vec<u32>>,
+    partition: u32,
+    change: FactorChange,
+) -> Result<Vec<u32>, FactorObstacle> {
+    let mut replicas = model.replicas(partition).to_vec();
+    while replicas.len() < change.factor {
+        let in_rack =
+            |rack: usize| replicas.iter().filter(|it| model.broker(**it).rack == rack).count();
+        let is_free = |broker: &u32| !replicas.contains(broker);
+        let mut emptiest = |level: Option<usize>| {
+            let is_allowed =
+                |rack: usize| model.brokers[rack].has_rack.then(|| in_rack(rack)) == level;
+            counts.emptiest(model, partition, &replicas, u32::MAX, is_allowed)
+        };
+        // A broker without a rack may be in any rack, so it comes last.
+        let mut levels = (0..=replicas.len()).map(Some).chain([None]);
+        let found = levels.find_map(|level| Some((level, emptiest(level)?)));
+        let Some((level, to)) = found else {
+            let is_any_free = model.destinations().any(|it| is_free(&it));
+            return Err(if is_any_free {
+                FactorObstacle::NoSpace
+            } else {
+                FactorObstacle::TooFewBrokers
+            });
+        };
+        let is_better = |(rack, brokers): (&usize, &Vec<u32>)| {
+            in_rack(*rack) < level.unwrap_or(1) && brokers.iter().any(is_free)
+        };
+        if level != Some(0) && !change.allows_fewer_racks && racks.iter().any(is_better) {
+            return Err(FactorObstacle::RackUnavailable);
+        }
+        replicas.push(to);
+    }
+    Ok(replicas)
+}
+
+/// The replicas that stay, in their order. Those that are not expected to return go first, then those that share a rack,
+/// those of decommissioned brokers, and those that are out of sync. So the leader stays unless it is decommissioned.
+///
+/// A replica that is only restarting stays if it is the last of its rack. The change then waits for it.
+fn lower(
+    ctx: &MoveContext<'_>,
+    model: &ClusterModel<'_>,
+    counts: &TopicSpread,
+    partition: u32,
+    factor: usize,
+) -> Vec<u32> {
+    let (view, mut replicas) = (model.view(partition), model.replicas(partition).to_vec());
+    while replicas.len() > factor {
+        let urgency = |place: &usize| {
+            let (position, broker) = (replicas[*place], model.broker(replicas[*place]));
+            let is_behind = !view.is_in_sync(broker.id);
+            let is_offline =
+                || offline_replicas(ctx.view.image, view).any(|(id, _)| id == broker.id);
+            let is_lost = is_behind && (ctx.is_given_up(broker.id) || is_offline());
+            let in_rack =
+                replicas.iter().filter(|it| model.broker(**it).rack == broker.rack).count();
+            (
+                (is_lost, in_rack > 1 && factor > 1, ctx.intent.is_leaving(broker.id), is_behind),
+                (
+                    Reverse(view.leader() == Some(broker.id)),
+                    Reverse(*place == 0),
+                    in_rack,
+                    !broker.has_rack,
+                ),
+                (counts.of(position), model.load(position, Measure::Replicas)),
+            )
+        };
+        let Some(place) = (0..replicas.len()).max_by_key(urgency) else { break };
+        replicas.remove(place);
+    }
+    replicas
+}
+
+fn describe_obstacle(
+    ctx: &MoveContext<'_>,
+    model: &ClusterModel<'_>,
+    cause: FactorObstacle,
+    min_isr: usize,
+) -> String {
+    match cause {
+        FactorObstacle::StopsWrites(count) => format!(
+            "they have fewer replicas than min.insync.replicas={min_isr}, so they would reject writes with acks=all during \
+             the copy. Set min.insync.replicas={count} for the topic until the change has ended"
+        ),
+        FactorObstacle::BelowMinIsr => {
+            format!(
+                "that is below min.insync.replicas={min_isr}. Lower that setting for the topic, or cancel the change"
+            )
+        }
+        FactorObstacle::TooFewBrokers => format!(
+            "{} can take replicas. Add or start a broker",
+            count_text(model.destinations().count(), "broker")
+        ),
+        FactorObstacle::RackUnavailable => {
+            let stays = |id| ctx.view.image.broker(id).is_some() && !ctx.intent.is_leaving(id);
+            let unusable = model.brokers.iter().filter(|it| !it.accepts && stays(it.id));
+            let named = Some(name_brokers(unusable.map(|it| it.id))).filter(|it| !it.is_empty());
+            format!(
+                "the brokers of a rack that they lack are down, cordoned or full{}. Make one available, or use \
+                 --allow-fewer-racks",
+                named.map(|it| format!(" ({it})")).unwrap_or_default()
+            )
+        }
+        FactorObstacle::NoSpace => format!(
+            "no further broker has the space within yakt.moves.disk.max.percent={}. Add disk space or a broker",
+            ctx.view.settings.yakt_moves_disk_max_percent
+        ),
+    }
+}

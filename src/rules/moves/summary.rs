@@ -1,0 +1,253 @@
+//! The result of the last operation.
+//!
+//! The leader counts what each operation does, and a round stores the result as `yakt.moves.last`: the fields with `;`
+//! between them, then the operation and the notes, each after a `|`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::intent::{LAST_OPERATION, MoveIntent};
+use super::notes::{name_brokers, name_first, unusable_brokers};
+use super::planned_move::PlannedMove;
+use super::{MoveContext, config_change};
+use crate::ids::{ConfigResource, Millis};
+use crate::image::Image;
+use crate::records::Record;
+
+const COMPLETE: &str = "complete";
+const CANCELLED: &str = "cancelled";
+const PARTIAL: &str = "partial";
+
+/// An operation that has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct MoveSummary {
+    /// What was requested, such as `decommission of broker 3`.
+    pub operation: String,
+    /// Whether it was cancelled. Its completed moves stay.
+    pub is_cancelled: bool,
+    /// When it ended, in milliseconds since 1970.
+    pub ended_ms: Millis,
+    /// How long it took.
+    pub seconds: u64,
+    /// The partitions that got other replicas.
+    pub partitions_moved: usize,
+    /// The partitions that only got another leader.
+    pub leader_changes: usize,
+    /// The bytes that were copied; null without sizes.
+    pub bytes_copied: Option<u64>,
+    /// Whether the active controller changed meanwhile. The figures count from the last change.
+    pub is_partial: bool,
+    /// What stayed uneven or was left out, and why.
+    pub notes: Vec<String>,
+}
+
+/// The kinds of operations. One of each can be requested at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OperationKind {
+    /// `yakt replication-factor`.
+    ReplicationFactor,
+    /// `yakt decommission`, while its brokers have replicas.
+    Decommission,
+    /// `yakt rebalance`.
+    Rebalance,
+}
+
+/// What this leader has seen of the operations.
+#[derive(Clone, Default)]
+pub(super) struct OperationLog {
+    /// Those that run, each with the time at which this leader saw it first.
+    open: BTreeMap<OperationKind, (Millis, MoveSummary)>,
+    /// The intent of the last round.
+    intent: Option<MoveIntent>,
+    /// The operation that the last round was to end.
+    ending: Option<OperationKind>,
+    /// A result that the image does not have yet.
+    unsaved: Option<MoveSummary>,
+}
+
+impl OperationKind {
+    /// The operations that have work left.
+    pub fn requested(intent: &MoveIntent, image: &Image) -> Vec<Self> {
+        let kinds = [
+            (!intent.factors.is_empty()).then_some(Self::ReplicationFactor),
+            intent.is_emptying(image).then_some(Self::Decommission),
+            intent.rebalance.is_some().then_some(Self::Rebalance),
+        ];
+        kinds.into_iter().flatten().collect()
+    }
+
+    /// Its name without topics, for callers who may not see them.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::ReplicationFactor => "change of the replication factor",
+            Self::Decommission => "decommission",
+            Self::Rebalance => "rebalance",
+        }
+    }
+
+    /// Its name with its brokers or topics.
+    pub fn describe(self, intent: &MoveIntent) -> String {
+        match self {
+            Self::ReplicationFactor => {
+                let changes =
+                    intent.factors.iter().map(|(topic, it)| format!("{topic} to {}", it.factor));
+                format!("{} of {}", self.noun(), name_first(changes))
+            }
+            Self::Decommission => {
+                let plural = if intent.decommissions.len() == 1 { "" } else { "s" };
+                format!(
+                    "decommission of broker{plural} {}",
+                    name_brokers(intent.decommissions.keys().copied())
+                )
+            }
+            Self::Rebalance => {
+                let limits = &intent.rebalance_limits;
+                let part = |word: &str, topics: &BTreeSet<String>| {
+                    (!topics.is_empty())
+                        .then(|| format!("{word} {}", name_first(topics.iter().cloned())))
+                };
+                let parts = [
+                    Some(self.noun().to_owned()),
+                    limits.is_leaders_only.then(|| "of leaders".to_owned()),
+                    intent.rebalance.as_ref().and_then(|topics| part("of", topics)),
+                    part("except", &limits.excluded),
+                ];
+                parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+            }
+        }
+    }
+}
+
+impl MoveSummary {
+    /// The stored summary.
+    pub fn of(image: &Image) -> Option<Self> {
+        let mut texts = image.config_value(&ConfigResource::cluster(), LAST_OPERATION)?.split('|');
+        let mut fields = texts.next()?.split(';');
+        Some(Self {
+            is_cancelled: fields.next()? == CANCELLED,
+            ended_ms: fields.next()?.parse().ok()?,
+            seconds: fields.next()?.parse().ok()?,
+            partitions_moved: fields.next()?.parse().ok()?,
+            leader_changes: fields.next()?.parse().ok()?,
+            bytes_copied: fields.next()?.parse().ok(),
+            is_partial: fields.next() == Some(PARTIAL),
+            operation: texts.next()?.to_owned(),
+            notes: texts.map(str::to_owned).collect(),
+        })
+    }
+
+    /// The record that stores it. Its texts name a limited number of brokers and topics, so it fits into a value.
+    pub(super) fn record(&self, image: &Image) -> Option<Record> {
+        let Self { ended_ms, seconds, partitions_moved, leader_changes, operation, .. } = self;
+        let result = if self.is_cancelled { CANCELLED } else { COMPLETE };
+        let bytes = self.bytes_copied.map(|it| it.to_string()).unwrap_or_default();
+        let partial = if self.is_partial { PARTIAL } else { "" };
+        let head = format!(
+            "{result};{ended_ms};{seconds};{partitions_moved};{leader_changes};{bytes};{partial}|{operation}"
+        );
+        let value = self.notes.iter().fold(head, |text, note| text + "|" + note);
+        config_change(image, &ConfigResource::cluster(), LAST_OPERATION, Some(value))
+    }
+}
+
+impl OperationLog {
+    /// Counts a move that has reached its target.
+    pub(super) fn count(&mut self, ctx: &MoveContext<'_>, done: &PlannedMove) {
+        let is_its_kind = |kind: OperationKind| {
+            (kind == OperationKind::ReplicationFactor) == done.changes_factor()
+        };
+        let Some((_, (_, summary))) = self.open.iter_mut().find(|(kind, _)| is_its_kind(**kind))
+        else {
+            return;
+        };
+        summary.leader_changes += usize::from(done.is_leader_change());
+        summary.partitions_moved += usize::from(!done.is_leader_change());
+        if ctx.sizes.is_known() {
+            summary.bytes_copied =
+                Some(summary.bytes_copied.unwrap_or(0).saturating_add(done.bytes(ctx.sizes)));
+        }
+    }
+
+    /// Opens the operations that have begun, and closes those that have ended. `notes` are those of the last plan.
+    pub(super) fn follow(&mut self, ctx: &MoveContext<'_>, notes: &[String]) {
+        let (image, intent) = (ctx.view.image, ctx.intent);
+        self.unsaved.take_if(|it| it.record(image).is_none());
+        let (requested, ending) = (OperationKind::requested(intent, image), self.ending.take());
+        let before = self.intent.replace(intent.clone());
+        for kind in
+            self.open.keys().copied().filter(|it| !requested.contains(it)).collect::<Vec<_>>()
+        {
+            let mut brokers = before.iter().flat_map(|it| it.decommissions.keys());
+            let is_emptied = kind == OperationKind::Decommission
+                && brokers.all(|it| image.replica_count(*it) == 0);
+            // The round that ends an operation stores its summary too.
+            if ending != Some(kind) {
+                self.unsaved = self.summary(ctx, kind, !is_emptied, notes);
+            }
+            self.open.remove(&kind);
+        }
+        for kind in requested {
+            let is_partial = || {
+                before.is_none()
+                    && OperationKind::requested(&MoveIntent::of(image), image).contains(&kind)
+            };
+            let new =
+                || (ctx.now, MoveSummary { is_partial: is_partial(), ..MoveSummary::default() });
+            self.open.entry(kind).or_insert_with(new).1.operation = kind.describe(intent);
+        }
+    }
+
+    /// The summary for the next round to store, if any. That round may be `ending` an operation.
+    pub(super) fn next_summary(
+        &mut self,
+        ctx: &MoveContext<'_>,
+        ending: Option<OperationKind>,
+        notes: &[String],
+    ) -> Option<MoveSummary> {
+        self.ending = ending;
+        let Some(kind) = ending else { return self.unsaved.clone() };
+        self.unsaved = None;
+        self.summary(ctx, kind, false, notes)
+    }
+
+    /// The newest result.
+    pub(super) fn last(&self, image: &Image) -> Option<MoveSummary> {
+        self.unsaved.clone().or_else(|| MoveSummary::of(image))
+    }
+
+    /// Whether no operation runs, and the last result is stored.
+    pub(super) fn is_settled(&self) -> bool {
+        self.open.is_empty() && self.unsaved.is_none()
+    }
+
+    /// The moves that the running operations have completed, and their bytes.
+    pub(super) fn done(&self) -> (usize, u64) {
+        self.open.values().fold((0, 0), |(moves, bytes), (_, it)| {
+            (
+                moves + it.partitions_moved + it.leader_changes,
+                bytes.saturating_add(it.bytes_copied.unwrap_or(0)),
+            )
+        })
+    }
+
+    fn summary(
+        &self,
+        ctx: &MoveContext<'_>,
+        kind: OperationKind,
+        is_cancelled: bool,
+        notes: &[String],
+    ) -> Option<MoveSummary> {
+        let (began_ms, summary) = self.open.get(&kind)?;
+        let notes = match kind {
+            _ if is_cancelled => Vec::new(),
+            OperationKind::ReplicationFactor => Vec::new(),
+            OperationKind::Decommission => notes.to_vec(),
+            OperationKind::Rebalance => [&unusable_brokers(ctx), notes].concat(),
+        };
+        let seconds = u64::try_from((ctx.now - began_ms) / 1_000).unwrap_or(0);
+        Some(MoveSummary { is_cancelled, ended_ms: ctx.now, seconds, notes, ..summary.clone() })
+    }
+}
