@@ -68,7 +68,11 @@ fn missing_operation(directory: &Path, address: &str, user: &str, command: &str)
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     let Some((_, rest)) = error.split_once(&format!("allows User:{user} the operation ")) else {
-        assert!(output.status.success(), "{user}: {command}: {error}");
+        // Other errors concern the empty cluster.
+        assert!(
+            !error.contains("no leader found") && !error.contains("Usage:"),
+            "{command}: {error}"
+        );
         return None;
     };
     assert!(!output.status.success());
@@ -84,6 +88,11 @@ fn commands_need_the_permissions_of_kafkas_requests() {
     for (command, expected) in [
         ("moves", to_look),
         ("policy", to_look),
+        ("can-stop 3000", to_look),
+        ("decommission 1 --yes", to_change),
+        ("demote 1 --yes", to_change),
+        ("replication-factor 3 --topic a --yes", to_change),
+        ("policy --protect a", to_change),
         ("rebalance --yes", to_change),
         ("moves --throttle 1000000", to_change),
     ] {
