@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::{ReadRequest, authorized_operations, message};
 use crate::ids::{ApiKey, HTTP_LISTENERS_TAG, NO_BROKER};
 use crate::rules::ReadContext;
-use crate::rules::authorize::{AclOperation, RequestAuthorizer};
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::client_endpoints;
 use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
 
@@ -41,7 +41,9 @@ impl ReadRequest for DescribeClusterRequest {
         let is_asked = self.include_cluster_authorized_operations;
         let operations = authorized_operations::on_cluster(&authorizer, is_asked);
         let known = nodes.iter().any(|node| node.id == controller);
-        let http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG).then(|| {
+        let shows_http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG)
+            && authorizer.may_also(AclOperation::Describe, AclResource::Cluster);
+        let http = shows_http.then(|| {
             let listeners: Vec<_> =
                 view.settings.yakt_http_listeners.iter().map(ToString::to_string).collect();
             (HTTP_LISTENERS_TAG, listeners.join(",").into())

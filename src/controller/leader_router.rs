@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kafka_protocol::error::ResponseError;
 use tokio::sync::{oneshot, watch};
 
 use super::mailbox::Mailbox;
@@ -226,6 +227,13 @@ impl LeaderRouter {
     pub async fn decide_encoded(&self, body: &[u8], sender: Option<Caller>) -> Option<Bytes> {
         let (done, offset) =
             match forwarded_request_codec::take_change(body, &self.settings.cluster_id)? {
+                Ok((change, _))
+                    if !change.is_open_to_clients()
+                        && sender.as_ref().is_some_and(|it| !it.is_trusted()) =>
+                {
+                    let message = "This request needs the operation ClusterAction on the cluster.";
+                    (Err(Refusal::new(ResponseError::ClusterAuthorizationFailed, message)), 0)
+                }
                 Ok((change, named)) => {
                     match self.change_here(change, sender.unwrap_or(named)).await {
                         Some(replied) => (YaktResponse::of(replied.result), replied.offset),

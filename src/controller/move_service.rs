@@ -24,8 +24,8 @@ use crate::ids::{BrokerId, Epoch, Millis, Offset, listed};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::refusal::{self, Refusal};
-use crate::rules::Caller;
 use crate::rules::health::FailedLogDirs;
+use crate::rules::maintenance::demotions::DEMOTION_FEATURE;
 use crate::rules::moves::intent::{MoveIntent, stored_epochs};
 use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::round::MoveRound;
@@ -33,6 +33,8 @@ use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::moves::sizes::ReplicaSizes;
 use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::{MoveContext, throttles};
+use crate::rules::policy::voters_without;
+use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
@@ -198,6 +200,7 @@ impl MoveService {
                 0,
             ));
         }
+        check_releases(&view(&now, &controller.settings, &caller, 0), &request.action)?;
         let (begins, intent) = (request.action.begins(), request.intent(&now.image)?);
         let sizes = self.sizes_for(&intent, &now.image, begins).await;
         let mut guard = self.scheduler.lock().await;
@@ -357,6 +360,22 @@ fn leading(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal>
     match now.quorum.active && !now.is_transferred() {
         true => Ok(now),
         false => Err(refusal::not_controller(now.quorum.leader)),
+    }
+}
+
+/// Refuses the operations that older releases do not know, until all voters are upgraded: as the leader, such a release
+/// would delete the pause and the throttle. They came with the release that has demotion.
+fn check_releases(view: &ReadContext<'_>, action: &MovesAction) -> Result<(), Refusal> {
+    let is_new = matches!(
+        action,
+        MovesAction::ChangeReplicationFactor { .. } | MovesAction::LimitedRebalance { .. }
+    );
+    match voters_without(view, DEMOTION_FEATURE).filter(|ids| is_new && !ids.is_empty()) {
+        None => Ok(()),
+        Some(ids) => Err(refusal::invalid_request(format!(
+            "Not all controllers have registered with a release that knows this operation. Start or upgrade: {}.",
+            listed(ids.into_iter())
+        ))),
     }
 }
 

@@ -38,15 +38,17 @@ const DOWN: &str = "down (fenced)";
 const UP: &str = "up";
 
 /// All actions.
-pub const ACTIONS: [&str; 34] = [
+pub const ACTIONS: [&str; 36] = [
     "acl.add",
     "acl.remove",
     "broker.change",
+    "broker.demote",
     "broker.directory",
     "broker.fence",
     "broker.register",
     "broker.remove",
     "broker.stop",
+    "broker.undemote",
     "broker.unfence",
     "config.set",
     "config.unset",

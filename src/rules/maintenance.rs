@@ -31,7 +31,11 @@ const SILENCE_MS_MIN: i64 = 3_000;
 ///
 /// After a failover every broker has a new session, so a first heartbeat is required. After the cancellation of a demotion,
 /// a heartbeat must show that the broker has read the cancellation: its process may just have been killed.
-fn is_responsive(ctx: &DecisionContext<'_>, demotions: Demotions<'_>, id: BrokerId) -> bool {
+pub(super) fn is_responsive(
+    ctx: &DecisionContext<'_>,
+    demotions: Demotions<'_>,
+    id: BrokerId,
+) -> bool {
     let Some(broker) = ctx.image.broker(id).filter(|_| is_active(ctx, id)) else { return false };
     let required_offset = match demotions.state(id) {
         DemotionState::Returning => demotions.last_change_offset(),

@@ -113,8 +113,10 @@ impl ControllerAccess {
             check_login(rejection_logger, session)?;
             let published = Arc::clone(&context.published.borrow());
             let view = read_context::view(&published, &context.settings, &caller, 0);
-            RequestAuthorizer::of(&view, ApiKey::Envelope)
-                .may_also(AclOperation::ClusterAction, AclResource::Cluster)
+            // Before any metadata is loaded the ACLs are unknown.
+            published.image.end_offset() > 0
+                && RequestAuthorizer::of(&view, ApiKey::Envelope)
+                    .may_also(AclOperation::ClusterAction, AclResource::Cluster)
         };
         Ok(if is_trusted { Caller { listener: Caller::HTTP.to_owned(), ..caller } } else { caller })
     }

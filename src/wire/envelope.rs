@@ -127,7 +127,17 @@ pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
 }
 
 /// Appends the envelope's response with the embedded one.
-pub(super) fn put(
+pub fn put(
+    inner: ResponseFrameHeader,
+    outcome: &RequestOutcome,
+    version: i16,
+    out: &mut BytesMut,
+) -> anyhow::Result<()> {
+    put_in_format(inner, outcome, &ResponseFormat::plain(inner, version), out)
+}
+
+/// The same, also for a version that Kafka 4.0 has removed.
+pub(super) fn put_in_format(
     inner: ResponseFrameHeader,
     outcome: &RequestOutcome,
     format: &ResponseFormat,

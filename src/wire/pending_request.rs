@@ -244,7 +244,9 @@ impl PendingRequest {
             to.put(out);
             match wrap {
                 ResponseWrapper::Plain => self.form.put_body(outcome, out),
-                ResponseWrapper::Envelope(inner) => envelope::put(*inner, outcome, &self.form, out),
+                ResponseWrapper::Envelope(inner) => {
+                    envelope::put_in_format(*inner, outcome, &self.form, out)
+                }
                 ResponseWrapper::Forwarded => {
                     out.put_i64(self.offset);
                     match outcome {

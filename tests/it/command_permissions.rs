@@ -3,7 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Node, YAKT};
+use yakt::api::yakt_only::{YaktRequest, YaktResponse};
+use yakt::controller::forwarded_request_codec::{
+    CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
+};
+use yakt::rules::Caller;
+
+use crate::process::{self, Node, YAKT};
 use crate::requests;
 
 const CLUSTER: (i8, &str) = (4, "kafka-cluster");
@@ -113,4 +119,16 @@ fn audit_trail_names_the_user_of_a_command() {
         assert!(entries.contains("\"host\":\"127.0.0.1\""), "{entries}");
         assert!(entries.contains(&format!("100000{}", user.len())), "{entries}");
     }
+}
+
+#[test]
+fn requests_of_http_routes_are_refused_as_commands() {
+    let directory = tempfile::tempdir().unwrap();
+    let keys = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
+    let node = Node::start(directory.path(), "info", keys);
+    let body = put_change(process::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
+    let header = [CHANGE_KEY, COMMAND_VERSION, 0, 1, -1].map(i16::to_be_bytes).concat();
+    let response = node.send([&header[..], &body].concat().into()).slice(4..);
+    let refusal = YaktResponse::of(take_done(response).unwrap().1).unwrap_err();
+    assert!(refusal.text.contains("needs the operation ClusterAction"), "{refusal}");
 }

@@ -192,7 +192,7 @@ fn a_quorum_in_the_middle_of_an_upgrade_keeps_a_demotion() {
     let released = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
     let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
     let start = |program: Option<&Path>, nth: usize| {
-        Node::of(program.unwrap_or(Path::new(YAKT)), roots[nth].path(), "info", &lines[nth])
+        Node::of(program.unwrap_or_else(|| Path::new(YAKT)), roots[nth].path(), "info", &lines[nth])
     };
     let mut nodes: Vec<_> = (0..3).map(|nth| start(released.as_deref(), nth)).collect();
     nodes.iter().for_each(Node::wait_until_ready);

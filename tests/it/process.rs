@@ -107,7 +107,7 @@ impl Node {
     }
 
     /// Sends a frame; gives back the whole answer.
-    fn send(&self, frame: Bytes) -> Bytes {
+    pub(super) fn send(&self, frame: Bytes) -> Bytes {
         let mut stream = TcpStream::connect(&self.kafka).unwrap();
         let length = (frame.len() as u32).to_be_bytes();
         stream.write_all(&length).unwrap();

@@ -213,6 +213,19 @@ impl YaktRequest {
         )
     }
 
+    /// Whether a client without the permissions of a controller may send it. The others belong to HTTP routes, which have
+    /// further restrictions, and can do what Kafka refuses: a gap between partitions, for example.
+    pub fn is_open_to_clients(&self) -> bool {
+        matches!(
+            self,
+            Self::AdmitDivergedBroker(_)
+                | Self::MigrateToKafka(_)
+                | Self::Moves(_)
+                | Self::Policy(_)
+                | Self::Maintenance(_)
+        )
+    }
+
     /// Decides; see [`AnyWriteRequest::decide`].
     pub fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<YaktResponse>, Refusal> {
         match self {

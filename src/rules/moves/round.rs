@@ -18,6 +18,8 @@ use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
+use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::maintenance::is_responsive;
 use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::reassignment::target_of;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
@@ -219,7 +221,9 @@ fn start<'a>(
     }
     wait_reasons::check_start(ctx.image, intent, layers, view, planned).ok()?;
     if planned.to.len() < planned.from.len() {
-        let is_safe = planned.to.iter().all(|it| is_active(ctx, *it) && has_read_intent(ctx, *it));
+        let is_safe = planned.to.iter().all(|it| {
+            is_responsive(ctx, Demotions::of(ctx.image), *it) && has_read_intent(ctx, *it)
+        });
         return eligibility.reassign(view.topic(), &partition, &planned.to).filter(|_| is_safe);
     }
     if !planned.copies() {
@@ -245,7 +249,8 @@ fn start<'a>(
 /// until its session ends, so a replica that is removed meanwhile may be the only one that is left.
 fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
     let stored_at = ctx.image.config(&ConfigResource::cluster()).map(|it| it.stamp().offset);
-    stored_at.is_some_and(|at| ctx.soft_state.has_received(broker, &(at..Offset::MAX)))
+    ctx.image.is_sessionless(broker)
+        || stored_at.is_some_and(|at| ctx.soft_state.has_received(broker, &(at..Offset::MAX)))
 }
 
 /// Keeps an old replica for each abandoned one, unless the move only adds replicas. Unlike a cancellation, this preserves the order of the replicas and

@@ -63,7 +63,7 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
             let mut request = vec![0; stream.read_u32().await.expect("a frame") as usize];
             stream.read_exact(&mut request).await.expect("a request");
             let nth = counter.fetch_add(1, Ordering::SeqCst);
-            if let Some(body) = bodies.get(nth).or(bodies.last()) {
+            if let Some(body) = bodies.get(nth).or_else(|| bodies.last()) {
                 // The correlation id, and no tagged fields.
                 let frame = [&request[4..8], &[0], body].concat();
                 stream.write_u32(frame.len() as u32).await.expect("it is open");
@@ -106,7 +106,7 @@ async fn cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
 /// The retention of `a` in the list, or the reason why it is not known.
 async fn retention(client: &Client, query: &str) -> Value {
     let topic = &client.get(&format!("/v1/topics?{query}")).await.json()["topics"][0];
-    topic["assumed"].get("retention_ms").unwrap_or(&topic["retention_ms"]).clone()
+    topic["assumed"].get("retention_ms").unwrap_or_else(|| &topic["retention_ms"]).clone()
 }
 
 async fn config(client: &Client, of: &str, name: &str) -> Value {

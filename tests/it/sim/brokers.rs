@@ -34,7 +34,7 @@ pub(super) enum Asked {
     ProducerIds { broker: usize, epoch: i64 },
     ShrinkIsr { request: AlterPartitionRequest },
     Moves(MovesRequest),
-    MoveRound(MoveRound),
+    MoveRound(Box<MoveRound>),
 }
 
 impl Asked {
@@ -72,7 +72,7 @@ impl Asked {
             }
             Self::ShrinkIsr { request } => (erase(request.clone()), 3),
             Self::Moves(request) => (Box::new(YaktRequest::Moves(request.clone())), 0),
-            Self::MoveRound(round) => (Box::new(round.clone()), 0),
+            Self::MoveRound(round) => (round.clone(), 0),
         }
     }
 }

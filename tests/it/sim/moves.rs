@@ -55,7 +55,7 @@ impl MoveTasks {
                 "moves that were abandoned",
                 round.running.iter().map(|it| it.abandoned.len() as u64).sum(),
             );
-            world.ask(place, Asked::MoveRound(round));
+            world.ask(place, Asked::MoveRound(Box::new(round)));
         }
     }
 }
