@@ -28,6 +28,11 @@ parameters = { order = "desc" }
 include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
+# Not every text is a time.
+[[operations]]
+include-path = "/v1/time"
+checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
+
 [[operations]]
 include-method = ["POST", "PUT", "DELETE"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
