@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::body::Body;
-use axum::http::{HeaderName, HeaderValue, header};
+use axum::body::{Body, HttpBody};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -39,9 +39,11 @@ impl QueryWarnings {
     /// Adds the warnings to a response. The bodies of routes outside `/v1` stay as they are.
     pub(super) fn add_to(&self, mut response: Response, is_v1: bool) -> Response {
         let warnings = std::mem::take(&mut *lock(&self.0));
-        if warnings.is_empty() {
+        // A refused request has ignored nothing, and its error names the parameter.
+        if warnings.is_empty() || response.status() == StatusCode::BAD_REQUEST {
             return response;
         }
+        let length = response.body().size_hint().exact();
         let headers = response.headers_mut();
         for value in warnings.iter().filter_map(|it| HeaderValue::from_str(&header_text(it)).ok()) {
             headers.append(WARNING, value);
@@ -57,7 +59,13 @@ impl QueryWarnings {
                 }
                 _ => return response,
             };
-        headers.remove(header::CONTENT_LENGTH);
+        match length {
+            Some(length) => {
+                let length = (length + prefix.len() as u64).saturating_sub(skipped_bytes as u64);
+                headers.insert(header::CONTENT_LENGTH, length.into())
+            }
+            None => headers.remove(header::CONTENT_LENGTH),
+        };
         let mut prefix = Some(prefix);
         let prepend = move |piece: Result<Bytes, axum::Error>| {
             piece.map(|piece| match prefix.take() {

@@ -282,6 +282,7 @@ fn file_of_an_unfinished_zookeeper_migration() {
     no_cluster(
         "process.roles=",
         "zookeeper.metadata.migration.enable=true\nprocess.roles=",
-        "zookeeper.metadata.migration.enable=true: YAKt does not migrate from ZooKeeper",
+        "zookeeper.metadata.migration.enable=true: YAKt does not migrate from ZooKeeper. Finalize that \
+         migration with Apache Kafka's controllers, remove the key, and use yakt take-over",
     );
 }
