@@ -8,6 +8,7 @@ import java.nio.ByteBuffer;
 import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
 import kafka.server.ControllerServer;
 import org.apache.kafka.common.Endpoint;
@@ -19,6 +20,9 @@ import org.apache.kafka.metadata.authorizer.StandardAuthorizer;
 public final class YaktController {
     private static final Map<Object, YaktController> RUNNING = new ConcurrentHashMap<>();
     private static final Set<String> STARTED = ConcurrentHashMap.newKeySet();
+    /** Below the ports that the system chooses, so that no other socket of the network namespace has one. */
+    private static final int FIRST_HTTP_PORT = 20_000, HTTP_PORTS = 10_000;
+    private static final AtomicInteger STARTS = new AtomicInteger();
     private static final ObjectMapper JSON = new ObjectMapper();
 
     final ControllerServer server;
@@ -101,9 +105,7 @@ public final class YaktController {
         }
         config.put("listeners", String.join(",", listeners));
         config.computeIfPresent("controller.quorum.voters", (key, voters) -> voters.equals(id() + "@localhost:0") ? id() + "@localhost:" + port() : voters);
-        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            httpPort = free.getLocalPort();
-        }
+        httpPort = FIRST_HTTP_PORT + STARTS.getAndIncrement() % HTTP_PORTS;
         config.put("yakt.http.listeners", "http://127.0.0.1:" + httpPort);
     }
 
