@@ -132,10 +132,9 @@ async fn unknown_parameters_and_values_are_reported_with_the_result() {
         let (plain, warned) =
             (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
         assert_eq!((plain.status, plain.header("YAKt-Warning")), (warned.status, None), "{path}");
-        assert!(
-            warned.header("YAKt-Warning").is_some_and(|it| it.contains(r"\u{fc}\n")),
-            "{warned:?}"
-        );
+        // A refused request has ignored nothing.
+        let has_warning = warned.header("YAKt-Warning").is_some_and(|it| it.contains(r"\u{fc}\n"));
+        assert_eq!(has_warning, warned.status != 400, "{warned:?}");
         assert!(
             path.starts_with("/v1/") || !warned.body.contains("Unknown parameter \\\""),
             "{path}"
