@@ -17,6 +17,7 @@ UNTOUCHED = {
 
 def kcat(servers: str, *arguments: str, text: str = "") -> str:
     done = subprocess.run(["kcat", "-b", servers, *arguments], input=text, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 
