@@ -33,6 +33,11 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 include-path = "/v1/time"
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
+# Not every text is a list of node ids.
+[[operations]]
+include-path = ["/v1/brokers/{id}/can-stop", "/v1/brokers/{id}/demote"]
+checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
+
 [[operations]]
 include-method = ["POST", "PUT", "DELETE"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
