@@ -211,6 +211,9 @@ class KerberosCluster(Cluster):
         table = self.tool("kafka-metadata-quorum", "describe --replication")
         return len(re.findall(r"(?m)^\d+\s+\S+\s+\d+\s+0\s.*(Leader|Follower)", table)) == len(self.controllers)
 
+    def voters_have_second_listener(self) -> bool:
+        return self.tool("kafka-metadata-quorum", "describe --status").count("LOCKED://") == len(self.controllers)
+
     def move_to_second_listener(self) -> None:
         for user in ("controller", "broker", "admin"):
             credential = f"--add-config SCRAM-SHA-512=[password={user}-secret]"
@@ -224,6 +227,7 @@ class KerberosCluster(Cluster):
         added["super.users"] = "User:kafka;User:operator;User:controller;User:broker;User:admin"
         for id in self.controllers:
             self.restart(id, self.keys[id] | added)
+        until("the voter set has the new listener of each voter", self.voters_have_second_listener, pause=1)
         self.step_done("step 2")
 
         changed = {"controller.listener.names": "LOCKED,CONTROLLER", MECHANISM: "PLAIN"} | self.quorum(self.new)
