@@ -211,8 +211,9 @@ class KerberosCluster(Cluster):
         table = self.tool("kafka-metadata-quorum", "describe --replication")
         return len(re.findall(r"(?m)^\d+\s+\S+\s+\d+\s+0\s.*(Leader|Follower)", table)) == len(self.controllers)
 
-    def voters_have_second_listener(self) -> bool:
-        return self.tool("kafka-metadata-quorum", "describe --status").count("LOCKED://") == len(self.controllers)
+    def voters_with(self, listener: str) -> int:
+        """The number of voters that have this listener in the voter set, which follows a restart with a delay."""
+        return self.tool("kafka-metadata-quorum", "describe --status").count(f"{listener}://")
 
     def move_to_second_listener(self) -> None:
         for user in ("controller", "broker", "admin"):
@@ -227,7 +228,7 @@ class KerberosCluster(Cluster):
         added["super.users"] = "User:kafka;User:operator;User:controller;User:broker;User:admin"
         for id in self.controllers:
             self.restart(id, self.keys[id] | added)
-        until("the voter set has the new listener of each voter", self.voters_have_second_listener, pause=1)
+        until("the voter set has the new listener of each voter", lambda: self.voters_with("LOCKED") == len(self.controllers), pause=1)
         self.step_done("step 2")
 
         changed = {"controller.listener.names": "LOCKED,CONTROLLER", MECHANISM: "PLAIN"} | self.quorum(self.new)
@@ -244,6 +245,7 @@ class KerberosCluster(Cluster):
         changed = {"controller.listener.names": "LOCKED", "listeners": "LOCKED://:9094"}
         for id in self.controllers:
             self.restart(id, without(self.keys[id], r"gssapi|kerberos|^sasl\.enabled\.mechanisms") | changed)
+        until("the voter set has no old listener", lambda: self.voters_with("CONTROLLER") == 0, pause=1)
         self.step_done("step 6")
 
     def migrate(self) -> None:
