@@ -7,7 +7,7 @@
 //! provided that these voters are a majority.
 //!
 //! Nodes of the first release (cd7b911) do not know this request. They answer Hello and close the connection. They read
-//! format 1 only.
+//! format 1 only. A node that stops at that moment does the same, but only once.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -189,12 +189,27 @@ pub(crate) async fn ask_member(
         }
         ensure!(heard.status == PeerStatus::Fine, "its status is {:?}", heard.status);
         return match request_formats(identities, log, &mut connection, id, &known).await? {
-            None => Ok((None, SupportedFormats::UNREPORTED)),
+            None => Ok((None, request_formats_again(identities, log, id, &known).await?)),
             Some(theirs) => Ok((Some(connection), theirs)),
         };
     };
     let theirs = request_formats(identities, log, &mut connection, id, &known).await?;
     Ok((Some(connection), theirs.context("it closed the connection")?))
+}
+
+/// Distinguishes a node of the first release from one that has stopped, after it closed a new connection.
+async fn request_formats_again(
+    identities: &PeerIdentities,
+    log: &RaftLog,
+    id: u64,
+    member: &Member,
+) -> Result<SupportedFormats> {
+    let opening = connect::connect(identities, id, member.clone(), ANSWER_WITHIN).await;
+    let mut connection = opening.context(NoConnection)?;
+    connection.time_limit = ANSWER_WITHIN;
+    hello::send_hello(identities, &mut connection, id, member, "").await.context(NoConnection)?;
+    let formats = request_formats(identities, log, &mut connection, id, member).await?;
+    Ok(formats.unwrap_or(SupportedFormats::UNREPORTED))
 }
 
 /// Sends the request on a connection that has been used. `None`: the node closes the connection.
@@ -243,9 +258,10 @@ pub(crate) async fn check(
     id: u64,
     member: &Member,
 ) -> Result<()> {
-    let theirs = request_formats(identities, log, connection, id, member)
-        .await?
-        .unwrap_or(SupportedFormats::UNREPORTED);
+    let theirs = match request_formats(identities, log, connection, id, member).await? {
+        Some(formats) => formats,
+        None => request_formats_again(identities, log, id, member).await?,
+    };
     ensure!(
         !identities.divergence().is_separate(id),
         "its metadata log has diverged from that of this quorum"

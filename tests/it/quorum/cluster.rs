@@ -57,6 +57,8 @@ pub(super) struct Way {
     pub(super) no_appends: Arc<AtomicBool>,
     /// No peer can connect, as when the node's certificate is for another host.
     pub(super) is_closed: Arc<AtomicBool>,
+    /// The next request for formats that follows Hello closes its connection, as when the node stops.
+    pub(super) closes_on_formats: Arc<AtomicBool>,
     /// Closes all connections that are open.
     pub(super) close_connections: Arc<Notify>,
     /// The number of open connections whose last answered request was Hello.
@@ -301,6 +303,7 @@ const ADD_RAFT_VOTER: i16 = ApiKey::AddRaftVoter as i16;
 const APPEND: i16 = 20_000;
 /// The API key with which peers ask for a node's identity.
 pub(super) const HELLO: i16 = 20_005;
+const FORMATS: i16 = 20_007;
 
 /// Adds one to a counter until it is dropped.
 struct Counted(Arc<AtomicUsize>);
@@ -357,7 +360,7 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
         }
     });
     let mut answers = FuturesOrdered::new();
-    let mut _counted = None;
+    let mut counted = None;
     loop {
         tokio::select! {
             () = way.close_connections.notified() => return,
@@ -368,7 +371,9 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
                 let correlation = frame.slice(4..8);
                 let body = frame.slice(10..);
                 let is_cut_off = key == APPEND && way.no_appends.load(Ordering::Relaxed);
-                if is_cut_off || way.is_closed.load(Ordering::Relaxed) {
+                let follows_hello = key == FORMATS && counted.is_some();
+                let stops = follows_hello && way.closes_on_formats.swap(false, Ordering::Relaxed);
+                if is_cut_off || stops || way.is_closed.load(Ordering::Relaxed) {
                     return;
                 }
                 let quorum = quorum.clone();
@@ -392,7 +397,7 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
                 if write.write_all(&out).await.is_err() {
                     return;
                 }
-                _counted = (key == HELLO).then(|| Counted::new(&way.idle_after_hello));
+                counted = (key == HELLO).then(|| Counted::new(&way.idle_after_hello));
             }
         }
     }

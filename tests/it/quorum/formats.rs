@@ -1,6 +1,7 @@
 //! Tests a rolling upgrade of a quorum to a release that supports another log format.
 
 use std::io::{self, Write};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::runtime::Runtime;
@@ -120,6 +121,18 @@ fn a_new_format_is_taken_up_when_the_last_node_reads_it() {
     let refusal = (0..ROUNDS_MAX).find_map(|_| refused()).expect("it is never taken up");
     assert!(refusal.contains("is of format 3, and this YAKt reads formats up to 2"), "{refusal}");
     assert!(refusal.contains("start the release that wrote it, or a newer one"), "{refusal}");
+
+    // A node that closes a new connection once is not taken for one of the first release.
+    let follower = (upgrade.cluster.anybody_leading().0 + 1) % 3;
+    let way = upgrade.cluster.seats[follower].way.clone();
+    way.closes_on_formats.store(true, Ordering::Relaxed);
+    way.close_connections.notify_waiters();
+    let is_closed = || {
+        pause();
+        !way.closes_on_formats.load(Ordering::Relaxed)
+    };
+    assert!((0..LOOKS_MAX).any(|_| is_closed()));
+    upgrade.write(5);
     assert!(!said(&["cannot read the log"]));
 
     // If a node returns with an empty directory and the old release, both sides report it.
