@@ -1,5 +1,5 @@
 //! libFuzzer over one of the targets of `tests/it/hostile/`: `YAKT_FUZZ_TARGET` names it, and
-//! `YAKT_FUZZ_CORPUS` the folder that its seeds are laid into first. `scripts/fuzz` sets both.
+//! `YAKT_FUZZ_CORPUS` the folder that its seeds are laid into first. `scripts/suites/fuzz` sets both.
 
 #![no_main]
 

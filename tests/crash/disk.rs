@@ -1,4 +1,4 @@
-//! Provides a node's disk: a `lossy/` file system, which runs as a separate process.
+//! Provides a node's disk: a `lossy-fs/` file system, which runs as a separate process.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

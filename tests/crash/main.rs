@@ -1,4 +1,4 @@
-//! Tests the real binary against power loss at arbitrary times: `scripts/crash`.
+//! Tests the real binary against power loss at arbitrary times: `scripts/suites/crash`.
 //!
 //! Clients write continuously. At a time chosen by the seed, a node is killed, or its disk loses power and all unsynced
 //! data. The node restarts, and every acknowledged write is verified. Snapshots are continuously taken and sent, and
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `options` | the command line: the number of rounds, split among successive clusters |
 //! | `run` | the rounds of one cluster |
-//! | `disk` | a node's file system: `lossy/`, a separate program |
+//! | `disk` | a node's file system: `lossy-fs/`, a separate program |
 //! | `node` | the YAKt process on that disk |
 //! | `writers` | the clients and their acknowledged writes |
 //! | `log` | checks of the committed log: no offset ever changes, and no term has a second leadership |

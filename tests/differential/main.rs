@@ -1,4 +1,4 @@
-//! Sends the same requests to YAKt and Apache Kafka's controller, and compares them: `scripts/differential`.
+//! Sends the same requests to YAKt and Apache Kafka's controller, and compares them: `scripts/suites/differential`.
 //!
 //! A seeded generator makes requests, valid and invalid; each goes to a YAKt node and to Kafka's
 //! controller, and the answers and the records that came out are compared, with uuids, epochs and

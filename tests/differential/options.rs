@@ -13,7 +13,7 @@ use crate::subject::Site;
 
 /// Sends the same admin requests to YAKt and to Apache Kafka's controller, and compares.
 #[derive(Parser)]
-#[command(name = "scripts/differential")]
+#[command(name = "scripts/suites/differential")]
 pub(crate) struct Plan {
     /// The seed of the requests; the same seed makes the same requests.
     #[arg(long, default_value_t = 1)]

@@ -288,7 +288,7 @@ impl<'a> Arena<'a> {
         if !mismatches.is_empty() {
             findings.differences += 1;
             print_results::mismatches(&mismatches);
-            println!("  replay: scripts/differential {}\n", self.replay(step));
+            println!("  replay: scripts/suites/differential {}\n", self.replay(step));
         }
         Ok(alike)
     }

@@ -21,7 +21,7 @@ pub(crate) fn put(tables: &[(&str, &str)], write: bool) -> Result<()> {
         return std::fs::write(FILE, after).context(FILE);
     }
     if before != after {
-        bail!("{FILE} does not say what is listed: scripts/differential --write");
+        bail!("{FILE} does not say what is listed: scripts/suites/differential --write");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-"""The hosts of a run, on the network of chaos/: their firewalls, and the heartbeats that reach the controllers.
+"""The hosts of a run, on the network of tests/chaos/: their firewalls, and the heartbeats that reach the controllers.
 
 The clients are on host 0, which is this process. All controllers are on host 1, and each broker has its own host.
 """

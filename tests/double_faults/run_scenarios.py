@@ -1,4 +1,4 @@
-"""Runs scenarios against the controllers that SUBJECT names, inside the namespaces of scripts/double-faults.
+"""Runs scenarios against the controllers that SUBJECT names, inside the namespaces of scripts/suites/double-faults.
 
 run_scenarios.py RESULTS_FOLDER SCENARIOS
 """

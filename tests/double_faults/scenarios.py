@@ -1,4 +1,4 @@
-"""The scenarios of scripts/double-faults. As a program, it lists them.
+"""The scenarios of scripts/suites/double-faults. As a program, it lists them.
 
 A step is a method of `Faults` in faults.py with its arguments. All partitions have their replicas on brokers 1 and 2.
 """

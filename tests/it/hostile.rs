@@ -1,6 +1,6 @@
 //! Tests every input path with hostile input: recorded data and seeded mutations of it.
 //!
-//! `scripts/fuzz` fuzzes the same paths for any length of time.
+//! `scripts/suites/fuzz` fuzzes the same paths for any length of time.
 
 mod corpus;
 mod mutations;

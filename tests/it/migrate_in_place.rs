@@ -1,4 +1,4 @@
-//! `yakt migrate-in-place` with real processes. `scripts/strimzi` runs it with Apache's controllers and a broker.
+//! `yakt migrate-in-place` with real processes. `scripts/suites/strimzi` runs it with Apache's controllers and a broker.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -6,9 +6,9 @@
 mod damage;
 mod mount;
 
-/// The model of the disk below `scripts/crash`, for its tests' sake.
+/// The model of the disk below `scripts/suites/crash`, for its tests' sake.
 #[allow(dead_code, reason = "only its own tests use it here")]
-#[path = "../../lossy/src/disk.rs"]
+#[path = "../crash/lossy-fs/src/disk.rs"]
 mod disk;
 
 use std::io::{BufRead, BufReader};

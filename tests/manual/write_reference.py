@@ -21,7 +21,7 @@ from run_examples import comparable
 DIFFERENCES_MAX = 40
 REFERENCE = REPOSITORY / "docs" / "reference"
 SETTINGS = REPOSITORY / "src" / "settings"
-NOTE = "<!-- Written by scripts/manual --write-reference. -->"
+NOTE = "<!-- Written by scripts/suites/manual --write-reference. -->"
 Json = Any
 
 
@@ -459,7 +459,7 @@ def main() -> None:
                 (arguments.folder / file.name).write_text(text)
                 lines = difflib.unified_diff(comparables(old), comparables(text), file.name, "now", lineterm="", n=0)
                 failures.append(
-                    "\n".join([*list(lines)[:DIFFERENCES_MAX], "to correct it: scripts/manual --write-reference"])
+                    "\n".join([*list(lines)[:DIFFERENCES_MAX], "to correct it: scripts/suites/manual --write-reference"])
                 )
     print("\n".join(failures))
     print(f"{len(pages) - len(failures)} passed, {len(failures)} failed")

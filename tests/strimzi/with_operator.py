@@ -1,4 +1,4 @@
-"""The steps of the manual with Strimzi's own operator and scripts: run by scripts/strimzi --operator."""
+"""The steps of the manual with Strimzi's own operator and scripts: run by scripts/suites/strimzi --operator."""
 
 import os
 import re

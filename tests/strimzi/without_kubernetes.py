@@ -1,4 +1,4 @@
-"""Controllers as the pods of a Strimzi cluster run them, without Kubernetes: run by scripts/strimzi.
+"""Controllers as the pods of a Strimzi cluster run them, without Kubernetes: run by scripts/suites/strimzi.
 
 Each pod runs the scripts of packaging/strimzi with the configuration that the operator would generate. The operator's requests
 and its rules for restarts are those of compat/java/StrimziOperator.java.

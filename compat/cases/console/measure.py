@@ -145,7 +145,7 @@ def large_cluster(browser: Browser, cluster: Cluster, topics: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/console measure")
+    parser = argparse.ArgumentParser(prog="scripts/suites/console measure")
     parser.add_argument("--topics", type=int, default=10_000)
     topics = parser.parse_args().topics
     print("| first screen, median | time | requests | transferred |\n| --- | --- | --- | --- |")

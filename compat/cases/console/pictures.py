@@ -118,7 +118,7 @@ def photograph_for_the_manual(camera: Camera, cluster: Cluster) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/console pictures")
+    parser = argparse.ArgumentParser(prog="scripts/suites/console pictures")
     parser.add_argument("--only", default="")
     only = parser.parse_args().only
     FOLDER.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""The same files, certificates, logins and requests for Apache's controller and for YAKt: scripts/authentication.
+"""The same files, certificates, logins and requests for Apache's controller and for YAKt: scripts/suites/authentication.
 
 | file | what |
 | --- | --- |
@@ -118,7 +118,7 @@ class Run:
                 continue
             print(f"{'DANGEROUS' if it.is_dangerous else 'stricter'}: {it.client}, {it.what}")
             print(f"  at {it.listener}\n  YAKt:  {it.yakt}\n  Kafka: {it.kafka}")
-            print(f"  {paths[0]}\n  scripts/authentication {replay}", flush=True)
+            print(f"  {paths[0]}\n  scripts/suites/authentication {replay}", flush=True)
 
 
 def started(file: ServerFile, refusals: list[str | None]) -> Difference:
@@ -169,7 +169,7 @@ def set_up(port: int, acls: list[bytes]) -> Iterator[int | str]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/authentication")
+    parser = argparse.ArgumentParser(prog="scripts/suites/authentication")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--cases", type=int, default=10)
@@ -191,7 +191,7 @@ def main() -> None:
     run.known.report()
     print(", ".join(f"{count} {what}" for what, count in run.counts.items()))
     if not run.known.document(write=False):
-        raise SystemExit("tests/differential/README.md does not say what is listed: scripts/authentication --write")
+        raise SystemExit("tests/differential/README.md does not say what is listed: scripts/suites/authentication --write")
     if run.counts["unknown differences"]:
         raise SystemExit(1)
 

@@ -2,7 +2,7 @@
 //!
 //! A target must return for any input. It panics if it finds a defect: a panic in the tested code, a response that
 //! cannot be encoded, a value that is not read back as it was written, or disproportionate memory use.
-//! `tests/it/hostile.rs` runs the targets on recorded data and mutations of it; `scripts/fuzz` runs them under
+//! `tests/it/hostile.rs` runs the targets on recorded data and mutations of it; `scripts/suites/fuzz` runs them under
 //! libFuzzer.
 
 // Named in full because fuzz/ has this file as a module of its own.

@@ -1,3 +1,3 @@
-//! Tests that the links in the documentation resolve. `scripts/manual` tests the rest.
+//! Tests that the links in the documentation resolve. `scripts/suites/manual` tests the rest.
 
 mod links;

@@ -7,10 +7,10 @@
 //! | `one_log` | a cluster has one log, and two are never mixed: which nodes may create one, and which replicate together |
 //!
 //! Each action names the code that it models. A model that cannot fail proves nothing, so each guard is disabled in
-//! turn, and the checker must find the violation that the guard prevents. `scripts/model` prints the state counts and
+//! turn, and the checker must find the violation that the guard prevents. `scripts/suites/model` prints the state counts and
 //! those counterexamples; `--wide` widens the bounds.
 
-#![expect(clippy::print_stdout, reason = "scripts/model shows what was explored")]
+#![expect(clippy::print_stdout, reason = "scripts/suites/model shows what was explored")]
 
 mod stale_batches;
 mod one_log;
@@ -31,7 +31,7 @@ trait Told: Model<State: Shown, Action: Shown> + Send + Sync + 'static {
 trait Shown: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static {}
 impl<T: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static> Shown for T {}
 
-/// Whether `scripts/model --wide` asks for wider bounds.
+/// Whether `scripts/suites/model --wide` asks for wider bounds.
 fn wide() -> bool {
     std::env::var_os("YAKT_MODEL_WIDE").is_some()
 }

@@ -4,7 +4,7 @@
 //! crashes, and delayed or lost messages.
 //!
 //! All randomness comes from one seed, so the command that a failure prints reproduces it:
-//! `scripts/sim --seed N --steps M`. The invariants, one per file, are checked after every step.
+//! `scripts/suites/sim --seed N --steps M`. The invariants, one per file, are checked after every step.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -59,7 +59,7 @@ fn go_through(world: &mut World, seed: u64, steps: usize) -> Result<(), String> 
         world.step();
         invariants::check(world).map_err(|broken| {
             format!(
-                "{broken}\n  after step {step} of seed {seed}; the last events:\n{}\n  replay: scripts/sim --seed {seed} --steps {}",
+                "{broken}\n  after step {step} of seed {seed}; the last events:\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {}",
                 world.story(),
                 step + 1
             )
@@ -68,7 +68,7 @@ fn go_through(world: &mut World, seed: u64, steps: usize) -> Result<(), String> 
     world.calm_down();
     invariants::check_calm(world).map_err(|broken| {
         format!(
-            "{broken}\n  when calm again, after {steps} steps\n{}\n  replay: scripts/sim --seed {seed} --steps {steps}",
+            "{broken}\n  when calm again, after {steps} steps\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {steps}",
             world.story()
         )
     })
@@ -76,7 +76,7 @@ fn go_through(world: &mut World, seed: u64, steps: usize) -> Result<(), String> 
 
 #[test]
 fn seeds() {
-    // `scripts/sim` names a seed of its own.
+    // `scripts/suites/sim` names a seed of its own.
     let parse = |text: String| text.parse::<u64>().unwrap_or_else(|_| panic!("no number: {text}"));
     let number = |name: &str| std::env::var(name).ok().map(parse);
     let steps = number("YAKT_SIM_STEPS").map_or(STEPS, |steps| steps as usize);

@@ -1,7 +1,7 @@
 //! Runs stories, which are scenarios in text files: commands, and below the dashes the resulting records and responses.
 //!
 //! A story runs on the real leader (`Core`), whose proposals commit immediately, with a clock that only the story
-//! advances. `scripts/stories --rewrite` writes the actual output into the files; commit only a difference that you can
+//! advances. `scripts/suites/stories --rewrite` writes the actual output into the files; commit only a difference that you can
 //! explain.
 
 mod crash_orders;
@@ -43,7 +43,7 @@ fn stories() {
         }
     }
     assert!(told > 0, "there are no stories in {}", folder.display());
-    assert!(wrong.is_empty(), "{}\nscripts/stories --rewrite accepts it", wrong.join("\n"));
+    assert!(wrong.is_empty(), "{}\nscripts/suites/stories --rewrite accepts it", wrong.join("\n"));
 }
 
 /// The story with everything below its dashes as it comes out now.

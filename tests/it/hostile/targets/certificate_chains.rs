@@ -26,7 +26,7 @@ const SEEDS: [&[&[u8]]; 3] = [
 ];
 
 /// The seeds as inputs.
-#[allow(dead_code, reason = "scripts/fuzz gets the seeds from the tests")]
+#[allow(dead_code, reason = "scripts/suites/fuzz gets the seeds from the tests")]
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     SEEDS.iter().map(|certificates| certificates.concat()).collect()
 }

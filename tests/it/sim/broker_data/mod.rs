@@ -48,7 +48,7 @@ struct Comparison {
 }
 
 /// Runs each schedule with and without crash detection, and panics if an invariant is violated.
-#[expect(clippy::print_stdout, reason = "scripts/sim shows the comparison")]
+#[expect(clippy::print_stdout, reason = "scripts/suites/sim shows the comparison")]
 fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
     let mut comparison = Comparison::default();
     for schedule in schedules {
@@ -57,7 +57,7 @@ fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
             let violation = cluster.checks.violations.first();
             assert!(
                 violation.is_none(),
-                "{violation:?}\n{variant:?}, {schedule:?}\n{}\nreplay: scripts/sim --broker-data --seed {}",
+                "{violation:?}\n{variant:?}, {schedule:?}\n{}\nreplay: scripts/suites/sim --broker-data --seed {}",
                 cluster.history(),
                 schedule.round,
             );
@@ -78,7 +78,7 @@ fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
     comparison
 }
 
-/// Each round has other durations of faults and other phases of heartbeats. `scripts/sim` names its own.
+/// Each round has other durations of faults and other phases of heartbeats. `scripts/suites/sim` names its own.
 fn rounds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let first = number("YAKT_SIM_SEED").unwrap_or(0);

@@ -1,6 +1,6 @@
 """Runs stock Apache Kafka brokers in a chaos run. A producer and a consumer track every record through all faults.
 
-The code that they run comes from `compat/`; `scripts/chaos` sets the variables that it needs.
+The code that they run comes from `compat/`; `scripts/suites/chaos` sets the variables that it needs.
 """
 
 import os

@@ -8,7 +8,7 @@
 // Where the answer is no, the picture shows the shortest stretch that cannot be explained.
 //
 // A request without an answer may come true at any later time, so the work doubles with each of them on a topic.
-// Two things keep it small: the clients leave a topic after a few (chaos/history.py), and one that changes nothing is
+// Two things keep it small: the clients leave a topic after a few (tests/chaos/history.py), and one that changes nothing is
 // considered in one place only, behind the end of the history, because it explains nothing anywhere else.
 package main
 

@@ -1,4 +1,4 @@
-"""Tests a rolling upgrade of a quorum under client load. Run by `scripts/upgrade`."""
+"""Tests a rolling upgrade of a quorum under client load. Run by `scripts/suites/upgrade`."""
 
 from __future__ import annotations
 

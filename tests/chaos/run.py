@@ -1,6 +1,6 @@
 """Runs a chaos test: a YAKt quorum, clients that record all responses, observers, and fault injection.
 
-Called by scripts/chaos and scripts/upgrade, as root in namespaces of its own. See their --help.
+Called by scripts/suites/chaos and scripts/suites/upgrade, as root in namespaces of its own. See their --help.
 """
 
 import argparse
@@ -12,7 +12,7 @@ import time
 import traceback
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "compat"))
+sys.path.insert(0, os.path.join(HERE, "..", "..", "compat"))
 
 import check_judges  # noqa: E402
 import client  # noqa: E402
@@ -188,8 +188,8 @@ def main():
     run.judge()
     for problem in run.problems[:20]:
         note(problem)
-    replay = f"scripts/chaos --seed {args.seed} --minutes {args.minutes:g} --nodes {args.nodes}"
-    replay = "scripts/upgrade" if args.upgrade_to else replay
+    replay = f"scripts/suites/chaos --seed {args.seed} --minutes {args.minutes:g} --nodes {args.nodes}"
+    replay = "scripts/suites/upgrade" if args.upgrade_to else replay
     replay += " --brokers" if args.brokers else ""
     replay += " --secured" if args.secured else ""
     print(f"{'FAILED' if run.problems else 'nothing was lost'}: {replay} (all of it in {args.directory})")

@@ -1,4 +1,4 @@
-"""Tests controllers whose host names do not resolve at first, and then share one name. Run by `scripts/names`.
+"""Tests controllers whose host names do not resolve at first, and then share one name. Run by `scripts/suites/names`.
 
 In a mount namespace with its own hosts file, three controllers are found through one bootstrap name that resolves to
 all their addresses, like a headless Kubernetes service. Until their names resolve, each logs once what it waits for.
@@ -15,7 +15,7 @@ import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat"))
 
 import frames
 from mounts import mount_file

@@ -1,4 +1,4 @@
-"""Measures the resource usage of controllers under constant topic creation and deletion. Run by `scripts/soak`."""
+"""Measures the resource usage of controllers under constant topic creation and deletion. Run by `scripts/suites/soak`."""
 
 import argparse
 import itertools
@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat"))
 
 import frames
 import observer
@@ -148,7 +148,7 @@ def disk_mb_max(overrides: list[str]) -> float:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/soak")
+    parser = argparse.ArgumentParser(prog="scripts/suites/soak")
     parser.add_argument("--minutes", type=float, default=60)
     parser.add_argument("--nodes", type=int, choices=(1, 3, 5), default=3)
     parser.add_argument("--rate", type=int, default=200)

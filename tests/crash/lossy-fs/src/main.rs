@@ -1,4 +1,4 @@
-//! A file system that forgets what was not synced, for `scripts/crash`: `lossy DIRECTORY` mounts an
+//! A file system that forgets what was not synced, for `scripts/suites/crash`: `lossy DIRECTORY` mounts an
 //! empty one and takes orders, a line each, which it answers with `done` or with what went wrong.
 //!
 //! * `cut SEED`: the power goes; by this seed it is decided what of the rest is lost.
