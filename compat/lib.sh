@@ -1,7 +1,7 @@
 # Starting and stopping what the cases talk to. Sourced by compat/run; plain sh.
 #
 # A subject is a controller with node id 3000 and, from a certain stage on, one broker with id 1:
-#   yakt   a YAKt node; its broker is compat/frames.py, which says that it can be reached where YAKt
+#   yakt   a YAKt node; its broker is harness.frames, which says that it can be reached where YAKt
 #          listens, so that a client that follows it comes back to YAKt
 #   kafka  an Apache Kafka controller; its broker is an Apache Kafka broker
 #   mixed  a YAKt node; its broker is an Apache Kafka broker
@@ -14,7 +14,9 @@
 #   RUN         directory of this run: data, logs and properties files
 
 compat=$(cd "$(dirname "$0")" && pwd)
-target=$(cd "$compat/.." && pwd)/target/compat
+repository=$(cd "$compat/.." && pwd)
+. "$repository/tests/harness/env.sh"
+target=$repository/target/compat
 export CLASSPATH="$target/libs/*:$target/classes"
 python="$target/venv/bin/python"
 java="java @$compat/java.options -Dlog4j2.configurationFile=$compat/log4j2.properties"
@@ -31,7 +33,7 @@ super.users=User:ANONYMOUS;User:admin
 delegation.token.secret.key=secret-of-compat"
 
 free_port() {
-  python3 "$compat/ports.py"
+  python3 -m harness.ports
 }
 
 # spawn NAME COMMAND...: runs it in the background, its output in $RUN/NAME.log; its pid is in $spawned.
@@ -95,7 +97,7 @@ controller.quorum.bootstrap.servers=$CONTROLLER
 controller.listener.names=CONTROLLER
 listeners=CONTROLLER://$CONTROLLER
 log.dirs=$DATA
-# Who waits until brokers have come further (settled.py) waits for the next record that says nothing.
+# Who waits until brokers have come further (harness.propagation) waits for the next record that says nothing.
 metadata.max.idle.interval.ms=100
 # Five minutes from the start, in the middle of some case, it would elect what the case is about to elect.
 auto.leader.rebalance.enable=false
@@ -110,7 +112,7 @@ EOF
   CLUSTER_ID=compat-$(date +%s)
   "start_$SUBJECT"
   export SUBJECT RUN CONTROLLER BOOTSTRAP BROKER SASL HTTP CONFIG DATA CLUSTER_ID
-  wait_for 120 "$SUBJECT's controller" python3 "$compat/frames.py" cluster-id --controller "$CONTROLLER"
+  wait_for 120 "$SUBJECT's controller" python3 -m harness.frames cluster-id --controller "$CONTROLLER"
 }
 
 start_yakt() {
@@ -142,7 +144,7 @@ start_broker() {
 }
 
 start_broker_of_yakt() {
-  spawn broker python3 "$compat/frames.py" broker --controller "$CONTROLLER" --id 1 --advertise "$CONTROLLER"
+  spawn broker python3 -m harness.frames broker --controller "$CONTROLLER" --id 1 --advertise "$CONTROLLER"
   wait_for 120 "the broker of frames.py" grep -q unfenced "$RUN/broker.log"
 }
 

@@ -9,11 +9,9 @@ import signal
 import subprocess
 import sys
 
-sys.path.append(os.path.join(os.environ["COMPAT"], "cases", "take-over"))
-
-import clients
-from stock import PATIENCE_SECONDS, YAKT, Server, dumped, note, say, until
-from story import Moving
+from harness import clients
+from harness.migration_cluster import Moving
+from harness.stock import PATIENCE_SECONDS, YAKT, Server, dumped, note, say, until
 
 # A command that is killed has done something by then, and is not always at its end.
 KILLED_WITHIN_SECONDS = 1.5

@@ -22,8 +22,7 @@ import image
 import make
 from machine import PATIENCE_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "tests/chaos"))
-from mounts import mount_file
+from harness.mounts import mount_file
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent

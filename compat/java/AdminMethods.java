@@ -417,13 +417,13 @@ public final class AdminMethods {
             "beyond", admin.updateFeatures(Map.of("transaction.version",
                 new FeatureUpdate((short) 9, FeatureUpdate.UpgradeType.UPGRADE))).values()));
         ROWS.put("unregisterBroker", () -> {
-            new ProcessBuilder(System.getenv("PYTHON"), System.getenv("COMPAT") + "/frames.py", "register",
+            new ProcessBuilder(System.getenv("PYTHON"), "-m", "harness.frames", "register",
                 "--controller", System.getenv("CONTROLLER"), "--id", "8").inheritIO().start().waitFor();
             return lines("registered", attempt(() -> admin.unregisterBroker(8).all()),
                 "not registered", attempt(() -> admin.unregisterBroker(8).all()));
         });
         ROWS.put("unregisterController", () -> {
-            new ProcessBuilder(System.getenv("PYTHON"), System.getenv("COMPAT") + "/frames.py", "register-controller",
+            new ProcessBuilder(System.getenv("PYTHON"), "-m", "harness.frames", "register-controller",
                 "--controller", System.getenv("CONTROLLER"), "--id", "3009").inheritIO().start().waitFor();
             return lines("registered", attempt(() -> admin.unregisterController(3009).all()),
                 "not registered", attempt(() -> admin.unregisterController(3009).all()),
@@ -477,7 +477,7 @@ public final class AdminMethods {
 
     /** Waits until all brokers know what the controller knows. */
     private static void settle() throws Exception {
-        Process process = new ProcessBuilder(System.getenv("PYTHON"), System.getenv("COMPAT") + "/settled.py").inheritIO().start();
+        Process process = new ProcessBuilder(System.getenv("PYTHON"), "-m", "harness.propagation").inheritIO().start();
         if (process.waitFor() != 0) {
             throw new IllegalStateException("the brokers do not catch up");
         }

@@ -21,7 +21,7 @@ import org.apache.kafka.common.utils.internals.Exit;
  *
  * <pre>
  * ## TEXT            is printed as it is
- * settle             waits until all brokers know what the controller knows (settled.py)
+ * settle             waits until all brokers know what the controller knows (harness.propagation)
  * until REGEX        the next command is repeated until its output has a match, for brokers learn of
  *                    a change a moment after the controller; the last output is printed
  * while REGEX        the same, as long as there is a match
@@ -122,7 +122,7 @@ public final class Tools {
     }
 
     private static void settle() throws Exception {
-        Process process = new ProcessBuilder(System.getenv("PYTHON"), System.getenv("COMPAT") + "/settled.py").inheritIO().start();
+        Process process = new ProcessBuilder(System.getenv("PYTHON"), "-m", "harness.propagation").inheritIO().start();
         if (process.waitFor() != 0) {
             throw new IllegalStateException("the brokers do not catch up");
         }

@@ -1,14 +1,12 @@
 """Runs stock Apache Kafka brokers in a chaos run. A producer and a consumer track every record through all faults.
 
-The code that they run comes from `compat/`; `scripts/suites/chaos` sets the variables that it needs.
+The code that they run comes from `harness.stock` and `harness.clients`; `scripts/suites/chaos` sets the variables that it needs.
 """
 
 import os
 
-import clients
-import cluster as clusters
-import network
-import stock
+from harness import clients, network, stock
+from harness.namespaces import namespace
 
 BROKERS, FIRST_BROKER_ID, PORT = 3, 11, 9092
 TOPIC, PARTITIONS, IN_SYNC_MIN = "account", 6, 2
@@ -42,7 +40,7 @@ class Broker:
         with open(path, "w") as file:
             file.writelines(f"{key}={value}\n" for key, value in properties.items())
         stock.format_it(path, cluster.nodes[0].cluster_id, os.environ)
-        inside = ["ip", "netns", "exec", clusters.namespace(host)]
+        inside = ["ip", "netns", "exec", namespace(host)]
         command = [*inside, *stock.JAVA, "-Xmx320m", "kafka.Kafka", path]
         self.server = stock.Server(f"broker-{id}", command, "Kafka Server started", os.environ)
 

@@ -7,7 +7,7 @@ import threading
 import time
 import urllib.error
 
-import frames
+from harness import frames
 
 CREATE_PARTITIONS, INIT_PRODUCER_ID = 37, 22
 ANSWER_SECONDS = 2.0

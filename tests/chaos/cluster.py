@@ -8,13 +8,13 @@ import shutil
 import signal
 import struct
 import subprocess
-import sys
 import time
 import urllib.request
 
-import frames
-import network
 import tls_and_login
+
+from harness import frames, network
+from harness.namespaces import Net, namespace
 
 KAFKA_PORT, HTTP_PORT = 9093, 5012
 FIRST_NODE_ID = 3001
@@ -22,39 +22,6 @@ HTTP_SECONDS = 2
 READY_SECONDS = 5
 ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
 VOTER_CHANGE_SECONDS = 3.0
-
-
-def run(*command):
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-
-
-class Net:
-    """The network program, and the last state sent to it. Host 0 is this process."""
-
-    def __init__(self, seed, hosts):
-        here = os.path.dirname(os.path.abspath(__file__))
-        command = [sys.executable, os.path.join(here, "network.py"), str(seed), str(hosts + 1)]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self.process.stdout.readline()
-        run("ip", "link", "set", "lo", "up")
-        for host in range(hosts + 1):
-            inside = []
-            if host > 0:
-                run("ip", "netns", "add", namespace(host))
-                run("ip", "link", "set", network.device(host), "netns", namespace(host))
-                inside = ["-n", namespace(host)]
-                run("ip", *inside, "link", "set", "lo", "up")
-            run("ip", *inside, "addr", "add", network.address(host) + "/24", "dev", network.device(host))
-            run("ip", *inside, "link", "set", network.device(host), "up")
-
-    def set(self, rules):
-        self.process.stdin.write(json.dumps(rules) + "\n")
-        self.process.stdin.flush()
-        self.process.stdout.readline()
-
-
-def namespace(host):
-    return f"node{host}"
 
 
 class Orders:

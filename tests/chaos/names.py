@@ -9,16 +9,13 @@ import json
 import os
 import struct
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat"))
-
-import frames
-from mounts import mount_file
+from harness import frames
+from harness.mounts import mount_file
 
 YAKT = os.environ["YAKT"]
 PATIENCE_SECONDS = 60

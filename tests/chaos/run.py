@@ -11,17 +11,14 @@ import threading
 import time
 import traceback
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "..", "compat"))
-
-import check_judges  # noqa: E402
-import client  # noqa: E402
-import cluster as clusters  # noqa: E402
-import history  # noqa: E402
-import nemesis  # noqa: E402
-import tls_and_login  # noqa: E402
-import upgrade  # noqa: E402
-import watchers  # noqa: E402
+import check_judges
+import client
+import cluster as clusters
+import history
+import nemesis
+import tls_and_login
+import upgrade
+import watchers
 
 CLIENTS, ROAMING_WATCHERS = 6, 2
 # Beside stock brokers, which have to make and delete all those topics, fewer clients take their time.
@@ -175,7 +172,7 @@ def main():
     shutil.rmtree(args.directory, ignore_errors=True)
     os.makedirs(args.directory)
     if args.brokers:
-        import brokers as stock  # needs the clients of compat/
+        import brokers as stock  # needs the Kafka clients of scripts/setup
     else:
         stock = None
     run = Run(args.seed, args.nodes, args.directory, stock, args.secured)

@@ -13,12 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat"))
-
-import frames
-import observer
-import ports
-import topic_requests
+from harness import frames, observer, ports, topic_requests
 
 YAKT = os.environ["YAKT"]
 FOLDER = Path("target/soak") / str(os.getpid())

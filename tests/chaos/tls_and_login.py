@@ -6,8 +6,8 @@ neither; `compat/` tests their authentication.
 
 import os
 
-import network
-from certificates import Authority
+from harness import network
+from harness.certificates import Authority
 
 PORT = 9094
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"

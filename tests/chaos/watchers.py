@@ -8,8 +8,8 @@ import time
 import zlib
 
 import client
-import frames
-import observer
+
+from harness import frames, observer
 
 ANSWER_SECONDS = 2.0
 FETCH_VERSION = 17

@@ -1,4 +1,4 @@
-"""The steps that scenarios consist of, on a cluster of compat/stock.py."""
+"""The steps that scenarios consist of, on a cluster of tests/harness/stock.py."""
 
 import json
 import os
@@ -6,14 +6,12 @@ import shutil
 import subprocess
 import time
 
-import clients
-import frames
 import hosts
-import network
-import observer
-from cluster import Net
-from stock import ON_YAKT, YAKT, Cluster, format_it, note, until
 from timeline import Event
+
+from harness import clients, frames, network, observer
+from harness.namespaces import Net
+from harness.stock import ON_YAKT, YAKT, Cluster, format_it, note, until
 
 RESET = "reject with tcp reset"
 RESET_NEW = f"tcp flags & (syn | ack) == syn {RESET}"

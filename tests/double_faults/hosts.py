@@ -1,4 +1,4 @@
-"""The hosts of a run, on the network of tests/chaos/: their firewalls, and the heartbeats that reach the controllers.
+"""The hosts of a run, on the network of harness.namespaces: their firewalls, and the heartbeats that reach the controllers.
 
 The clients are on host 0, which is this process. All controllers are on host 1, and each broker has its own host.
 """
@@ -12,9 +12,8 @@ import time
 from collections import defaultdict
 from dataclasses import dataclass
 
-import frames
-import network
-from cluster import namespace
+from harness import frames, network
+from harness.namespaces import namespace
 
 CONTROLLER_HOST = 1
 CONTROLLER_ADDRESS = network.address(CONTROLLER_HOST)

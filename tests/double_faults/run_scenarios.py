@@ -9,22 +9,22 @@ import time
 from pathlib import Path
 
 import hosts
-import moves
-import network
 import timeline
-from cluster import Net
 from confluent_kafka import ElectionType, TopicPartition
 from faults import Faults
 from results import Result, result_path
 from scenarios import SCENARIOS, Scenario, select
-from stock import ON_YAKT, Cluster, note, until
 from workload import ASSIGNMENT, TOPICS, Writer
 
+from harness import moves_cluster, network
+from harness.namespaces import Net
+from harness.stock import ON_YAKT, Cluster, note, until
+
 SUBJECT = "yakt" if ON_YAKT else "kafka"
-# Kafka's defaults, in place of the values of compat/stock.py.
+# Kafka's defaults, in place of the values of tests/harness/stock.py.
 DEFAULTS = {"broker.session.timeout.ms": None, "min.insync.replicas": None}
 CONTROLLER = DEFAULTS | {"yakt.moves.disk.max.percent": 100}
-BROKER = DEFAULTS | moves.BROKER | {"auto.create.topics.enable": "false"}
+BROKER = DEFAULTS | moves_cluster.BROKER | {"auto.create.topics.enable": "false"}
 
 
 def start_cluster(cluster: Cluster) -> None:

@@ -4,10 +4,11 @@ import itertools
 import threading
 from functools import partial
 
-import clients
 from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import NewTopic
-from stock import PATIENCE_SECONDS, until
+
+from harness import clients
+from harness.stock import PATIENCE_SECONDS, until
 
 # The acks of its producer and min.insync.replicas, by the end of the name of a topic.
 TOPICS = {"all-min-1": ("all", 1), "all-min-2": ("all", 2), "one": ("1", 1)}

@@ -12,13 +12,12 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-REPOSITORY = Path(__file__).parents[2]
-sys.path.insert(0, str(REPOSITORY / "compat"))
-
-import ports
 from run_examples import comparable
 
+from harness import ports
+
 DIFFERENCES_MAX = 40
+REPOSITORY = Path(__file__).parents[2]
 REFERENCE = REPOSITORY / "docs" / "reference"
 SETTINGS = REPOSITORY / "src" / "settings"
 NOTE = "<!-- Written by scripts/suites/manual --write-reference. -->"

@@ -8,9 +8,9 @@ import signal
 import subprocess
 from dataclasses import dataclass
 
-import network
-from cluster import namespace
-from mounts import mount_file
+from harness import network
+from harness.mounts import mount_file
+from harness.namespaces import namespace
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 RECIPE = os.path.join(ROOT, "packaging/strimzi")

@@ -9,11 +9,12 @@ import subprocess
 import urllib.error
 import urllib.request
 
-import network
 import yaml
-from certificates import Authority
 from containers import SPACE, read, write
-from stock import RUN, until
+
+from harness import network
+from harness.certificates import Authority
+from harness.stock import RUN, until
 
 API_PORT = 6443
 SERVER = f"https://{network.address(0)}:{API_PORT}"

@@ -8,11 +8,12 @@ import os
 import threading
 import time
 
-import network
-from cluster import Net
 from containers import SPACE, Container, Image, address, read, write
 from control_plane import API_PORT, CORE, ControlPlane
-from stock import RUN, note
+
+from harness import network
+from harness.namespaces import Net
+from harness.stock import RUN, note
 
 LOOK_EVERY_SECONDS = 1
 BACK_OFF_SECONDS = 10

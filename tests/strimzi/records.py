@@ -2,9 +2,10 @@
 
 import glob
 
-import clients
 from confluent_kafka.admin import NewTopic
-from stock import note, until
+
+from harness import clients
+from harness.stock import note, until
 
 RECORDS_PER_TOPIC = 20
 

@@ -11,12 +11,13 @@ import subprocess
 import threading
 from collections.abc import Iterable
 
-import network
-from certificates import Authority
-from cluster import Net
 from containers import ACCOUNT, CLUSTER, SPACE, Container, Image, address, read, set_names, write
 from generated_config import BROKER, CLIENT_PORT, CONTROLLER_PORT, host, pod_name, server_config
-from stock import COMPAT, LIBS, RUN, until
+
+from harness import network
+from harness.certificates import Authority
+from harness.namespaces import Net
+from harness.stock import COMPAT, LIBS, RUN, until
 
 API_PORT, METRICS_PORT = 6443, 9404
 TOKEN = "the-token-of-the-pod"

@@ -4,14 +4,15 @@ import os
 import re
 import sys
 
-from cluster import Net
 from containers import CLUSTER, SPACE, Image, address, read, set_names
 from control_plane import CORE, STRIMZI, ControlPlane
 from generated_config import BROKER, CLIENT_PORT, host, pod_name
 from kubelet import Kubelet, RunningPod
 from migration import GUARD
 from records import Records
-from stock import RUN, note, until
+
+from harness.namespaces import Net
+from harness.stock import RUN, note, until
 
 STOCK_IMAGE, YAKT_IMAGE = "quay.io/strimzi/kafka:1.2.0-kafka-4.3.1", "example.com/kafka:1.2.0-kafka-4.3.1-yakt"
 KAFKA, POOL = f"{STRIMZI}/kafkas/{CLUSTER}", f"{STRIMZI}/kafkanodepools/controllers"

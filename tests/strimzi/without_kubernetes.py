@@ -9,12 +9,13 @@ import signal
 import sys
 
 import migration
-from certificates import Authority
 from containers import CLUSTER, SPACE, Image
 from generated_config import VARIANTS, pod_name
 from records import Records
 from stand_ins import Cluster, Pod, wait_until_ready
-from stock import FORBIDDEN, RUN, note, until
+
+from harness.certificates import Authority
+from harness.stock import FORBIDDEN, RUN, note, until
 
 
 def refusals(cluster: Cluster, pod: Pod) -> None:

@@ -24,7 +24,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from methods import PATIENCE_SECONDS, Rows, say, settle, until
+from harness.method_rows import PATIENCE_SECONDS, Rows, say, settle, until
 
 TOPIC, MISSING, GROUP, USER = "from-librdkafka", "missing-librdkafka", "librdkafka-group", "librdkafka"
 admin = AdminClient({"bootstrap.servers": os.environ["BOOTSTRAP"], "log_level": 0})

@@ -4,4 +4,4 @@
 # doors: broker yakt
 # rows: method of confluent-kafka's AdminClient
 # seconds: 900
-PYTHONPATH=$COMPAT "$PYTHON" "$COMPAT/cases/admin-confluent/admin.py"
+"$PYTHON" "$COMPAT/cases/admin-confluent/admin.py"

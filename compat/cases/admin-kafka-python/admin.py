@@ -28,7 +28,7 @@ from kafka.admin import (
 from kafka.errors import TransactionalIdNotFoundError
 from kafka.structs import OffsetAndMetadata
 
-from methods import Rows, say, settle, until
+from harness.method_rows import Rows, say, settle, until
 
 TOPIC, MISSING, GROUP, USER = "from-python", "missing-python", "python-group", "python"
 FIRST, SECOND, NOWHERE = TopicPartition(TOPIC, 0), TopicPartition(TOPIC, 1), TopicPartition(MISSING, 0)

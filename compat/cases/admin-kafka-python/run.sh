@@ -4,4 +4,4 @@
 # doors: broker yakt
 # rows: method of kafka-python's KafkaAdminClient
 # seconds: 900
-PYTHONPATH=$COMPAT "$PYTHON" "$COMPAT/cases/admin-kafka-python/admin.py"
+"$PYTHON" "$COMPAT/cases/admin-kafka-python/admin.py"

@@ -4,8 +4,8 @@ import signal
 import subprocess
 import time
 
-import clients
-from stock import Cluster, Server, note, say
+from harness import clients
+from harness.stock import Cluster, Server, note, say
 
 # Container engines kill ten seconds after their signal.
 CONTROLLERS_END_WITHIN = 10

@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 600
-RESETS=30 PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/broker-crash/story.py"
+RESETS=30 exec "$PYTHON" "$COMPAT/cases/broker-crash/story.py"

@@ -11,10 +11,10 @@ import threading
 import time
 import urllib.request
 
-import clients
-import ports
 from confluent_kafka import Producer
-from stock import YAKT, Cluster, Server, note, say, until
+
+from harness import clients, ports
+from harness.stock import YAKT, Cluster, Server, note, say, until
 
 RESETS = int(os.environ["RESETS"])
 # A broker needs up to 0.4 s to connect again. Resets come before that, and after it.

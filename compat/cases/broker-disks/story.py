@@ -4,10 +4,9 @@ import os
 import shutil
 import struct
 
-import clients
-import frames
-from metadata import Metadata
-from stock import Cluster, format_it, say, until
+from harness import clients, frames
+from harness.metadata import Metadata
+from harness.stock import Cluster, format_it, say, until
 
 ALTER_REPLICA_LOG_DIRS = 34
 PARTITIONS = 4

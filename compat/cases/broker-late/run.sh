@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1200
 # long: kafka
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/broker-late/story.py"
+exec "$PYTHON" "$COMPAT/cases/broker-late/story.py"

@@ -7,8 +7,8 @@ import re
 import shutil
 import urllib.request
 
-import clients
-from stock import ON_YAKT, Cluster, dumped, note, say, until
+from harness import clients
+from harness.stock import ON_YAKT, Cluster, dumped, note, say, until
 
 # Apache makes snapshots by itself, when so many bytes have come, and drops old ones; YAKt is asked for one.
 OFTEN = (

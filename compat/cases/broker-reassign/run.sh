@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 900
 # long: kafka
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/broker-reassign/story.py"
+exec "$PYTHON" "$COMPAT/cases/broker-reassign/story.py"

@@ -4,9 +4,8 @@ import json
 import os
 import re
 
-import clients
-from stock import Cluster, note, say, until
-
+from harness import clients
+from harness.stock import Cluster, note, say, until
 
 # A throttled move lets this much through at first, and hardly anything after.
 FIRST_BYTES = 1 << 20

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1800
 # long: yes
-RESETS=1000 PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/broker-crash/story.py"
+RESETS=1000 exec "$PYTHON" "$COMPAT/cases/broker-crash/story.py"

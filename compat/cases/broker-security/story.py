@@ -6,9 +6,8 @@ import re
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 
-import clients
-import ports
-from stock import Cluster, say, until
+from harness import clients, ports
+from harness.stock import Cluster, say, until
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1800
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/brokers-elr/story.py"
+exec "$PYTHON" "$COMPAT/cases/brokers-elr/story.py"

@@ -1,8 +1,8 @@
 """Three brokers go and come back, first in good order, then killed; the metadata log tells who leads and who may."""
 
-import clients
-from metadata import Metadata
-from stock import Cluster, note, say, until
+from harness import clients
+from harness.metadata import Metadata
+from harness.stock import Cluster, note, say, until
 
 # Who is back is soon let in, and leaders are balanced soon.
 QUICK = {

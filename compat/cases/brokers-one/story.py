@@ -4,8 +4,8 @@ import os
 import re
 import subprocess
 
-import clients
-from stock import JAVA, PATIENCE_SECONDS, Cluster, note, say, until
+from harness import clients
+from harness.stock import JAVA, PATIENCE_SECONDS, Cluster, note, say, until
 
 RECORDS = 100_000
 

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 3600
 # long: kafka
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/brokers-three/story.py"
+exec "$PYTHON" "$COMPAT/cases/brokers-three/story.py"

@@ -2,10 +2,10 @@
 
 import re
 
-import clients
-from metadata import Metadata
-from observer import Watch
-from stock import Cluster, note, say, until
+from harness import clients
+from harness.metadata import Metadata
+from harness.observer import Watch
+from harness.stock import Cluster, note, say, until
 
 PARTITIONS = 6
 

@@ -2,9 +2,9 @@
 
 import re
 
-import clients
-from metadata import Metadata
-from stock import Cluster, older_version, say, until
+from harness import clients
+from harness.metadata import Metadata
+from harness.stock import Cluster, older_version, say, until
 
 BEFORE, AFTER = "4.3", "4.4"
 AUTHORIZER = {

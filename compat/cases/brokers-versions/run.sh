@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1800
 # long: kafka
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/brokers-versions/story.py"
+exec "$PYTHON" "$COMPAT/cases/brokers-versions/story.py"

@@ -6,9 +6,9 @@ All are one cluster, which is brought from release to release, one broker at a t
 import os
 import re
 
-import clients
-from metadata import Metadata
-from stock import COMPAT, NEWEST, Cluster, say, until
+from harness import clients
+from harness.metadata import Metadata
+from harness.stock import COMPAT, NEWEST, Cluster, say, until
 
 with open(os.path.join(COMPAT, "older-brokers.txt")) as file:
     # Kafka 3.9 has cases of its own.

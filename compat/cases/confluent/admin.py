@@ -13,7 +13,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-import settled
+from harness import propagation
 
 TOPIC = "from-confluent"
 PATIENCE_SECONDS = 60
@@ -30,7 +30,7 @@ def attempt(what, futures):
 
 
 def partitions():
-    settled.main()
+    propagation.main()
     found = admin.list_topics(timeout=PATIENCE_SECONDS).topics[TOPIC].partitions.values()
     for partition in sorted(found, key=lambda partition: partition.id):
         print("  partition", partition.id, "leader", partition.leader, "replicas", partition.replicas, "isr", partition.isrs)
@@ -59,7 +59,7 @@ attempt("take partitions away", admin.create_partitions([NewPartitions(TOPIC, 1)
 partitions()
 print("configs:", configs())
 attempt("alter", alter("max.message.bytes", "2000"))
-settled.main()
+propagation.main()
 print("configs:", configs())
 attempt("alter to nonsense", alter("max.message.bytes", "many"))
 attempt("delete", admin.delete_topics([TOPIC]))

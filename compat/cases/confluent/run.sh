@@ -1,4 +1,4 @@
 # The admin client of confluent-kafka, which is librdkafka's.
 # subjects: kafka yakt mixed
 # stages: placed live
-PYTHONPATH=$COMPAT "$PYTHON" "$COMPAT/cases/confluent/admin.py"
+"$PYTHON" "$COMPAT/cases/confluent/admin.py"

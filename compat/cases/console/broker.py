@@ -7,7 +7,7 @@ from contextlib import suppress
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from typing import BinaryIO
 
-import frames
+from harness import frames
 
 DESCRIBE_CONFIGS = 32
 BROKER_RESOURCE = 4

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Self
 
+from broker import listen
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import (
     AclBinding,
@@ -30,12 +31,9 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-compat = Path(os.environ["COMPAT"])
-sys.path.insert(0, str(compat))
-import frames
-import ports
-from broker import listen
+from harness import frames, ports
 
+compat = Path(os.environ["COMPAT"])
 PATIENCE_S = 60
 CONTROLLERS = (3001, 3002, 3003)
 ALTER_CLIENT_QUOTAS = 49
@@ -167,7 +165,7 @@ class Cluster:
         if file is not None:
             address = listen(address, file)
         leader = self.kafka[self.get("/v1/cluster")["controller"]]
-        command = [sys.executable, str(compat / "frames.py"), "broker", "--controller", leader]
+        command = [sys.executable, "-m", "harness.frames", "broker", "--controller", leader]
         log = (self.folder / f"broker-{broker}.log").open("ab")
         command += ["--id", str(broker), "--advertise", address, "--directory", f"1{broker:031x}"]
         self.processes[broker] = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)

@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 1200
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/controllers-forget/story.py"
+exec "$PYTHON" "$COMPAT/cases/controllers-forget/story.py"

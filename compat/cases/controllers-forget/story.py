@@ -7,8 +7,8 @@ import subprocess
 import urllib.error
 import urllib.request
 
-import clients
-from stock import YAKT, Cluster, note, say, until
+from harness import clients
+from harness.stock import YAKT, Cluster, note, say, until
 
 KNOWS_MORE = "is ahead of the controllers"
 

@@ -2,4 +2,4 @@
 # subjects: kafka yakt
 # stages: live
 # seconds: 300
-PYTHONPATH=$COMPAT exec python3 "$COMPAT/cases/crowd/story.py"
+exec python3 "$COMPAT/cases/crowd/story.py"

@@ -6,9 +6,8 @@ import struct
 import threading
 import time
 
-import frames
-import observer
-from stock import until
+from harness import frames, observer
+from harness.stock import until
 
 ADDRESS = os.environ["CONTROLLER"]
 CONNECTIONS, EACH, WAIT_MS = 400, 25, 100

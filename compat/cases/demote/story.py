@@ -2,9 +2,9 @@
 
 import subprocess
 
-import clients
-from moves import MovesCluster, spread
-from stock import PATIENCE_SECONDS, YAKT, dumped, note, say, until
+from harness import clients
+from harness.moves_cluster import MovesCluster, spread
+from harness.stock import PATIENCE_SECONDS, YAKT, dumped, note, say, until
 
 BROKERS = [1, 2, 3]
 WAIT = ("--wait", "4m")

@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 900
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/first-clients/story.py"
+exec "$PYTHON" "$COMPAT/cases/first-clients/story.py"

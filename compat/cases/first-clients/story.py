@@ -3,8 +3,8 @@
 import subprocess
 import threading
 
-import clients
-from stock import PATIENCE_SECONDS, Cluster, say, until
+from harness import clients
+from harness.stock import PATIENCE_SECONDS, Cluster, say, until
 
 OFFSETS = "__consumer_offsets"
 # As where nobody has configured anything: Kafka's own defaults, and nothing about internal topics.

@@ -6,9 +6,9 @@ Brokers of 3.9 to 4.1 then fetch only from the addresses in their files (KAFKA-1
 import time
 from pathlib import Path
 
-import clients
-from stock import older_version, say
-from story import Moving
+from harness import clients
+from harness.migration_cluster import Moving
+from harness.stock import older_version, say
 
 VERSIONS = {1: older_version("3.9"), 2: older_version("4.0"), 3: older_version("4.1"), 4: None}
 # Twice controller.quorum.fetch.timeout.ms, and well below the session timeout.

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1800
 # long: yes
-PYTHONPATH=$COMPAT:$COMPAT/cases/take-over exec "$PYTHON" "$COMPAT/cases/hand-back-paused/paused.py"
+exec "$PYTHON" "$COMPAT/cases/hand-back-paused/paused.py"

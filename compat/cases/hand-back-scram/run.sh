@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 600
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/hand-back-scram/story.py"
+exec "$PYTHON" "$COMPAT/cases/hand-back-scram/story.py"

@@ -3,8 +3,8 @@
 import os
 import subprocess
 
-import ports
-from stock import JAVA, YAKT, Cluster, Server, format_apaches, format_it, note, say, until
+from harness import ports
+from harness.stock import JAVA, YAKT, Cluster, Server, format_apaches, format_it, note, say, until
 
 SCRAM = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="{0}" password="{0}-secret";'
 PLAIN = (

@@ -8,11 +8,11 @@ import re
 import subprocess
 import urllib.request
 
-import clients
-import ports
 from confluent_kafka import KafkaException
-from stock import JAVA, NEWEST, YAKT, Server, format_apaches, note, of_version, older_version, say, until
-from story import Moving
+
+from harness import clients, ports
+from harness.migration_cluster import Moving
+from harness.stock import JAVA, NEWEST, YAKT, Server, format_apaches, note, of_version, older_version, say, until
 
 BROKER, CONTROLLER = 1, 3001
 RECORDS_PER_PHASE = 300

@@ -2,4 +2,4 @@
 # subjects: kafka mixed
 # stages: offline
 # long: kafka
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/kafka-3-9/story.py"
+exec "$PYTHON" "$COMPAT/cases/kafka-3-9/story.py"

@@ -3,10 +3,10 @@
 import os
 import struct
 
-import clients
-import frames
 from confluent_kafka import KafkaException
-from stock import Cluster, of_version, older_version, say
+
+from harness import clients, frames
+from harness.stock import Cluster, of_version, older_version, say
 
 VERSION = older_version("3.9")
 AUTHORIZER = {

@@ -4,7 +4,7 @@ import os
 
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewTopic
 
-import settled
+from harness import propagation
 
 TOPIC = "from-kafka-python"
 admin = KafkaAdminClient(bootstrap_servers=os.environ["BOOTSTRAP"], request_timeout_ms=60_000)
@@ -32,7 +32,7 @@ def alter(**changes):
 
 
 def described():
-    settled.main()
+    propagation.main()
     for partition in sorted(admin.describe_topics([TOPIC])[0]["partitions"], key=lambda partition: partition["partition_index"]):
         print("  partition", partition["partition_index"], "leader", partition["leader_id"],
               "replicas", partition["replica_nodes"], "isr", partition["isr_nodes"])
@@ -44,7 +44,7 @@ for key, entry in sorted(created["topics"][0]["configs"].items()):
     print(f"  {key}={entry['value']} {entry['config_source']}")
 attempt("create again", lambda: admin.create_topics([topic]))
 attempt("create too wide", lambda: admin.create_topics([NewTopic("wide", num_partitions=1, replication_factor=3)]))
-settled.main()
+propagation.main()
 print("listed:", TOPIC in admin.list_topics())
 described()
 attempt("add partitions", lambda: admin.create_partitions({TOPIC: 3}))
@@ -52,7 +52,7 @@ attempt("take partitions away", lambda: admin.create_partitions({TOPIC: 1}))
 described()
 print("configs:", configs())
 attempt("alter", lambda: alter(max_message_bytes="2000", cleanup_policy="compact"))
-settled.main()
+propagation.main()
 print("configs:", configs())
 attempt("alter to nonsense", lambda: alter(max_message_bytes="many"))
 attempt("delete", lambda: admin.delete_topics([TOPIC]))

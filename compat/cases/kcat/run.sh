@@ -2,12 +2,11 @@
 # subjects: kafka yakt mixed
 # stages: live
 "$PYTHON" - <<'PYTHON'
-import os, sys
-sys.path.insert(0, os.environ["COMPAT"])
-from frames import Connection, create_topic
+import os
+from harness.frames import Connection, create_topic
 print("created:", create_topic(Connection(os.environ["CONTROLLER"]), "kcat", [1]))
 PYTHON
-"$PYTHON" "$COMPAT/settled.py"
+"$PYTHON" -m harness.propagation
 kcat -L -b "$BOOTSTRAP" -t kcat
 kcat -L -b "$BOOTSTRAP" -t missing
 kcat -J -L -b "$BOOTSTRAP" -t kcat | python3 -c '

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1800
 # long: yes
-PYTHONPATH=$COMPAT:$COMPAT/kafka-tests:$COMPAT/../tests/manual exec "$PYTHON" "$COMPAT/cases/kerberos/story.py"
+exec "$PYTHON" "$COMPAT/cases/kerberos/story.py"

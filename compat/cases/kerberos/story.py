@@ -1,5 +1,6 @@
 """The steps of docs/authentication.md for a running Kerberos cluster, with the keys that the manual's blocks have."""
 
+import importlib.util
 import json
 import os
 import re
@@ -9,13 +10,12 @@ import subprocess
 import sys
 import urllib.request
 from pathlib import Path
+from types import ModuleType
 
-import blocks
-import jvm
-import ports
-from certificates import Authority
-from secured import AUTHORIZER, SCRAM
-from stock import (
+from harness import ports
+from harness.certificates import Authority
+from harness.secured_cluster import AUTHORIZER, SCRAM
+from harness.stock import (
     COMPAT,
     JAVA,
     PATIENCE_SECONDS,
@@ -29,6 +29,7 @@ from stock import (
     say,
     until,
 )
+from manual import blocks
 
 Keys = dict[str, str]
 
@@ -41,8 +42,18 @@ BOOTSTRAP = "controller.quorum.bootstrap.servers"
 PROTOCOLS, MECHANISM = "listener.security.protocol.map", "sasl.mechanism.controller.protocol"
 
 
+def kafka_tests_jvm() -> ModuleType:
+    """The module that downloads the jars of Kafka's own tests, which have MiniKdc. Its folder is not a package."""
+    spec = importlib.util.spec_from_file_location("jvm", Path(COMPAT, "kafka-tests/jvm.py"))
+    assert spec and spec.loader
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
 def mini_kdc() -> Server:
     """Its start writes krb5.conf, and one keytab for all principals."""
+    jvm = kafka_tests_jvm()
     KDC.mkdir()
     config = KDC / "kdc.properties"
     config.write_text(f"kdc.bind.address=127.0.0.1\nkdc.port={ports.take()}\n")

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1200
 # long: yes
-PYTHONPATH=$COMPAT exec unshare --user --map-root-user --mount "$PYTHON" "$COMPAT/cases/moves-disks/story.py"
+exec unshare --user --map-root-user --mount "$PYTHON" "$COMPAT/cases/moves-disks/story.py"

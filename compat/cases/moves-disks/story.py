@@ -9,12 +9,11 @@ import re
 import shutil
 import subprocess
 
-import clients
-import ports
-from certificates import Authority
-from moves import BROKER, MB, MovesCluster
-from secured import PLAIN
-from stock import note, say, until
+from harness import clients, ports
+from harness.certificates import Authority
+from harness.moves_cluster import BROKER, MB, MovesCluster
+from harness.secured_cluster import PLAIN
+from harness.stock import note, say, until
 
 DISKS = {4: [20 * MB], 5: [200 * MB, 20 * MB]}
 

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 1200
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/moves-faults/story.py"
+exec "$PYTHON" "$COMPAT/cases/moves-faults/story.py"

@@ -2,9 +2,9 @@
 
 import collections
 
-import clients
-from moves import MB, MovesCluster, spread
-from stock import say, until
+from harness import clients
+from harness.moves_cluster import MB, MovesCluster, spread
+from harness.stock import say, until
 
 
 def check_limits(cluster: MovesCluster) -> bool:

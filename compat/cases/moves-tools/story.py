@@ -2,16 +2,14 @@
 
 import json
 import os
-import sys
 import threading
 
-import clients
 from confluent_kafka import Producer
-from moves import MB, MovesCluster, spread
-from stock import say, until
 
-sys.path.insert(0, os.path.join(os.environ["COMPAT"], "cases", "take-over"))
-from story import Moving
+from harness import clients
+from harness.migration_cluster import Moving
+from harness.moves_cluster import MB, MovesCluster, spread
+from harness.stock import say, until
 
 
 class ToolsCluster(MovesCluster, Moving):

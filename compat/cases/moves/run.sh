@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 600
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/moves/story.py"
+exec "$PYTHON" "$COMPAT/cases/moves/story.py"

@@ -3,9 +3,9 @@ replication factors go up and down."""
 
 import time
 
-import clients
-from moves import MB, MovesCluster, spread
-from stock import say, until
+from harness import clients
+from harness.moves_cluster import MB, MovesCluster, spread
+from harness.stock import say, until
 
 # Without a throttle, all copies end within this time.
 THROTTLED_SECONDS = 5

@@ -5,9 +5,9 @@ import re
 import shutil
 import subprocess
 
-import clients
-from stock import YAKT, Server, older_version, say
-from story import Moving
+from harness import clients
+from harness.migration_cluster import Moving
+from harness.stock import YAKT, Server, older_version, say
 
 WARNING = "do not enforce them"
 

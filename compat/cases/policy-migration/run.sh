@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 900
 # long: yes
-PYTHONPATH=$COMPAT:$COMPAT/cases/take-over exec "$PYTHON" "$COMPAT/cases/policy-migration/rules.py"
+exec "$PYTHON" "$COMPAT/cases/policy-migration/rules.py"

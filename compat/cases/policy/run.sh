@@ -1,4 +1,4 @@
 # Topic policies and a protected topic, as Kafka's tools and a client see them through a broker.
 # subjects: mixed
 # stages: offline
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/policy/story.py"
+exec "$PYTHON" "$COMPAT/cases/policy/story.py"

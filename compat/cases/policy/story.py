@@ -6,9 +6,10 @@ import re
 import subprocess
 import urllib.request
 
-import clients
 from confluent_kafka import Producer
-from stock import YAKT, Cluster, say, until
+
+from harness import clients
+from harness.stock import YAKT, Cluster, say, until
 
 RULES = """
 all.name=[a-z.]+

@@ -4,8 +4,8 @@ import json
 import os
 import re
 
-import clients
-from stock import ON_YAKT, Cluster, note, say, until
+from harness import clients
+from harness.stock import ON_YAKT, Cluster, note, say, until
 
 
 def describe(cluster, what):

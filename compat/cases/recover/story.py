@@ -5,8 +5,8 @@ import re
 import shutil
 import subprocess
 
-import clients
-from stock import YAKT, Cluster, note, say, until
+from harness import clients
+from harness.stock import YAKT, Cluster, note, say, until
 
 SURVIVOR, LOST = 3003, (3001, 3002)
 

@@ -9,12 +9,9 @@ import os
 import threading
 import time
 
-import frames
-import observer
-import slow_controller
-import topic_requests
-from restoring import Restoring
-from stock import say, until
+from harness import frames, observer, slow_controller, topic_requests
+from harness.restore_cluster import Restoring
+from harness.stock import say, until
 
 TOPICS = ("by-log", "by-snapshot", "restored-first", "cut-off")
 BATCHES_BEHIND = 300

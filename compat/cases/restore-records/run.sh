@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 1500
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/restore-records/story.py"
+exec "$PYTHON" "$COMPAT/cases/restore-records/story.py"

@@ -4,9 +4,9 @@ import glob
 import os
 import re
 
-import clients
-from restoring import PARTITIONS, RECORDS, Restoring
-from stock import say, until
+from harness import clients
+from harness.restore_cluster import PARTITIONS, RECORDS, Restoring
+from harness.stock import say, until
 
 DELAY = "log.segment.delete.delay.ms"
 HOUR_MS = "3600000"

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 900
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/rolling-restart/story.py"
+exec "$PYTHON" "$COMPAT/cases/rolling-restart/story.py"

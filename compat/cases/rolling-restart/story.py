@@ -8,10 +8,11 @@ import subprocess
 import textwrap
 from pathlib import Path
 
-import clients
 from confluent_kafka import KafkaError, Message
-from moves import spread
-from stock import COMPAT, ON_YAKT, PATIENCE_SECONDS, YAKT, Cluster, dumped, note, say, until
+
+from harness import clients
+from harness.moves_cluster import spread
+from harness.stock import COMPAT, ON_YAKT, PATIENCE_SECONDS, YAKT, Cluster, dumped, note, say, until
 
 BROKERS = [1, 2, 3]
 PARTITIONS = 12

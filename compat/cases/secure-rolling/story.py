@@ -1,9 +1,8 @@
 """The three steps of docs/secure-cluster.md by which a running cluster gets TLS and logins."""
 
-import clients
-import ports
-from secured import SCRAM, Secured
-from stock import say
+from harness import clients, ports
+from harness.secured_cluster import SCRAM, Secured
+from harness.stock import say
 
 OLD, NEW = "CONTROLLER", "LOCKED"
 MAP = f"{OLD}:PLAINTEXT,{NEW}:SASL_SSL,PLAINTEXT:PLAINTEXT"

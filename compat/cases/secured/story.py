@@ -6,10 +6,11 @@ import re
 import subprocess
 from collections.abc import Iterator
 
-import clients
 from confluent_kafka.admin import AdminClient
-from secured import PLAIN, SCRAM, Secured
-from stock import say, until
+
+from harness import clients
+from harness.secured_cluster import PLAIN, SCRAM, Secured
+from harness.stock import say, until
 
 
 def create(cluster: Secured, topic: str) -> str:

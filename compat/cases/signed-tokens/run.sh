@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 300
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/signed-tokens/story.py"
+exec "$PYTHON" "$COMPAT/cases/signed-tokens/story.py"

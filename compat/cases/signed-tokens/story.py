@@ -4,9 +4,9 @@ import os
 import re
 import urllib.request
 
-from issuer import AUDIENCE, ISSUER, Issuer
-from secured import AUTHORIZER, MODULE, Secured
-from stock import say, until
+from harness.identity_provider import AUDIENCE, ISSUER, Issuer
+from harness.secured_cluster import AUTHORIZER, MODULE, Secured
+from harness.stock import say, until
 
 OAUTH = f"{MODULE}.oauthbearer"
 # Two renewals and more fit into a case.

@@ -5,13 +5,14 @@ import subprocess
 import threading
 from collections.abc import Callable
 
-import slow_controller
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.admin import NewTopic as ConfluentTopic
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.errors import KafkaError
-from stock import COMPAT, JAVA, Cluster, note, say
+
+from harness import slow_controller
+from harness.stock import COMPAT, JAVA, Cluster, note, say
 
 TOPICS_EACH = 3
 CREATE_TOPICS, ENVELOPE = 19, 58

@@ -3,9 +3,9 @@
 # stages: offline
 # seconds: 240
 cd "$RUN"
-controller=127.0.0.1:$(python3 "$COMPAT/ports.py")
-broker=127.0.0.1:$(python3 "$COMPAT/ports.py")
-second=127.0.0.1:$(python3 "$COMPAT/ports.py")
+controller=127.0.0.1:$(python3 -m harness.ports)
+broker=127.0.0.1:$(python3 -m harness.ports)
+second=127.0.0.1:$(python3 -m harness.ports)
 cat >server.properties <<END
 # One machine of the shop's.
 process.roles=broker,controller

@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 6000
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/take-over-combined/story.py" $(cat "$COMPAT/older-brokers.txt") 4.4
+exec "$PYTHON" "$COMPAT/cases/take-over-combined/story.py" $(cat "$COMPAT/older-brokers.txt") 4.4

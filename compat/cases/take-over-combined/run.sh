@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 600
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/take-over-combined/story.py" short
+exec "$PYTHON" "$COMPAT/cases/take-over-combined/story.py" short

@@ -7,10 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import clients
-import observer
-import ports
-from stock import (
+from harness import clients, observer, ports
+from harness.stock import (
     JAVA,
     NEWEST,
     PATIENCE_SECONDS,

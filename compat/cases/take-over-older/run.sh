@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 3000
 # long: yes
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 1 $(cat "$COMPAT/older-brokers.txt")
+exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 1 $(cat "$COMPAT/older-brokers.txt")

@@ -2,4 +2,4 @@
 # subjects: mixed
 # stages: offline
 # seconds: 600
-PYTHONPATH=$COMPAT exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 1
+exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 1

@@ -3,9 +3,9 @@
 import os
 import re
 
-import clients
-from restoring import PARTITIONS, Restoring
-from stock import COMPAT, say
+from harness import clients
+from harness.restore_cluster import PARTITIONS, Restoring
+from harness.stock import COMPAT, say
 
 with open(os.path.join(COMPAT, "..", "docs", "recover.md")) as page:
     SECTION = page.read().split("\n## Undo the deletion of a topic\n")[1].split("\n## ")[0]

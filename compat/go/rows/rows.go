@@ -78,7 +78,7 @@ func Say(about string, answer any, err error) {
 
 // Settle waits until all brokers know what the controller knows.
 func Settle() {
-	output, err := exec.Command(os.Getenv("PYTHON"), os.Getenv("COMPAT")+"/settled.py").CombinedOutput()
+	output, err := exec.Command(os.Getenv("PYTHON"), "-m", "harness.propagation").CombinedOutput()
 	if err != nil {
 		fail("%s", output)
 	}

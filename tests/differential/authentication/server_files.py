@@ -4,12 +4,13 @@ import random
 import socket
 from dataclasses import dataclass
 
-import ports
 from certificate_kinds import Certificates
 from client_kinds import PASSWORDS, Listener
-from issuer import AUDIENCE
 from sides import Kafka, data_folder
 from token_kinds import ISSUER, Provider
+
+from harness import ports
+from harness.identity_provider import AUDIENCE
 
 STORE_PASSWORD = "store-secret"
 # By this one both are given ACLs and passwords.

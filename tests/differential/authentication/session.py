@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Self
 
-from frames import TAGS, Connection, Reader, array, text, varint
+from harness.frames import TAGS, Connection, Reader, array, text, varint
 
 PATIENCE_SECONDS = 30
 SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36

@@ -7,7 +7,7 @@ import time
 import urllib.error
 import urllib.request
 
-import ports
+from harness import ports
 
 START_SECONDS = 60
 CLUSTER_ID = "authentication"

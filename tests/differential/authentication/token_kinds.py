@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from issuer import AUDIENCE, Issuer, encoded
+from harness.identity_provider import AUDIENCE, Issuer, encoded
 
 ISSUER = "https://id.example.org"
 LIFETIME_SECONDS = 3600

@@ -1,11 +1,11 @@
-"""Rows of a client's methods, for the admin clients in Python: a row for each, as rows.py reads them."""
+"""Rows of a client's methods, for the admin clients in Python: a row for each, as compat/rows.py reads them."""
 
 import inspect
 import re
 import sys
 import time
 
-import settled
+from harness import propagation
 
 PATIENCE_SECONDS = 120
 # What differs from run to run.
@@ -67,7 +67,7 @@ def until(what, question):
 
 def settle():
     """Waits until all brokers know what the controller knows."""
-    settled.main()
+    propagation.main()
 
 
 def shown(value):

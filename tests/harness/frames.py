@@ -1,14 +1,14 @@
 """A broker as small as it can be: Kafka frames by hand, with nothing but the standard library.
 
-    frames.py broker --controller HOST:PORT --id N --advertise HOST:PORT
+    python3 -m harness.frames broker --controller HOST:PORT --id N --advertise HOST:PORT
         registers a broker that is reached at the advertised address, unfences it, says so, and sends
         heartbeats until it is ended
-    frames.py register --controller HOST:PORT --id N
+    python3 -m harness.frames register --controller HOST:PORT --id N
         registers a broker and leaves it fenced
-    frames.py register-controller --controller HOST:PORT --id N
+    python3 -m harness.frames register-controller --controller HOST:PORT --id N
         registers a controller that is not there, as one that went for good has left it
-    frames.py cluster-id --controller HOST:PORT
-    frames.py story --controller HOST:PORT --id N
+    python3 -m harness.frames cluster-id --controller HOST:PORT
+    python3 -m harness.frames story --controller HOST:PORT --id N
         registration, heartbeats, producer ids and farewell, with all the answers
 """
 

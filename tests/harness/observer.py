@@ -4,7 +4,7 @@ import struct
 import threading
 import time
 
-import frames
+from harness import frames
 
 DESCRIBE_QUORUM, FETCH = 55, 1
 METADATA_TOPIC_ID = bytes(15) + b"\x01"

@@ -1,6 +1,6 @@
 """What the records of a metadata log add up to, as far as the stories look: brokers, topics, partitions, leaders."""
 
-from stock import dumped
+from harness.stock import dumped
 
 
 class Metadata:

@@ -5,9 +5,9 @@ import os
 import subprocess
 import urllib.request
 
-import ports
-from certificates import Authority
-from stock import Cluster, say
+from harness import ports
+from harness.certificates import Authority
+from harness.stock import Cluster, say
 
 MODULE = "org.apache.kafka.common.security"
 SCRAM = f"{MODULE}.scram.ScramLoginModule required"

@@ -10,8 +10,8 @@ import uuid
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
-import settled
-from stock import PATIENCE_SECONDS, RUN, note, until
+from harness import propagation
+from harness.stock import PATIENCE_SECONDS, RUN, note, until
 
 # librdkafka repeats a question for metadata that got lost only when it refreshes, by default after five minutes: a member of a
 # group reads nothing so long.
@@ -46,7 +46,7 @@ def create(servers, topic, partitions):
     client, attempts = admin(servers), itertools.count()
     until(f"{topic.topic} is created", lambda: is_created(client, topic, again=next(attempts) > 0))
     until(f"{topic.topic} has leaders", lambda: len(leaders(client, topic.topic)) == partitions)
-    settled.level(servers.split(","))
+    propagation.level(servers.split(","))
 
 
 def is_created(client, topic, again):
@@ -67,7 +67,7 @@ def delete_topic(servers, name):
     client = admin(servers)
     client.delete_topics([name])[name].result(PATIENCE_SECONDS)
     until(f"{name} is gone", lambda: name not in client.list_topics(timeout=10).topics)
-    settled.level(servers.split(","))
+    propagation.level(servers.split(","))
 
 
 def dotted(configs):

@@ -2,7 +2,7 @@
 
 import struct
 
-from frames import CREATE_TOPICS, TAGS, Connection, array, text
+from harness.frames import CREATE_TOPICS, TAGS, Connection, array, text
 
 INCREMENTAL_ALTER_CONFIGS = 44
 TOPIC, SET = 2, 0

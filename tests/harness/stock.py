@@ -15,10 +15,7 @@ import sys
 import threading
 import time
 
-import frames
-import observer
-import ports
-import settled
+from harness import frames, observer, ports, propagation
 
 JAVA = os.environ["JAVA"].split()
 COMPAT = os.environ["COMPAT"]
@@ -338,7 +335,7 @@ class Cluster:
 
     def settle(self):
         """Waits until all brokers that run answer by what is committed now."""
-        settled.settle(
+        propagation.settle(
             [self.controller_addresses[id] for id in self.running(self.controllers)],
             [self.broker_addresses[id] for id in self.running(self.brokers)],
         )

@@ -6,9 +6,10 @@ import subprocess
 import urllib.request
 from typing import Any
 
-import clients
 from confluent_kafka import Producer
-from stock import PATIENCE_SECONDS, YAKT, Cluster, note, older_version, say, until
+
+from harness import clients
+from harness.stock import PATIENCE_SECONDS, YAKT, Cluster, note, older_version, say, until
 
 Json = dict[str, Any]
 MB = 1_000_000

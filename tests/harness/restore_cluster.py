@@ -2,8 +2,8 @@
 
 import subprocess
 
-import clients
-from stock import YAKT, Cluster, note, say, until
+from harness import clients
+from harness.stock import YAKT, Cluster, note, say, until
 
 RECORDS = 200
 PARTITIONS = 4

@@ -1,6 +1,6 @@
 """Waits until every broker answers by what the controller has committed now.
 
-    settled.py
+    python3 -m harness.propagation
         CONTROLLER is the controller's address, BROKER that of one broker; without a broker there is
         nobody to wait for
 """
@@ -9,7 +9,7 @@ import os
 import sys
 import time
 
-import observer
+from harness import observer
 
 # A loaded machine starves a broker for seconds at a time.
 PATIENCE_SECONDS = 120

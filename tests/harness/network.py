@@ -1,6 +1,6 @@
 """Simulates the network of a chaos run: a program that forwards, delays or drops packets between the hosts.
 
-    network.py SEED HOSTS
+    python3 -m harness.network SEED HOSTS
 
 Each host 0, 1, … is a TUN device `host0`, `host1`, … with the address that `address` gives it; the caller
 moves the devices to their namespaces. One line of JSON on the standard input is the state of the

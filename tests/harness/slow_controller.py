@@ -6,8 +6,8 @@ import threading
 import time
 from collections.abc import Callable
 
-import ports
-from stock import Cluster
+from harness import ports
+from harness.stock import Cluster
 
 # The seconds for which a request with this API key is held back.
 Delay = Callable[[int], float]

@@ -1,0 +1,239 @@
+"""A stock cluster that migrates from Apache's controllers to YAKt, and back."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+
+from harness import clients, ports
+from harness.stock import (
+    JAVA,
+    PATIENCE_SECONDS,
+    YAKT,
+    Cluster,
+    Server,
+    directory_id,
+    format_apaches,
+    note,
+    of_version,
+    say,
+    until,
+)
+
+REGISTERED = "Successfully registered broker"
+
+
+class Moving(Cluster):
+    """Its first controllers are Apache's: one static voter, or several, which may be static as well."""
+
+    # Of Apache's controllers and brokers; None is that of everything else.
+    version: str | None = None
+    # Whether its controllers know each other by their files alone.
+    is_static = True
+    # The controller that gave the quorum away, and runs on to show brokers the way.
+    signpost: Server | None = None
+
+    def __exit__(self, *error) -> None:
+        if self.signpost:
+            self.signpost.away()
+        super().__exit__(*error)
+
+    def begin(self) -> None:
+        self.voters = ",".join(f"{id}@{at}" for id, at in self.controller_addresses.items())
+        initial = ",".join(f"{id}@{at}:{directory_id(id)}" for id, at in self.controller_addresses.items())
+        for id in self.controller_addresses:
+            path = self.write(f"apache-{id}", self.of_controller(id, "apache"))
+            whom = [] if self.is_static else ["--initial-controllers", initial]
+            format_apaches(path, self.id, *whom, version=self.version)
+            self.controllers[id] = self.apaches_controller(f"apache-{id}", path)
+            self.controllers[id].start(wait=False)
+        for id in self.broker_addresses:
+            self.add_broker(id, wait=False, version=self.version)
+        self.await_brokers()
+
+    def common(self) -> dict:
+        return super().common() | (self.static() if self.is_static else {})
+
+    def static(self) -> dict:
+        return {"controller.quorum.bootstrap.servers": None, "controller.quorum.voters": self.voters}
+
+    def of_controller(self, id: int, kind: str) -> dict:
+        return self.common() | {
+            "process.roles": "controller",
+            "node.id": id,
+            "listeners": f"CONTROLLER://{self.controller_addresses[id]}",
+            "log.dirs": os.path.join(self.folder, f"{kind}-{id}"),
+        }
+
+    def yakt(self, *words: str) -> str:
+        done = subprocess.run([YAKT, *words], capture_output=True, text=True, timeout=60)
+        said = done.stdout + done.stderr
+        note(said)
+        assert done.returncode == 0, said
+        return said
+
+    def to_yakt(self) -> None:
+        """As an operator does it: look, take over, start."""
+        paths = {}
+        for id in self.controller_addresses:
+            self.http[id] = f"127.0.0.1:{ports.take()}"
+            # Without a list of voters, the others ask the first one to let them in.
+            voters = self.static() if self.is_static else {"controller.quorum.auto.join.enable": "true"}
+            more = voters | {"yakt.http.listeners": f"http://{self.http[id]}"}
+            paths[id] = self.write(f"yakt-{id}", self.of_controller(id, "yakt") | more)
+        first = next(iter(paths))
+        if len(paths) == 1:
+            self.take_over_stopped(paths[first], os.path.join(self.folder, f"apache-{first}"))
+        else:
+            self.take_over_running(paths[first])
+        for id, path in paths.items():
+            command = [YAKT, "run", path, "--cluster-id", self.id]
+            self.controllers[id] = Server(f"{self.name}-yakt-{id}", command, "is up", os.environ)
+            self.controllers[id].start()
+        self.leading()
+
+    def checked(self, words: list) -> str:
+        return subprocess.run([YAKT, *words, "--check"], capture_output=True, text=True, timeout=60).stdout
+
+    def back_up(self, path: str) -> str:
+        """A backup of the controllers as they are now."""
+        kept = os.path.join(self.folder, "kept")
+        self.yakt("backup", "-c", path, "-o", kept)
+        return kept
+
+    def lose_controller(self) -> None:
+        """A topic is made after the backup, another one is deleted; then the only controller loses its disk."""
+        (id,) = self.controller_addresses
+        path = os.path.join(self.folder, f"yakt-{id}.properties")
+        clients.create_topic(self.at_brokers, "deleted", 3)
+        kept = self.back_up(path)
+        clients.create_topic(self.at_brokers, "young", 3)
+        clients.produce(self.at_brokers, "young", range(100))
+        topic = f"kafka-topics --bootstrap-server {self.at_brokers} --topic deleted"
+        before = self.tools(f"{topic} --describe")
+        self.tools(f"{topic} --delete")
+        self.yakt("restore", "-c", path, "--from", kept, "--topic", "deleted", "--empty", "--yes")
+        clients.produce(self.at_brokers, "deleted", range(100))
+        topic_id = re.search(r"TopicId: (\S+)", before)[1]
+        say(f"a deleted topic is back under its id: {topic_id in self.tools(f'{topic} --describe')}")
+
+        self.controllers[id].kill()
+        shutil.rmtree(os.path.join(self.folder, f"yakt-{id}"))
+        copies = [word for it in (kept, *self.log_dirs()) for word in ("--from", it)]
+        plan = self.yakt("recover", "-c", path, *copies)
+        newest = re.search(r"  (\w+) .*; selected", plan)[1]
+        say(f"the controller has lost its disk; newer than the backup is the copy of a {newest}")
+        self.yakt("recover", "-c", path, *copies, "--confirm", plan.split()[-1])
+        self.controllers[id].start()
+        self.leading()
+        self.settle()
+        read = [sum(map(len, clients.read_all(self.at_brokers, it).values())) for it in ("young", "deleted")]
+        say(f"made since the backup, and brought back: {read} records")
+
+    def log_dirs(self) -> list:
+        return [os.path.join(self.folder, str(id)) for id in self.broker_addresses]
+
+    def take_over_stopped(self, path: str, directory: str) -> None:
+        self.back_up(path)
+        words = ["take-over", "-c", path, "--from", directory]
+        say("while it runs: " + self.yakt(*words, "--check").splitlines()[-1])
+        for server in self.controllers.values():
+            server.terminate()
+        self.yakt(*words)
+
+    def take_over_running(self, path: str) -> None:
+        words = ["take-over", "-c", path, "--follow", self.at_controllers]
+        if self.is_static:
+            lost = next(id for id in self.controllers if id != self.leading())
+            self.lost = self.controllers.pop(lost)
+            self.lost.kill()
+            named = f"controller {lost} at {self.controller_addresses[lost]} does not run"
+            until("the lost controller is named", lambda: named in self.checked(words))
+            say("one controller has failed for good, and is named")
+        say("while they run: " + self.yakt(*words, "--check").splitlines()[-1])
+        follower = Server(f"{self.name}-follower", [YAKT, *words], "Stop all controllers except the leader", os.environ)
+        follower.start()
+        leader = self.leading()
+        followers = [server for id, server in self.controllers.items() if id != leader]
+        for server in followers:
+            server.process.send_signal(signal.SIGTERM)
+        follower.wait_line(f"Stop controller {leader} now")
+        for server in followers:
+            server.process.wait(PATIENCE_SECONDS)
+        self.controllers[leader].kill()
+        assert follower.process.wait(PATIENCE_SECONDS) == 0
+        say("all is there when the last one has stopped")
+
+    def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003)) -> None:
+        """Back again while all runs: Apache's controllers follow and get the quorum. Brokers only know YAKt's address."""
+        (old,) = self.controller_addresses
+        at_old = self.controller_addresses[old]
+        addresses = {id: f"127.0.0.1:{ports.take()}" for id in ids}
+        heirs = ",".join(map(str, addresses))
+        self.signpost = self.controllers.pop(old)
+        self.controller_addresses = addresses
+        self.at_controllers = ",".join(addresses.values())
+        servers = {
+            "controller.quorum.voters": None,
+            "controller.quorum.bootstrap.servers": f"{at_old},{self.at_controllers}",
+        }
+        for id in addresses:
+            # One of them asks to be let in as soon as it is there.
+            wish = {"controller.quorum.auto.join.enable": str(id == 4001).lower()}
+            path = self.write(f"heir-{id}", self.of_controller(id, "heir") | servers | wish)
+            format_apaches(path, self.id, "--no-initial-controllers", version=self.version)
+            self.controllers[id] = self.apaches_controller(f"heir-{id}", path)
+            self.controllers[id].start(wait=False)
+        words = [YAKT, "hand-back", at_old, "--to", heirs]
+
+        def run(*more: str) -> subprocess.CompletedProcess:
+            return subprocess.run([*words, *more], capture_output=True, text=True, timeout=90)
+
+        until("the heirs follow", lambda: run().returncode == 0)
+        begun = time.monotonic()
+        done = run("--yes")
+        note(f"{time.monotonic() - begun:.2f} s: {done.stdout}{done.stderr}")
+        assert done.returncode == 0, done.stderr
+        self.leading()
+
+    def to_apache(self) -> None:
+        """Back again, by files: the only controller is stopped, and one of Apache's starts on what it exports."""
+        (id,) = self.controller_addresses
+        self.controllers[id].terminate()
+        out = os.path.join(self.folder, "back")
+        named = f"{id}@{self.controller_addresses[id]}"
+        self.yakt("export", "-c", os.path.join(self.folder, f"yakt-{id}.properties"), "--controllers", named, "-o", out)
+        servers = {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": self.at_controllers}
+        path = self.write("back", self.of_controller(id, "back") | servers | {"log.dirs": os.path.join(out, str(id))})
+        self.controllers[id] = self.apaches_controller(f"back-{id}", path)
+        self.controllers[id].start()
+        self.leading()
+
+    def apaches_controller(self, name: str, path: str) -> Server:
+        command = [*JAVA, "-Xmx256m", "kafka.Kafka", path]
+        return Server(f"{self.name}-{name}", command, r"Kafka Server started", of_version(self.version))
+
+    def described(self) -> str:
+        """All that administrators can ask for, without what goes on changing."""
+        at = f"--bootstrap-server {self.at_brokers}"
+        said = self.tools(
+            f"kafka-topics {at} --describe",
+            f"kafka-configs {at} --describe --entity-type topics",
+            f"kafka-configs {at} --describe --entity-type users",
+            f"kafka-features {at} describe",
+        )
+        # Static voters stand in the log from now on.
+        return re.sub(r"Epoch: \d+|Feature: kraft.version .*", "", said)
+
+    def check_kept(self, pids: dict) -> None:
+        """These brokers run on, registered once, and none has let anything go."""
+        for id, server in self.brokers.items():
+            registered = len(re.findall(REGISTERED, open(server.log, errors="replace").read()))
+            is_as_before = server.process.pid == pids.get(id) and registered == 1
+            assert id not in pids or is_as_before, f"{server.name} registered {registered} times"
+            names = os.listdir(os.path.join(self.folder, str(id)))
+            names = [name for name in names if not name.startswith("deleted-")]
+            dropped = [name for name in names if name.endswith(("-stray", "-delete", "-future"))]
+            assert not dropped, f"{server.name} has dropped {dropped}"
