@@ -11,7 +11,9 @@ import sys
 
 from harness import clients
 from harness.migration_cluster import Moving
-from harness.stock import PATIENCE_SECONDS, YAKT, Server, dumped, note, say, until
+from harness.node import YAKT
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import Server, dumped
 
 # A command that is killed has done something by then, and is not always at its end.
 KILLED_WITHIN_SECONDS = 1.5

@@ -7,6 +7,7 @@ import os
 
 from harness import clients, network, stock
 from harness.namespaces import namespace
+from harness.progress import until
 
 BROKERS, FIRST_BROKER_ID, PORT = 3, 11, 9092
 TOPIC, PARTITIONS, IN_SYNC_MIN = "account", 6, 2
@@ -21,10 +22,10 @@ COMMON = {
 }
 
 
-class Broker:
+class Broker(stock.Server):
     """A broker on a host of its own, with what the nemesis can do to it."""
 
-    def __init__(self, host, id, cluster, directory):
+    def __init__(self, host, id, cluster):
         self.host, self.id = host, id
         self.address = f"{network.address(host)}:{PORT}"
         properties = COMMON | {
@@ -33,54 +34,39 @@ class Broker:
             "controller.quorum.bootstrap.servers": ",".join(node.kafka for node in cluster.nodes),
             "controller.listener.names": "CONTROLLER",
             "listeners": f"PLAINTEXT://{self.address}",
-            "log.dirs": os.path.join(directory, f"broker-{id}"),
+            "log.dirs": os.path.join(cluster.folder, f"broker-{id}"),
             "log.cleaner.dedupe.buffer.size": 10485760,
         }
-        path = os.path.join(directory, f"broker-{id}.properties")
-        with open(path, "w") as file:
-            file.writelines(f"{key}={value}\n" for key, value in properties.items())
-        stock.format_it(path, cluster.nodes[0].cluster_id, os.environ)
+        path = cluster.write(f"broker-{id}", properties)
+        stock.format_it(path, cluster.id, os.environ)
         inside = ["ip", "netns", "exec", namespace(host)]
         command = [*inside, *stock.JAVA, "-Xmx320m", "kafka.Kafka", path]
-        self.server = stock.Server(f"broker-{id}", command, "Kafka Server started", os.environ)
+        super().__init__(f"broker-{id}", command, "Kafka Server started", os.environ)
 
-    @property
-    def paused(self):
-        return self.server.frozen
+    def start(self, wait: bool = False) -> None:
+        super().start(wait)
 
-    def runs(self):
-        return self.server.process is not None
-
-    def start(self):
-        self.server.start(wait=False)
-
-    def kill(self):
+    def kill(self) -> None:
         if self.paused:
             self.resume()
-        self.server.kill()
-
-    def pause(self):
-        self.server.freeze()
-
-    def resume(self):
-        self.server.thaw()
+        super().kill()
 
     def complaint(self):
         """A line of its log that no controller may make it write."""
-        with open(self.server.log, errors="replace") as log:
+        with open(self.log, errors="replace") as log:
             return next((line for line in log if stock.FORBIDDEN.search(line)), None)
 
 
 class Brokers:
     """All brokers, and the tracking of records."""
 
-    def __init__(self, cluster, directory):
+    def __init__(self, cluster):
         first_host = len(cluster.nodes) + 1
-        self.all = [Broker(first_host + n, FIRST_BROKER_ID + n, cluster, directory) for n in range(BROKERS)]
+        self.all = [Broker(first_host + n, FIRST_BROKER_ID + n, cluster) for n in range(BROKERS)]
         for broker in self.all:
             broker.start()
         for broker in self.all:
-            broker.server.wait_up()
+            broker.wait_up()
         addresses = ",".join(broker.address for broker in self.all)
         clients.create_topic(addresses, TOPIC, PARTITIONS, BROKERS)
         self.admin = clients.admin(addresses)
@@ -89,13 +75,13 @@ class Brokers:
 
     def heal(self):
         for broker in self.all:
-            if broker.runs() and broker.paused:
+            if broker.is_started() and broker.paused:
                 broker.resume()
-            elif not broker.runs():
+            elif not broker.is_started():
                 broker.start()
 
     def ended_by_themselves(self):
-        return [broker.id for broker in self.all if broker.runs() and broker.server.process.poll() is not None]
+        return [broker.id for broker in self.all if broker.exit_status() is not None]
 
     def whole(self):
         """Whether every partition has a leader and all its replicas in sync."""
@@ -104,7 +90,7 @@ class Brokers:
 
     def end(self, note):
         """What went wrong, as sentences."""
-        stock.until("all replicas are in sync again", self.whole, WHOLE_SECONDS)
+        until("all replicas are in sync again", self.whole, WHOLE_SECONDS)
         self.account.goes_on()
         problems = self.account.close()
         note(f"stock brokers: {len(self.account.acknowledged)} records acknowledged, {len(self.account.read)} read; all in sync")

@@ -117,7 +117,7 @@ class Client(threading.Thread):
 
     def read(self, name, _count):
         try:
-            told, _ = self.node.ask(f"/v1/topics/{name}?consistent=true")
+            told, _ = self.node.request_json(f"/v1/topics/{name}?consistent=true")
         except urllib.error.HTTPError as error:
             if error.code == 404:
                 return "ok", "", 0
@@ -162,9 +162,9 @@ def hexadecimal(topic_id):
 def register_brokers(node):
     """Brokers without an address: they are for placement, and have no session. Gives back their epochs; None, or
     an error, while the node cannot do it."""
-    told, _ = node.ask("/v1/brokers")
+    told, _ = node.request_json("/v1/brokers")
     epochs = {broker["id"]: broker["epoch"] for broker in told["brokers"]}
     for broker in set(BROKERS) - set(epochs):
         fields = {"brokerId": broker}
-        node.ask("/register_broker", {"type": "metadata", "name": "RegisterBrokerRecord", "fields": fields})
+        node.request_json("/register_broker", {"type": "metadata", "name": "RegisterBrokerRecord", "fields": fields})
     return epochs if epochs.keys() >= set(BROKERS) else None

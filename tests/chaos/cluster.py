@@ -7,19 +7,18 @@ import re
 import shutil
 import signal
 import struct
-import subprocess
-import time
-import urllib.request
+from http.client import HTTPMessage, HTTPResponse
+from typing import Any
 
 import tls_and_login
 
 from harness import frames, network
+from harness.cluster import Cluster
 from harness.namespaces import Net, namespace
+from harness.node import Node, random_cluster_id
 
 KAFKA_PORT, HTTP_PORT = 9093, 5012
 FIRST_NODE_ID = 3001
-HTTP_SECONDS = 2
-READY_SECONDS = 5
 ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
 VOTER_CHANGE_SECONDS = 3.0
 
@@ -39,71 +38,45 @@ class Orders:
             file.write(orders)
 
 
-class Node:
-    """Host 1, 2, …: a node that can be started, killed, stopped for a while, given a wrong clock and a slow disk."""
+class ChaosNode(Node):
+    """The node on host 1, 2, …, which can also be given a wrong clock and a slow disk, and lose its disk."""
 
-    def __init__(self, host, hosts, directory, cluster_id, settings):
-        self.host, self.id = host, FIRST_NODE_ID + host - 1
-        self.kafka = f"{network.address(host)}:{KAFKA_PORT}"
-        self.http = f"http://{network.address(host)}:{HTTP_PORT}"
-        self.log = os.path.join(directory, f"{self.id}.log")
-        self.file = os.path.join(directory, f"{self.id}.properties")
-        self.data = os.path.join(directory, str(self.id))
+    http_seconds = 2
+
+    def __init__(self, cluster: "ChaosCluster", host: int, settings: dict[str, object]) -> None:
+        self.host, self.id, self.cluster_id = host, node_id(host), cluster.id
+        self.kafka, self.data = cluster.controller_addresses[self.id], cluster.disk(self.id)
         self.unmounted = self.data + ".unmounted"
-        self.cluster_id = cluster_id
-        self.process, self.paused, self.life = None, False, 0
-        # Another release takes its place in upgrade.py.
-        self.program = os.environ["YAKT"]
-        # The last incarnation in which it answered a request.
-        self.answered_in = 0
-        self.orders = Orders(os.path.join(directory, f"{self.id}.orders"))
+        # The number of its starts, and the last one of them in which it responded to a request.
+        self.life = self.answered_in = 0
+        self.orders = Orders(f"{self.data}.orders")
         self.clock_off_seconds = self.sync_longer_seconds = 0.0
-        listeners, port = f"CONTROLLER://{self.kafka}", KAFKA_PORT
+        properties = cluster.controller_properties(self.id) | {"yakt.http.writes": "true"}
         # By which the others reach it.
-        self.listener = "CONTROLLER"
+        self.listener, self.port = "CONTROLLER", KAFKA_PORT
         if "controller.listener.names" in settings:
-            self.listener, port = "LOCKED", tls_and_login.PORT
-            listeners += f",LOCKED://{network.address(host)}:{port}"
-        self.port = port
-        voters = ",".join(f"{FIRST_NODE_ID + other - 1}@{network.address(other)}:{port}" for other in hosts)
-        own = {
-            "process.roles": "controller",
-            "node.id": self.id,
-            "controller.quorum.voters": voters,
-            "controller.listener.names": "CONTROLLER",
-            "listeners": listeners,
-            "log.dirs": self.data,
-            "yakt.http.listeners": self.http,
-            "yakt.http.writes": "true",
-        }
-        with open(self.file, "w") as file:
-            file.writelines(f"{key}={value}\n" for key, value in {**own, **settings}.items())
+            self.listener, self.port = "LOCKED", tls_and_login.PORT
+            properties["listeners"] = f"CONTROLLER://{self.kafka},LOCKED://{network.address(host)}:{self.port}"
+            properties["controller.quorum.voters"] = cluster.static_voters().replace(f":{KAFKA_PORT}", f":{self.port}")
+        arguments = [cluster.write(str(self.id), properties | settings), "--cluster-id", cluster.id]
+        inside = ["ip", "netns", "exec", namespace(host), "env", *self.orders.environment]
+        super().__init__(str(self.id), arguments, f"{self.data}.log", cluster.http[self.id], prefix=inside)
 
-    def start(self):
-        inside = ["ip", "netns", "exec", namespace(self.host), "env", *self.orders.environment]
-        command = [*inside, self.program, "run", self.file, "--cluster-id", self.cluster_id]
+    def start(self, wait: bool = False) -> None:
         self.life += 1
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        self.paused = False
+        super().start(wait)
 
-    def runs(self):
-        return self.process is not None
+    def check_alive(self) -> None:
+        """A fault goes on if the node has exited; `Run.note_deaths` reports that."""
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-        self.process = None
-
-    def terminate(self):
+    def terminate(self, seconds: float = 30) -> int:
         """Stops the node gracefully, as an operator does; a paused process cannot handle the signal."""
-        self.process.send_signal(signal.SIGTERM)
-        status = self.process.wait(30)
-        self.process = None
+        status = self.stop(seconds)
         # A process that has not installed its SIGTERM handler yet has acknowledged nothing.
         young = status == -signal.SIGTERM and self.answered_in != self.life
         if status != 0 and not young:
             raise SystemExit(f"{self.id} ended with status {status} after SIGTERM, see {self.log}")
+        return status
 
     def clock_is_off(self, seconds):
         self.clock_off_seconds = seconds
@@ -112,18 +85,6 @@ class Node:
     def disk_is_slow(self, seconds):
         self.sync_longer_seconds = seconds
         self.orders.give(self.clock_off_seconds, seconds)
-
-    def is_ready(self):
-        try:
-            return self.ask("/readyz") is not None
-        except OSError:
-            return False
-
-    def wait_ready(self):
-        """Waits, but not for ever: its quorum may be gone."""
-        deadline = time.monotonic() + READY_SECONDS
-        while not self.is_ready() and time.monotonic() < deadline:
-            time.sleep(0.05)
 
     def wipe(self):
         """Deletes the log, as an operator error would; `meta.properties` remains."""
@@ -141,8 +102,7 @@ class Node:
     def mount(self):
         """The disk is there again; what was written in its place is lost."""
         if os.path.exists(self.unmounted):
-            if self.runs():
-                self.kill()
+            self.ensure_stopped()
             shutil.rmtree(self.data, ignore_errors=True)
             os.rename(self.unmounted, self.data)
 
@@ -150,47 +110,44 @@ class Node:
         with open(os.path.join(self.data, "meta.properties")) as file:
             return re.search(r"^directory\.id=(.*)$", file.read(), re.MULTILINE)[1]
 
-    def pause(self):
-        self.process.send_signal(signal.SIGSTOP)
-        self.paused = True
-
-    def resume(self):
-        self.process.send_signal(signal.SIGCONT)
-        self.paused = False
-
-    def died(self):
-        """The status it ended with by itself, if it has."""
-        return None if self.process is None else self.process.poll()
-
-    def ask(self, path, body=None):
-        """JSON over HTTP, and the headers; OSError where there is no answer, HTTPError where it is a no."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.http + path, data, {"Content-Type": "application/json"})
+    def open(self, path: str, body: object = None, method: str | None = None) -> HTTPResponse:
         life = self.life
-        with urllib.request.urlopen(request, timeout=HTTP_SECONDS) as answer:
-            self.answered_in = life
-            return json.load(answer), answer.headers
+        response = super().open(path, body, method)
+        self.answered_in = life
+        return response
+
+    def request_json(self, path: str, body: object = None) -> tuple[Any, HTTPMessage]:
+        """The JSON of the response, and its headers."""
+        with self.open(path, body) as response:
+            return json.load(response), response.headers
 
 
-class Cluster:
+def node_id(host: int) -> int:
+    return FIRST_NODE_ID + host - 1
+
+
+class ChaosCluster(Cluster):
     """The nodes, and hosts for so many brokers behind them."""
 
     def __init__(self, seed, size, brokers, directory, settings):
         self.net = Net(seed, size + brokers)
-        cluster_id = subprocess.run([os.environ["YAKT"], "random-uuid"], check=True, capture_output=True, text=True)
         hosts = range(1, size + 1)
-        self.nodes = [Node(host, hosts, directory, cluster_id.stdout.strip(), settings) for host in hosts]
+        addresses = {node_id(host): f"{network.address(host)}:{KAFKA_PORT}" for host in hosts}
+        super().__init__(directory, random_cluster_id(), addresses)
+        self.http = {node_id(host): f"{network.address(host)}:{HTTP_PORT}" for host in hosts}
+        self.nodes = [ChaosNode(self, host, settings) for host in hosts]
         for node in self.nodes:
+            self.controllers[node.id] = node
             node.start()
 
     def leader(self):
         """The leader of the newest term among the reachable nodes, or `None`."""
         best = (-1, None)
         for node in self.nodes:
-            if not node.runs() or node.paused:
+            if not node.is_started() or node.paused:
                 continue
             try:
-                told, _ = node.ask("/get_node_info")
+                told, _ = node.request_json("/get_node_info")
             except (OSError, ValueError):
                 continue
             if told["role"] == "leader":
@@ -201,7 +158,7 @@ class Cluster:
         """Node ids and directory ids of the voters, according to the leader; empty without a leader."""
         leader = self.leader()
         try:
-            told = leader.ask("/v1/quorum")[0] if leader else {"voters": []}
+            told = leader.request_json("/v1/quorum")[0] if leader else {"voters": []}
         except OSError:
             return {}
         return {voter["id"]: voter["directory_id"] for voter in told["voters"]}
@@ -252,7 +209,7 @@ class Cluster:
         for node in self.nodes:
             node.clock_is_off(0)
             node.disk_is_slow(0)
-            if node.runs() and node.paused:
+            if node.is_started() and node.paused:
                 node.resume()
-            elif not node.runs():
+            elif not node.is_started():
                 node.start()

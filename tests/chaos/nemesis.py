@@ -10,6 +10,8 @@ FAULT_SECONDS = (1.0, 6.0)
 AT_ONCE = {1: 5, 2: 3, 3: 2}
 # From the error of a bad NTP server to that of a manually set clock.
 CLOCK_OFF_SECONDS = (-86_400, -60, -5, -0.5, 0.5, 5, 60, 3_600)
+# A rolling restart waits only so long for a node, because its quorum may be gone.
+READY_SECONDS = 5
 # From a busy disk to one that is about to fail.
 SYNC_LONGER_SECONDS = (0.02, 0.1, 0.4, 2.0)
 
@@ -90,7 +92,7 @@ class Nemesis:
         self.cluster.net.set(self.rules)
 
     def kill(self, node):
-        if node.runs():
+        if node.is_started():
             node.kill()
 
     def kill_leader(self):
@@ -105,7 +107,7 @@ class Nemesis:
             self.kill(node)
 
     def pause(self, node):
-        if node.runs() and not node.paused:
+        if node.is_started() and not node.paused:
             node.pause()
 
     def pause_leader(self):
@@ -155,7 +157,7 @@ class Nemesis:
         node = self.rng.choice(self.others(self.leader()))
         if not self.cluster.all_vote():
             self.note("not yet: a node has to be let back first")
-        elif node.runs() and not node.paused:
+        elif node.is_started() and not node.paused:
             node.kill()
             node.wipe()
             node.start()
@@ -180,7 +182,7 @@ class Nemesis:
 
     def stop(self, node):
         """Like SIGTERM; a paused process cannot react to it."""
-        if node.runs() and not node.paused:
+        if node.is_started() and not node.paused:
             node.terminate()
 
     def stop_leader(self):
@@ -189,10 +191,10 @@ class Nemesis:
     def restart_all(self):
         """One after another, as for a new version, each when the one before is ready."""
         for node in self.rng.sample(self.cluster.nodes, len(self.cluster.nodes)):
-            if node.runs() and not node.paused:
+            if node.is_started() and not node.paused:
                 node.terminate()
                 node.start()
-                node.wait_ready()
+                node.wait_ready(READY_SECONDS)
 
     def change_voters(self):
         """Takes one out, or lets back the one that is out, while all else goes on."""

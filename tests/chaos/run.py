@@ -48,7 +48,7 @@ class Run:
         # The module that stock brokers take, or None.
         self.stock, self.brokers = stock, None
         places = stock.BROKERS if stock else 0
-        self.cluster = clusters.Cluster(seed, nodes, places, directory, settings | (stock.COMMON if stock else {}))
+        self.cluster = clusters.ChaosCluster(seed, nodes, places, directory, settings | (stock.COMMON if stock else {}))
         self.history = history.History(directory)
         self.over = threading.Event()
         self.watchers, self.readers, self.clients = [], [], []
@@ -58,7 +58,7 @@ class Run:
         first = self.cluster.nodes[0]
         epochs = self.wait(START_SECONDS, "brokers are registered", lambda: client.register_brokers(first))
         if self.stock:
-            self.brokers = self.stock.Brokers(self.cluster, self.directory)
+            self.brokers = self.stock.Brokers(self.cluster)
             note("stock brokers are up")
         self.nemesis = nemesis.Nemesis(self.seed, self.cluster, note, self.brokers.all if self.brokers else [])
         nodes = self.cluster.nodes
@@ -115,7 +115,7 @@ class Run:
         if self.brokers:
             self.problems += [f"broker {id} ended by itself" for id in self.brokers.ended_by_themselves()]
         for node in self.cluster.nodes:
-            status = node.died()
+            status = node.exit_status()
             if status is not None:
                 self.problems.append(f"{node.id} ended by itself with status {status}, see {node.log}")
                 node.process = None
@@ -138,7 +138,7 @@ class Run:
             node.kill()
 
     def agree(self):
-        shown = [node.ask("/v1/topics") for node in self.cluster.nodes]
+        shown = [node.request_json("/v1/topics") for node in self.cluster.nodes]
         return all((topics, told["YAKt-Offset"]) == (shown[0][0], shown[0][1]["YAKt-Offset"]) for topics, told in shown)
 
     def judge(self):

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import frames, observer, ports, topic_requests
+from harness import frames, observer, topic_requests
+from harness.cluster import Cluster, free_address
 
-YAKT = os.environ["YAKT"]
 FOLDER = Path("target/soak") / str(os.getpid())
 BROKERS, PARTITIONS, NAMES, TOPICS_AT_ONCE = 3, 24, 40, 4
 REPORTS = 20
@@ -34,43 +34,25 @@ class Usage(NamedTuple):
     threads: int
 
 
-class Node:
-    def __init__(self, id: int, addresses: dict[int, str], overrides: list[str]) -> None:
-        self.id, self.address, self.directory = id, addresses[id], FOLDER / str(id)
-        file = FOLDER / f"{id}.properties"
-        voters = ",".join(f"{id}@{at}" for id, at in addresses.items())
-        lines = [
-            "process.roles=controller",
-            f"node.id={id}",
-            f"controller.quorum.voters={voters}",
-            "controller.listener.names=CONTROLLER",
-            f"listeners=CONTROLLER://{self.address}",
-            f"log.dirs={self.directory}",
-            f"yakt.http.listeners=http://127.0.0.1:{ports.take()}",
-            "yakt.log=warn",
-        ]
-        file.write_text("\n".join([*lines, *overrides, ""]))
-        with open(FOLDER / f"{id}.log", "w") as log:
-            self.process = subprocess.Popen([YAKT, "run", file, "--cluster-id", "soak"], stdout=log, stderr=log)
-
-    def usage(self) -> Usage:
-        if self.process.poll() is not None:
-            raise SystemExit(f"node {self.id} has ended, see {FOLDER}/{self.id}.log")
-        process = Path(f"/proc/{self.process.pid}")
-        status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
-        # It complains of files that are deleted while it counts.
-        disk = subprocess.run(["du", "-sk", self.directory], check=False, capture_output=True, text=True).stdout
-        memory_mb, disk_mb = (int(it.split()[0]) * 1024 // MB for it in (status["VmRSS"], disk))
-        return Usage(memory_mb, disk_mb, len(os.listdir(process / "fd")), int(status["Threads"]))
+def usage(cluster: Cluster, id: int) -> Usage:
+    node = cluster.controllers[id]
+    if node.exit_status() is not None:
+        raise SystemExit(f"node {id} has ended, see {node.log}")
+    process = Path(f"/proc/{node.popen().pid}")
+    status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+    # It complains of files that are deleted while it counts.
+    disk = subprocess.run(["du", "-sk", cluster.disk(id)], check=False, capture_output=True, text=True).stdout
+    memory_mb, disk_mb = (int(it.split()[0]) * 1024 // MB for it in (status["VmRSS"], disk))
+    return Usage(memory_mb, disk_mb, len(os.listdir(process / "fd")), int(status["Threads"]))
 
 
-def leader_of(nodes: list[Node]) -> Node:
+def leader_of(cluster: Cluster) -> int:
     deadline = time.monotonic() + frames.PATIENCE_SECONDS
     while time.monotonic() < deadline:
-        for node in nodes:
-            quorum = observer.describe_quorum(node.address)
-            if quorum and quorum[0] == node.id:
-                return node
+        for id, address in cluster.controller_addresses.items():
+            quorum = observer.describe_quorum(address)
+            if quorum and quorum[0] == id:
+                return id
         time.sleep(0.1)
     raise SystemExit(f"no controller leads, see {FOLDER}")
 
@@ -103,12 +85,12 @@ def changes(connection: frames.Connection) -> Iterator[int]:
             yield frames.delete_topic(connection, f"soak-{(nth - TOPICS_AT_ONCE + 1) % NAMES}")
 
 
-def soak(nodes: list[Node], seconds: float, rate: int) -> tuple[Usage, int]:
+def soak(cluster: Cluster, seconds: float, rate: int) -> tuple[Usage, int]:
     """Prints the highest usage of each node in each interval. Gives back the highest of all, and the failed changes."""
-    leader = leader_of(nodes)
-    keep_registered(leader.address)
-    load = changes(frames.Connection(leader.address))
-    print(f"node {leader.id} leads; a column for each node, with its highest value since the line above")
+    leader = leader_of(cluster)
+    keep_registered(cluster.controller_addresses[leader])
+    load = changes(frames.Connection(cluster.controller_addresses[leader]))
+    print(f"node {leader} leads; a column for each node, with its highest value since the line above")
     print(row("minute", "changes", ["memory, MB", "disk, MB", "open files", "threads"]))
     begin, done, failed, all_usages = time.monotonic(), 0, 0, []
     for report in range(1, REPORTS + 1):
@@ -120,7 +102,7 @@ def soak(nodes: list[Node], seconds: float, rate: int) -> tuple[Usage, int]:
                 time.sleep(max(0, begin + done / rate - now))
                 failed += next(load) != 0
                 done += 1
-            samples.append([node.usage() for node in nodes])
+            samples.append([usage(cluster, id) for id in cluster.controllers])
         usages = [highest(of_node) for of_node in zip(*samples, strict=True)]
         columns = [" ".join(f"{value:4}" for value in values) for values in zip(*usages, strict=True)]
         print(row(f"{(time.monotonic() - begin) / 60:.1f}", str(done), columns), flush=True)
@@ -136,9 +118,8 @@ def row(minute: str, count: str, columns: list[str]) -> str:
     return f"{minute:>7} {count:>9} | " + " | ".join(f"{it:>14}" for it in columns)
 
 
-def disk_mb_max(overrides: list[str]) -> float:
-    keys = dict(it.split("=", 1) for it in overrides)
-    history = int(keys.get("yakt.history.retention.bytes", HISTORY_BYTES_DEFAULT))
+def disk_mb_max(overrides: dict[str, str]) -> float:
+    history = int(overrides.get("yakt.history.retention.bytes", HISTORY_BYTES_DEFAULT))
     return float("inf") if history < 0 else (2.5 * history + 128 * MB) // MB
 
 
@@ -153,16 +134,12 @@ def main() -> None:
         parser.error("--minutes and --rate must be above 0, and --override must be KEY=VALUE")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by a signal"))
     FOLDER.mkdir(parents=True)
-    addresses = {id: f"127.0.0.1:{ports.take()}" for id in range(1, args.nodes + 1)}
-    nodes: list[Node] = []
-    try:
-        nodes.extend(Node(id, addresses, args.override) for id in addresses)
-        most, failed = soak(nodes, args.minutes * 60, args.rate)
-    finally:
-        for node in nodes:
-            node.process.kill()
-            node.process.wait()
-    limits = (MEMORY_MB_MAX, disk_mb_max(args.override), OPEN_FILES_MAX, THREADS_MAX)
+    overrides = dict(it.split("=", 1) for it in args.override)
+    with Cluster(FOLDER, "soak", {id: free_address() for id in range(1, args.nodes + 1)}) as cluster:
+        for id in cluster.controller_addresses:
+            cluster.declare_controller(id, {"yakt.log": "warn"} | overrides).start(wait=False)
+        most, failed = soak(cluster, args.minutes * 60, args.rate)
+    limits = (MEMORY_MB_MAX, disk_mb_max(overrides), OPEN_FILES_MAX, THREADS_MAX)
     found = zip(Usage._fields, most, limits, strict=True)
     problems = [f"{name} reached {value}; the limit is {limit}" for name, value, limit in found if value > limit]
     problems += [f"{failed} changes failed"] if failed else []

@@ -27,7 +27,7 @@ class Upgrade:
 
     def __init__(self, run: Run, program: str, note: Callable[[str], None]) -> None:
         self.run, self.note = run, note
-        self.nodes: list[clusters.Node] = run.cluster.nodes
+        self.nodes: list[clusters.ChaosNode] = run.cluster.nodes
         self.before, self.after = self.nodes[0].program, program
         self.writer = client.Client(run.seed, len(run.clients) + 1, run.cluster, {}, run.history, run.over)
         self.writes = 0
@@ -45,17 +45,17 @@ class Upgrade:
             self.replace(node, self.after)
         self.led_by(self.after)
 
-    def release_of(self, node: clusters.Node) -> str:
+    def release_of(self, node: clusters.ChaosNode) -> str:
         return "the new release" if node.program == self.after else "the old release"
 
-    def replace(self, node: clusters.Node, program: str) -> None:
+    def replace(self, node: clusters.ChaosNode, program: str) -> None:
         node.terminate()
         node.program = program
         self.start(node)
         self.note(f"{node.id} runs {self.release_of(node)}")
         self.goes_on()
 
-    def start(self, node: clusters.Node) -> None:
+    def start(self, node: clusters.ChaosNode) -> None:
         """The next one is stopped when this one is ready, as docs/operate.md has it."""
         node.start()
         self.run.wait(WRITE_SECONDS, f"{node.id} is ready", node.is_ready)

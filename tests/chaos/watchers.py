@@ -138,10 +138,10 @@ class Reader(threading.Thread):
 
     def topic(self):
         name = self.history.topic(self.rng)
-        told, headers = self.node.ask(f"/v1/topics/{name}")
+        told, headers = self.node.request_json(f"/v1/topics/{name}")
         told = {"topic": name, "id": client.hexadecimal(told["id"]), "count": len(told["partitions"])}
         return told | {"offset": int(headers["YAKt-Offset"]), "time": int(headers["YAKt-Time"])}
 
     def standing(self):
-        told, headers = self.node.ask("/v1/quorum")
+        told, headers = self.node.request_json("/v1/quorum")
         return {"term": told["term"], "offset": told["high_watermark"], "time": int(headers["YAKt-Time"])}

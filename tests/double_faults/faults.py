@@ -11,7 +11,9 @@ from timeline import Event
 
 from harness import clients, frames, network, observer
 from harness.namespaces import Net
-from harness.stock import ON_YAKT, YAKT, Cluster, format_it, note, until
+from harness.node import YAKT
+from harness.progress import note, until
+from harness.stock import ON_YAKT, StockCluster, format_it
 
 RESET = "reject with tcp reset"
 RESET_NEW = f"tcp flags & (syn | ack) == syn {RESET}"
@@ -23,7 +25,7 @@ SLOW_THROTTLE, FAST_THROTTLE = 10_000, 50_000_000
 class Faults:
     """Runs the steps of one scenario, and records what they do to the processes of brokers."""
 
-    def __init__(self, cluster: Cluster, net: Net, capture: hosts.HeartbeatCapture, topics: list[str]) -> None:
+    def __init__(self, cluster: StockCluster, net: Net, capture: hosts.HeartbeatCapture, topics: list[str]) -> None:
         self.cluster, self.net, self.capture, self.topics = cluster, net, capture, topics
         self.admin = clients.admin(cluster.at_brokers)
         self.events: list[Event] = []
@@ -76,11 +78,11 @@ class Faults:
 
     def pause(self, broker: int) -> None:
         self.record("pause", broker)
-        self.cluster.brokers[broker].freeze()
+        self.cluster.brokers[broker].pause()
 
     def resume(self, broker: int) -> None:
         self.record("resume", broker)
-        self.cluster.brokers[broker].thaw()
+        self.cluster.brokers[broker].resume()
 
     def silence(self, broker: int) -> None:
         """The host fails: no packet leaves or reaches it until the broker is started again."""
@@ -101,7 +103,6 @@ class Faults:
             # A host that has restarted knows none of its connections.
             self.destroy_connections(broker)
             self.crash(broker)
-            self.cluster.brokers[broker].frozen = False
             self.silent.remove(broker)
             self.cut_off_silent_hosts()
         self.cluster.brokers[broker].start(wait=False)

@@ -18,7 +18,8 @@ from workload import ASSIGNMENT, TOPICS, Writer
 
 from harness import moves_cluster, network
 from harness.namespaces import Net
-from harness.stock import ON_YAKT, Cluster, note, until
+from harness.progress import note, until
+from harness.stock import ON_YAKT, StockCluster
 
 SUBJECT = "yakt" if ON_YAKT else "kafka"
 # Kafka's defaults, in place of the values of tests/harness/stock.py.
@@ -27,7 +28,7 @@ CONTROLLER = DEFAULTS | {"yakt.moves.disk.max.percent": 100}
 BROKER = DEFAULTS | moves_cluster.BROKER | {"auto.create.topics.enable": "false"}
 
 
-def start_cluster(cluster: Cluster) -> None:
+def start_cluster(cluster: StockCluster) -> None:
     """Moves the nodes from the loopback address to their hosts, and starts them."""
     for addresses in (cluster.controller_addresses, cluster.broker_addresses):
         for id, address in addresses.items():
@@ -120,7 +121,7 @@ def main(folder: str, names: str) -> None:
     capture = hosts.HeartbeatCapture()
     capture.start()
     for index, ((controllers, brokers, _), group) in enumerate(itertools.groupby(scenarios, cluster_key), 1):
-        with Cluster(f"cluster-{index}", controllers, brokers) as cluster:
+        with StockCluster(f"cluster-{index}", controllers, brokers) as cluster:
             start_cluster(cluster)
             faults = None
             for scenario in group:

@@ -8,7 +8,7 @@ from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import NewTopic
 
 from harness import clients
-from harness.stock import PATIENCE_SECONDS, until
+from harness.progress import PATIENCE_SECONDS, until
 
 # The acks of its producer and min.insync.replicas, by the end of the name of a topic.
 TOPICS = {"all-min-1": ("all", 1), "all-min-2": ("all", 2), "one": ("1", 1)}

@@ -11,7 +11,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 from harness import propagation
-from harness.stock import PATIENCE_SECONDS, RUN, note, until
+from harness.progress import PATIENCE_SECONDS, note, until
+from harness.stock import RUN
 
 # librdkafka repeats a question for metadata that got lost only when it refreshes, by default after five minutes: a member of a
 # group reads nothing so long.

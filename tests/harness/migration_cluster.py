@@ -8,24 +8,15 @@ import subprocess
 import time
 
 from harness import clients, ports
-from harness.stock import (
-    JAVA,
-    PATIENCE_SECONDS,
-    YAKT,
-    Cluster,
-    Server,
-    directory_id,
-    format_apaches,
-    note,
-    of_version,
-    say,
-    until,
-)
+from harness.node import YAKT, run_yakt
+from harness.process import Process
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import JAVA, Server, StockCluster, directory_id, format_apaches, of_version
 
 REGISTERED = "Successfully registered broker"
 
 
-class Moving(Cluster):
+class Moving(StockCluster):
     """Its first controllers are Apache's: one static voter, or several, which may be static as well."""
 
     # Of Apache's controllers and brokers; None is that of everything else.
@@ -33,15 +24,15 @@ class Moving(Cluster):
     # Whether its controllers know each other by their files alone.
     is_static = True
     # The controller that gave the quorum away, and runs on to show brokers the way.
-    signpost: Server | None = None
+    signpost: Process | None = None
 
     def __exit__(self, *error) -> None:
         if self.signpost:
-            self.signpost.away()
+            self.signpost.ensure_stopped()
         super().__exit__(*error)
 
     def begin(self) -> None:
-        self.voters = ",".join(f"{id}@{at}" for id, at in self.controller_addresses.items())
+        self.voters = self.static_voters()
         initial = ",".join(f"{id}@{at}:{directory_id(id)}" for id, at in self.controller_addresses.items())
         for id in self.controller_addresses:
             path = self.write(f"apache-{id}", self.of_controller(id, "apache"))
@@ -68,7 +59,7 @@ class Moving(Cluster):
         }
 
     def yakt(self, *words: str) -> str:
-        done = subprocess.run([YAKT, *words], capture_output=True, text=True, timeout=60)
+        done = run_yakt(*words)
         said = done.stdout + done.stderr
         note(said)
         assert done.returncode == 0, said
@@ -89,13 +80,12 @@ class Moving(Cluster):
         else:
             self.take_over_running(paths[first])
         for id, path in paths.items():
-            command = [YAKT, "run", path, "--cluster-id", self.id]
-            self.controllers[id] = Server(f"{self.name}-yakt-{id}", command, "is up", os.environ)
+            self.controllers[id] = self.new_node(f"yakt-{id}", path, "--cluster-id", self.id)
             self.controllers[id].start()
         self.leading()
 
     def checked(self, words: list) -> str:
-        return subprocess.run([YAKT, *words, "--check"], capture_output=True, text=True, timeout=60).stdout
+        return run_yakt(*words, "--check").stdout
 
     def back_up(self, path: str) -> str:
         """A backup of the controllers as they are now."""
@@ -133,7 +123,7 @@ class Moving(Cluster):
         say(f"made since the backup, and brought back: {read} records")
 
     def log_dirs(self) -> list:
-        return [os.path.join(self.folder, str(id)) for id in self.broker_addresses]
+        return [self.disk(id) for id in self.broker_addresses]
 
     def take_over_stopped(self, path: str, directory: str) -> None:
         self.back_up(path)
@@ -186,10 +176,9 @@ class Moving(Cluster):
             format_apaches(path, self.id, "--no-initial-controllers", version=self.version)
             self.controllers[id] = self.apaches_controller(f"heir-{id}", path)
             self.controllers[id].start(wait=False)
-        words = [YAKT, "hand-back", at_old, "--to", heirs]
 
         def run(*more: str) -> subprocess.CompletedProcess:
-            return subprocess.run([*words, *more], capture_output=True, text=True, timeout=90)
+            return run_yakt("hand-back", at_old, "--to", heirs, *more, seconds=90)
 
         until("the heirs follow", lambda: run().returncode == 0)
         begun = time.monotonic()
@@ -233,7 +222,7 @@ class Moving(Cluster):
             registered = len(re.findall(REGISTERED, open(server.log, errors="replace").read()))
             is_as_before = server.process.pid == pids.get(id) and registered == 1
             assert id not in pids or is_as_before, f"{server.name} registered {registered} times"
-            names = os.listdir(os.path.join(self.folder, str(id)))
+            names = os.listdir(self.disk(id))
             names = [name for name in names if not name.startswith("deleted-")]
             dropped = [name for name in names if name.endswith(("-stray", "-delete", "-future"))]
             assert not dropped, f"{server.name} has dropped {dropped}"

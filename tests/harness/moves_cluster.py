@@ -3,13 +3,14 @@
 import json
 import re
 import subprocess
-import urllib.request
 from typing import Any
 
 from confluent_kafka import Producer
 
 from harness import clients
-from harness.stock import PATIENCE_SECONDS, YAKT, Cluster, note, older_version, say, until
+from harness.node import run_yakt
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import StockCluster, older_version
 
 Json = dict[str, Any]
 MB = 1_000_000
@@ -26,7 +27,7 @@ BROKER = {
 }
 
 
-class MovesCluster(Cluster):
+class MovesCluster(StockCluster):
     """A cluster with the commands of moves, and with what they must leave behind."""
 
     def common(self) -> Json:
@@ -42,8 +43,7 @@ class MovesCluster(Cluster):
     def run(self, command: str, *words: str) -> subprocess.CompletedProcess[str]:
         """A command for this cluster; `decommission` and `replication-factor` have a word before the address."""
         place = 1 if command in ("decommission", "replication-factor") else 0
-        line = [YAKT, command, *words[:place], self.at_controllers, *words[place:]]
-        return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
+        return run_yakt(command, *words[:place], self.at_controllers, *words[place:])
 
     def command(self, *words: str) -> str:
         done = self.run(*words)
@@ -60,10 +60,8 @@ class MovesCluster(Cluster):
         def answer() -> Json | None:
             leader = self.leading()
             node = min(self.running(self.controllers), key=lambda id: id == leader)
-            request = urllib.request.Request(f"http://{self.http[node]}{path}", method=method)
             try:
-                with urllib.request.urlopen(request, timeout=30) as response:
-                    return json.load(response)
+                return self.http_json(node, path, method=method, seconds=30)
             except OSError as error:
                 note(f"{path}: {error}")
                 return None

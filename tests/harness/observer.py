@@ -116,14 +116,14 @@ class Watch(threading.Thread):
         super().__init__(daemon=True)
         self.addresses, self.over, self.problems = addresses, threading.Event(), []
         # Controllers that answer late what was true early.
-        self.frozen = set()
+        self.paused = set()
 
     def run(self):
         before = (0, 0)
         while not self.over.wait(0.2):
             for id, address in self.addresses.items():
-                told = None if id in self.frozen else describe_quorum(address)
-                if told is None or told[0] != id or told[2] < 0 or id in self.frozen:
+                told = None if id in self.paused else describe_quorum(address)
+                if told is None or told[0] != id or told[2] < 0 or id in self.paused:
                     continue  # only the leader's word is the quorum's, and a new one does not know at first
                 epoch, end = told[1:]
                 if (epoch, end) < before or end < before[1]:

@@ -1,22 +1,23 @@
 """A cluster whose topics are deleted and restored, with the commands of the manual."""
 
-import subprocess
 
 from harness import clients
-from harness.stock import YAKT, Cluster, note, say, until
+from harness.node import run_yakt
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 RECORDS = 200
 PARTITIONS = 4
 
 
-class Restoring(Cluster):
+class Restoring(StockCluster):
     def fill(self, topic: str, replicas: list[list[int]] | None = None) -> None:
         """Creates the topic with records, by default on all brokers."""
         clients.create_topic_at(self.at_brokers, topic, replicas or [list(self.brokers)] * PARTITIONS)
         assert clients.produce(self.at_brokers, topic, range(RECORDS)) == RECORDS
 
     def yakt(self, *words: str) -> str:
-        done = subprocess.run([YAKT, *words], check=False, capture_output=True, text=True, timeout=120, cwd=self.folder)
+        done = run_yakt(*words, seconds=120, cwd=self.folder)
         note(done.stdout + done.stderr)
         return done.stdout + done.stderr
 

@@ -1,13 +1,12 @@
 """Clusters whose controllers ask everybody who they are; used like those of stock.py."""
 
-import json
 import os
 import subprocess
-import urllib.request
 
 from harness import ports
 from harness.certificates import Authority
-from harness.stock import Cluster, say
+from harness.progress import say
+from harness.stock import StockCluster
 
 MODULE = "org.apache.kafka.common.security"
 SCRAM = f"{MODULE}.scram.ScramLoginModule required"
@@ -18,7 +17,7 @@ PROTOCOLS = "CONTROLLER:SASL_SSL,WORDS:SASL_SSL,CARDS:SSL,PLAINTEXT:PLAINTEXT"
 RULES = "RULE:^CN=([^,]+),.*$/$1/,DEFAULT"
 
 
-class Secured(Cluster):
+class Secured(StockCluster):
     """Nobody reads its controllers without a login, so that this one asks them over HTTP how they are."""
 
     def __init__(self, name: str, controllers: int, brokers: int) -> None:
@@ -31,8 +30,7 @@ class Secured(Cluster):
     def leader(self) -> int | None:
         for id in self.running(self.controllers):
             try:
-                with urllib.request.urlopen(f"http://{self.http[id]}/v1/quorum", timeout=5) as answer:
-                    leader = json.load(answer)["leader"]
+                leader = self.http_json(id, "/v1/quorum", seconds=5)["leader"]
             except OSError:
                 continue
             if leader is not None:

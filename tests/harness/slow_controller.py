@@ -7,13 +7,13 @@ import time
 from collections.abc import Callable
 
 from harness import ports
-from harness.stock import Cluster
+from harness.stock import StockCluster
 
 # The seconds for which a request with this API key is held back.
 Delay = Callable[[int], float]
 
 
-def start(cluster: Cluster, delay: Delay, *overrides: str) -> None:
+def start(cluster: StockCluster, delay: Delay, *overrides: str) -> None:
     """Starts the only controller of this cluster behind a proxy, which has its address and runs in threads."""
     ((id, at),) = cluster.controller_addresses.items()
     behind = ports.take()

@@ -14,20 +14,21 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Mapping, Sequence
 
-from harness import frames, observer, ports, propagation
+from harness import frames, observer, propagation
+from harness.cluster import Cluster, free_address
+from harness.node import YAKT, Node, format_storage
+from harness.process import Process
+from harness.progress import PATIENCE_SECONDS, until
 
 JAVA = os.environ["JAVA"].split()
 COMPAT = os.environ["COMPAT"]
 APACHES_STORAGE = [*JAVA, "kafka.tools.StorageTool"]
 LIBS = next(it for it in os.environ["CLASSPATH"].split(":") if it.endswith("/*")).removesuffix("/*")
-YAKT = os.environ.get("YAKT", "")
 ON_YAKT = os.environ["SUBJECT"] != "kafka"
 RUN = os.environ["RUN"]
 
-# A loaded machine of two cores takes half a minute to start a broker, and a minute or more to start three. What
-# never comes true costs this long; what does is not slowed down by it.
-PATIENCE_SECONDS = 300
 # Where a cluster begins that is not told otherwise.
 NEWEST = "4.4"
 # What no broker may say: it would end, or have ended, because of what a controller told it. The log of
@@ -39,112 +40,21 @@ FORBIDDEN = re.compile(
     r" FATAL |^(?!.*UnifiedLog partition=(?!__cluster_metadata)).*[Nn]on-monotonic|Encountered .*fault" + TAKEN_BACK
 )
 
-begun = time.monotonic()
+
+class Server(Process):
+    """A process with its log in the folder of this run."""
+
+    def __init__(self, name: str, command: list[str], start_pattern: str, environment: Mapping[str, str]) -> None:
+        super().__init__(name, command, log_path(name), start_pattern, server_environment(environment))
 
 
-def note(what):
-    """Prints progress; it is not compared."""
-    print(f"[{time.monotonic() - begun:6.1f} s] {what}", file=sys.stderr, flush=True)
+def log_path(name: str) -> str:
+    return os.path.join(RUN, name + ".log")
 
 
-def say(what):
-    """A line that is compared with expected.txt."""
-    note(what)
-    print(what, flush=True)
-
-
-def until(what, condition, seconds=PATIENCE_SECONDS, pause=0.05):
-    """Asks until the answer is true, and gives it back."""
-    deadline = time.monotonic() + seconds
-    while True:
-        answer = condition()
-        if answer:
-            return answer
-        if time.monotonic() > deadline:
-            raise SystemExit(f"in {seconds} s it did not come true that {what}")
-        time.sleep(pause)
-
-
-class Server:
-    """A process with a log that grows over its restarts."""
-
-    def __init__(self, name, command, up, environment):
-        self.name, self.command, self.up = name, command, re.compile(up)
-        self.log = os.path.join(RUN, name + ".log")
-        self.environment = dict(environment, COMPAT_LOG_LEVEL="info")
-        # The clusters of this file are formatted with ids of their own.
-        self.environment.pop("CLUSTER_ID", None)
-        self.process = None
-        self.frozen = False
-        self.seen = 0
-
-    def start(self, wait=True):
-        self.seen = os.path.getsize(self.log) if os.path.exists(self.log) else 0
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment
-            )
-        if wait:
-            self.wait_up()
-
-    def wait_up(self):
-        self.wait_line(self.up.pattern)
-
-    def wait_line(self, pattern, seconds=PATIENCE_SECONDS):
-        """Waits for a line that this start of the process has written."""
-        self.check_alive()
-        until(f"{self.name} says {pattern}", lambda: self.says(pattern) or self.ended_by_itself(), seconds)
-
-    def says(self, pattern):
-        with open(self.log, errors="replace") as log:
-            log.seek(self.seen)
-            return re.search(pattern, log.read())
-
-    def ended_by_itself(self):
-        status = self.process.poll()
-        if status is not None:
-            raise SystemExit(f"{self.name} ended by itself with status {status}, see {self.log}")
-        return False
-
-    def check_alive(self):
-        self.ended_by_itself()
-
-    def kill(self):
-        """As kill -9."""
-        self.check_alive()
-        self.process.kill()
-        self.process.wait()
-        self.process = None
-
-    def terminate(self, seconds=PATIENCE_SECONDS):
-        """As SIGTERM; gives back the status."""
-        self.check_alive()
-        self.process.send_signal(signal.SIGTERM)
-        begin = time.monotonic()
-        try:
-            status = self.process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            raise SystemExit(f"{self.name} does not end in {seconds} s after SIGTERM") from None
-        note(f"{self.name} ended {time.monotonic() - begin:.2f} s after SIGTERM")
-        self.process = None
-        return status
-
-    def freeze(self):
-        """As SIGSTOP."""
-        self.check_alive()
-        self.frozen = True
-        self.process.send_signal(signal.SIGSTOP)
-
-    def thaw(self):
-        self.process.send_signal(signal.SIGCONT)
-        self.frozen = False
-
-    def away(self):
-        """Whatever happened: it is gone after this."""
-        if self.process is not None and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-        self.process = None
+def server_environment(environment: Mapping[str, str]) -> dict[str, str]:
+    """Without CLUSTER_ID, because the clusters of this file are formatted with ids of their own."""
+    return {key: value for key, value in environment.items() if key != "CLUSTER_ID"} | {"COMPAT_LOG_LEVEL": "info"}
 
 
 class JavaTools:
@@ -174,32 +84,30 @@ class JavaTools:
                 too_long.cancel()
                 return said
             said += line
-        self.away()
+        self.ensure_stopped()
         raise TimeoutError(f"in {seconds} s there is no end of: {' '.join(lines)}")
 
-    def away(self):
+    def ensure_stopped(self):
         if self.process is not None:
             self.process.kill()
             self.process.wait()
         self.process = None
 
 
-class Cluster:
+class StockCluster(Cluster):
     """Controllers 3001.. and brokers 1.., on ports of their own, with data in a folder of this run."""
 
     def __init__(self, name, controllers, brokers):
-        self.folder = os.path.join(RUN, name)
+        addresses = {3001 + i: free_address() for i in range(controllers)}
+        super().__init__(os.path.join(RUN, name), "stock-" + str(int(time.time())), addresses)
         os.makedirs(self.folder)
-        self.id = "stock-" + str(int(time.time()))
-        self.controllers, self.brokers, self.http = {}, {}, {}
-        self.controller_addresses = {3001 + i: f"127.0.0.1:{ports.take()}" for i in range(controllers)}
-        self.broker_addresses = {1 + i: f"127.0.0.1:{ports.take()}" for i in range(brokers)}
+        self.broker_addresses = {1 + i: free_address() for i in range(brokers)}
         self.at_controllers = ",".join(self.controller_addresses.values())
         self.at_brokers = ",".join(self.broker_addresses.values())
         self.name = name
         # By node id: what precedes the command of a node, such as the change to its network namespace.
         self.command_prefixes = {}
-        self.java_tools = JavaTools(os.path.join(RUN, name + "-tools.log"))
+        self.java_tools = JavaTools(log_path(name + "-tools"))
         # YAKt shows clients the way; Apache's controllers leave that to the brokers.
         self.at_start = self.at_controllers if ON_YAKT else self.at_brokers
 
@@ -208,9 +116,8 @@ class Cluster:
         return self
 
     def __exit__(self, *_):
-        for server in [*self.brokers.values(), *self.controllers.values()]:
-            server.away()
-        self.java_tools.away()
+        self.kill_all()
+        self.java_tools.ensure_stopped()
 
     def common(self):
         """What brokers and controllers have to agree on; small, for the sake of speed."""
@@ -229,33 +136,14 @@ class Cluster:
             "broker.session.timeout.ms": 15_000,
         }
 
-    def write(self, name, properties):
-        """A properties file; None is a key that is not set."""
-        path = os.path.join(self.folder, name + ".properties")
-        with open(path, "w") as file:
-            file.writelines(f"{key}={value}\n" for key, value in properties.items() if value is not None)
-        return path
-
-    def disk(self, id):
-        """The data directory of a node."""
-        return os.path.join(self.folder, str(id))
+    def new_node(self, name: object, *arguments: str, http: str = "", prefix: Sequence[str] = ()) -> Node:
+        name = f"{self.name}-{name}"
+        return Node(name, arguments, log_path(name), http, prefix=prefix, environment=server_environment(os.environ))
 
     def declare_controllers(self):
         """YAKt nodes as unit files have them: they format empty directories under the cluster's id. None is started."""
-        voters = ",".join(f"{id}@{at}" for id, at in self.controller_addresses.items())
-        for id, address in self.controller_addresses.items():
-            self.http[id] = f"127.0.0.1:{ports.take()}"
-            properties = self.common() | {
-                "process.roles": "controller",
-                "node.id": id,
-                "controller.quorum.voters": voters,
-                "listeners": f"CONTROLLER://{address}",
-                "log.dirs": self.disk(id),
-                "yakt.http.listeners": f"http://{self.http[id]}",
-            }
-            path = self.write(str(id), properties)
-            command = [YAKT, "run", path, "--cluster-id", self.id]
-            self.controllers[id] = Server(f"{self.name}-{id}", command, "is up", os.environ)
+        for id in self.controller_addresses:
+            self.declare_controller(id, self.common())
 
     def add_controllers(self, release=NEWEST, voters=None, users=None, listeners=None, **more):
         """Formats and starts all of them, at the metadata.version of this release.
@@ -268,13 +156,13 @@ class Cluster:
                 "process.roles": "controller",
                 "node.id": id,
                 "listeners": f"CONTROLLER://{address}",
-                "log.dirs": os.path.join(self.folder, str(id)),
+                "log.dirs": self.disk(id),
             }
             for name, at in (listeners or {}).items():
                 properties["listeners"] += f",{name}://127.0.0.1:{at[id]}"
             properties |= {key.replace("_", "."): value for key, value in more.items()}
             if ON_YAKT:
-                self.http[id] = f"127.0.0.1:{ports.take()}"
+                self.http[id] = free_address()
                 properties["yakt.http.listeners"] = f"http://{self.http[id]}"
             paths[id] = self.write(str(id), properties)
         voters = voters or list(paths)
@@ -284,12 +172,12 @@ class Cluster:
             for user, password in (users or {}).items():
                 whom += ["--add-scram", f"SCRAM-SHA-512=[name={user},password={password}]"]
             format_it(path, self.id, os.environ, *whom, "--release-version", release)
+            prefix = self.command_prefixes.get(id, [])
             if ON_YAKT:
-                command, up = [YAKT, "run", path], "is up"
+                self.controllers[id] = self.new_node(id, path, http=self.http[id], prefix=prefix)
             else:
-                command, up = [*JAVA, "-Xmx256m", "kafka.Kafka", path], r"Kafka Server started"
-            command = [*self.command_prefixes.get(id, []), *command]
-            self.controllers[id] = Server(f"{self.name}-{id}", command, up, os.environ)
+                command = [*prefix, *JAVA, "-Xmx256m", "kafka.Kafka", path]
+                self.controllers[id] = Server(f"{self.name}-{id}", command, "Kafka Server started", os.environ)
         for server in self.controllers.values():
             server.start(wait=False)
         for server in self.controllers.values():
@@ -304,7 +192,7 @@ class Cluster:
             "node.id": id,
             "broker.rack": "abc"[(id - 1) % 3],
             "listeners": f"PLAINTEXT://{address}",
-            "log.dirs": os.path.join(self.folder, str(id)),
+            "log.dirs": self.disk(id),
             "log.cleaner.dedupe.buffer.size": 10485760,
             "log.initial.task.delay.ms": 500,
             "log.retention.check.interval.ms": 500,
@@ -323,7 +211,7 @@ class Cluster:
         """Stops a broker in good order, and starts one of another version on what it leaves behind."""
         old = self.brokers[id]
         old.terminate()
-        self.brokers[id] = Server(old.name, old.command, old.up.pattern, of_version(version))
+        self.brokers[id] = Server(old.name, old.command, old.start_pattern, of_version(version))
         self.brokers[id].start(wait=False)
         self.await_brokers()
 
@@ -339,11 +227,6 @@ class Cluster:
             [self.controller_addresses[id] for id in self.running(self.controllers)],
             [self.broker_addresses[id] for id in self.running(self.brokers)],
         )
-
-    @staticmethod
-    def running(servers):
-        """Ids of those that could answer."""
-        return [id for id, it in servers.items() if it.process is not None and not it.frozen]
 
     def describe_quorum(self, id):
         """(leader, epoch, high watermark) as this controller tells it; None while it cannot."""
@@ -404,14 +287,14 @@ class Cluster:
     def check_brokers(self):
         """Nobody ended by itself, and nobody said what no broker may say."""
         for server in self.brokers.values():
-            if server.process is not None:
+            if server.is_started():
                 server.check_alive()
             with open(server.log, errors="replace") as log:
                 for line in log:
                     if FORBIDDEN.search(line):
                         raise SystemExit(f"{server.name} said: {line}")
         for server in self.controllers.values():
-            if server.process is not None:
+            if server.is_started():
                 server.check_alive()
 
 
@@ -439,16 +322,9 @@ def dumped(text):
 
 def format_it(path, cluster, environment, *more):
     on_yakt = "process.roles=controller" in open(path).read() and ON_YAKT
-    run_format([YAKT] if on_yakt else APACHES_STORAGE, path, cluster, environment, *more)
+    format_storage(path, cluster, *more, tool=[YAKT] if on_yakt else APACHES_STORAGE, environment=environment)
 
 
 def format_apaches(path, cluster, *more, version=None):
     """The same for a controller of Apache's, whatever the subject is."""
-    run_format(APACHES_STORAGE, path, cluster, of_version(version), *more)
-
-
-def run_format(command, path, cluster, environment, *more):
-    command = [*command, "format", "-t", cluster, "-c", path, *more]
-    done = subprocess.run(command, capture_output=True, text=True, env=environment)
-    if done.returncode != 0:
-        raise SystemExit(f"cannot format: {done.stdout}{done.stderr}")
+    format_storage(path, cluster, *more, tool=APACHES_STORAGE, environment=of_version(version))

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from write_reference import REPOSITORY, Node
+from write_reference import REPOSITORY, SampleNode
 
 # It does not end.
 EXCLUDED = ["--exclude-path", "/v1/watch"]
@@ -52,7 +52,7 @@ def main() -> None:
     parser.add_argument("--requests", type=int, default=5, help="random ones for each route")
     parser.add_argument("--seed", type=int, default=1)
     arguments = parser.parse_args()
-    node = Node(arguments.yakt, arguments.folder)
+    node = SampleNode(arguments.yakt, arguments.folder)
     options = ["--seed", str(arguments.seed), "--max-examples", str(arguments.requests), "--request-timeout", "20"]
     options += ["--phases", "examples,coverage,fuzzing", "--continue-on-failure", "--no-color", *EXCLUDED]
     # It reads its configuration from its working directory, and keeps a cache there.
@@ -61,7 +61,7 @@ def main() -> None:
     try:
         status = subprocess.run(command, cwd=arguments.folder, check=False).returncode
     finally:
-        node.stop()
+        node.stop(30)
     sys.exit(status)
 
 

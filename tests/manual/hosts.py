@@ -4,11 +4,14 @@ A host sees this machine's files; what it writes below /etc, /home, /root, /var/
 kept apart and goes with the host.
 """
 
+import contextlib
 import os
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
+
+from harness.process import Process
 
 NETWORK = "10.33.0"
 OWN_DIRECTORIES = ("etc", "home", "root")
@@ -54,24 +57,13 @@ class Network:
         run("ip", "link", "del", "br0")
 
 
-class Server:
-    """A process that goes on running, with its output in a file."""
-
-    def __init__(self, process: subprocess.Popen[bytes], log: Path):
-        self.process = process
-        self.log = log
-
-    def output(self) -> str:
-        return self.log.read_text(errors="replace")
-
-
 class Host:
     """A process that holds the namespaces of this host; commands enter them."""
 
     def __init__(self, network: Network, name: str, number: int):
         self.network = network
         self.name = name
-        self.servers: list[Server] = []
+        self.servers: list[Process] = []
         self.anchor = subprocess.Popen(["unshare", "--net", "--mount", "--uts", "sleep", "infinity"])
         wait_until(f"{name} has its namespaces", self.is_apart)
         self.device, address = f"v{number}", f"{NETWORK}.{number}/24"
@@ -124,22 +116,19 @@ class Host:
             check=False,
         )
 
-    def start(self, command: str) -> Server:
+    def start(self, command: str) -> Process:
         log = self.network.folder / f"{self.name}-{len(self.servers)}-{time.monotonic_ns()}.log"
         words = self.inside(f"set -a; . {self.network.session}; set +a; cd /root; exec {command}")
-        with log.open("wb") as output:
-            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
-        self.servers.append(Server(process, log))
+        self.servers.append(Process(command, words, log))
+        self.servers[-1].start(wait=False)
         return self.servers[-1]
 
     def stop(self) -> None:
         for server in reversed(self.servers):
-            server.process.terminate()
-            try:
-                server.process.wait(20)
-            except subprocess.TimeoutExpired:
-                server.process.kill()
-                server.process.wait()
+            server.popen().terminate()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                server.popen().wait(20)
+            server.ensure_stopped()
         self.servers.clear()
 
 

@@ -9,7 +9,9 @@ import time
 from pathlib import Path
 
 import blocks
-from hosts import Host, Network, Server, wait_until
+from hosts import Host, Network, wait_until
+
+from harness.process import Process
 
 REPOSITORY = Path(__file__).parents[2]
 MANUAL = REPOSITORY / "docs"
@@ -80,10 +82,10 @@ def line_matches(shown: str, printed: str) -> bool:
     return re.fullmatch(pattern, comparable(printed)) is not None or comparable(shown) == comparable(printed)
 
 
-def is_printed(shown: list[str], server: Server) -> bool:
+def is_printed(shown: list[str], server: Process) -> bool:
     """Whether a server has printed these lines, in this order and among others."""
-    if server.process.poll() is not None:
-        raise SystemExit(f"it ended with status {server.process.returncode}:\n{server.output()}")
+    if server.exit_status() is not None:
+        raise SystemExit(f"it ended with status {server.exit_status()}:\n{server.output()}")
     lines = iter(server.output().splitlines())
     return all(any(line_matches(it, line) for line in lines) for it in shown if it.strip() not in ("", ELLIPSIS))
 

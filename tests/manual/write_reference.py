@@ -6,15 +6,15 @@ import json
 import re
 import subprocess
 import sys
-import time
 import urllib.error
-import urllib.request
 from pathlib import Path
 from typing import Any
 
 from run_examples import comparable
 
 from harness import ports
+from harness.cluster import free_address
+from harness.node import Node
 
 DIFFERENCES_MAX = 40
 REPOSITORY = Path(__file__).parents[2]
@@ -170,41 +170,35 @@ def commands(yakt: Path) -> str:
 # A node with some content
 
 
-class Node:
+class SampleNode(Node):
+    """A running node without a configuration file."""
+
+    http_seconds = 20
+
     def __init__(self, yakt: Path, folder: Path):
         folder.mkdir(parents=True)
-        self.http = f"127.0.0.1:{ports.take()}"
+        http = free_address()
         self.kafka_port = ports.take()
-        kafka = f"127.0.0.1:{self.kafka_port}"
         keys = {
-            "listeners": f"CONTROLLER://{kafka}",
-            "yakt.http.listeners": f"http://{self.http}",
+            "listeners": f"CONTROLLER://127.0.0.1:{self.kafka_port}",
+            "yakt.http.listeners": f"http://{http}",
             "log.dirs": folder / "data",
         }
-        words = [it for key, value in keys.items() for it in ("--override", f"{key}={value}")]
-        with (folder / "node.log").open("wb") as log:
-            self.process = subprocess.Popen([yakt, "run", *words], stdout=log, stderr=log)
-        deadline = time.monotonic() + 60
-        while self.ask("GET", "/readyz")[0] != 200:
-            if time.monotonic() > deadline:
-                raise SystemExit(f"no node is ready, see {folder}")
-            time.sleep(0.1)
+        options = [it for key, value in keys.items() for it in ("--override", f"{key}={value}")]
+        super().__init__("the node", options, folder / "node.log", http, program=str(yakt))
+        self.start(wait=False)
+        if not self.wait_ready(60):
+            raise SystemExit(f"no node is ready, see {folder}")
 
-    def ask(self, method: str, path: str, body: Json = None) -> tuple[int, str]:
-        data = None if body is None else json.dumps(body).encode()
-        headers = {"Content-Type": "application/json"} if data else {}
-        request = urllib.request.Request(f"http://{self.http}{path}", data, headers, method=method)
+    def request(self, method: str, path: str, body: Json = None) -> tuple[int, str]:
+        """The status and the text of the response; 0 without a response."""
         try:
-            with urllib.request.urlopen(request, timeout=20) as answer:
-                return answer.status, answer.read(200_000).decode(errors="replace")
+            with self.open(path, body, method) as response:
+                return response.status, response.read(200_000).decode(errors="replace")
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
         except OSError:
             return 0, ""
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait(30)
 
 
 # Metrics that the node of this script lacks, because it has neither an authorizer nor a certificate.
@@ -221,8 +215,8 @@ def missing_metrics(text: str) -> list[str]:
     return sorted({it for it in re.findall(r'"(yakt_\w+)"', code) if f"| `{it}` |" not in text})
 
 
-def metrics(node: Node) -> str:
-    lines = node.ask("GET", "/metrics")[1].splitlines()
+def metrics(node: SampleNode) -> str:
+    lines = node.request("GET", "/metrics")[1].splitlines()
     about = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# HELP"))
     kinds = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# TYPE"))
     text = [
@@ -291,8 +285,8 @@ def meaning(parameter: Json) -> str:
     return f"{description} Values: {', '.join(f'`{value}`' for value in values)}."
 
 
-def http(node: Node) -> str:
-    document = json.loads(node.ask("GET", "/openapi.json")[1])
+def http(node: SampleNode) -> str:
+    document = json.loads(node.request("GET", "/openapi.json")[1])
     text = [
         "# HTTP API",
         NOTE,
@@ -330,7 +324,7 @@ def http(node: Node) -> str:
 class Calls:
     """An example of a call for each route, with what came of it."""
 
-    def __init__(self, node: Node):
+    def __init__(self, node: SampleNode):
         self.node = node
         register = {
             "brokerId": 1,
@@ -340,13 +334,13 @@ class Calls:
             "rackId": "",
         }
         self.register = record("RegisterBrokerRecord", register)
-        self.broker = json.loads(node.ask("POST", "/register_broker", self.register)[1])["internalUUID"]
-        node.ask("POST", "/register_broker", record("RegisterBrokerRecord", register | {"brokerId": 2}))
-        topic = json.loads(node.ask("POST", "/create_topic", record("TopicRecord", {"name": "orders"}))[1])
+        self.broker = json.loads(node.request("POST", "/register_broker", self.register)[1])["internalUUID"]
+        node.request("POST", "/register_broker", record("RegisterBrokerRecord", register | {"brokerId": 2}))
+        topic = json.loads(node.request("POST", "/create_topic", record("TopicRecord", {"name": "orders"}))[1])
         self.topic = topic["topicUUID"]
         self.partition = {"partitionId": 0, "topicUUID": self.topic, "replicas": [1], "ISR": [1], "leader": 1}
-        node.ask("POST", "/create_partition", record("PartitionRecord", self.partition))
-        node.ask("POST", "/v1/snapshots")
+        node.request("POST", "/create_partition", record("PartitionRecord", self.partition))
+        node.request("POST", "/v1/snapshots")
 
     def example(self, method: str, path: str, operation: Json) -> str:
         if path in ("/v1/watch", "/openapi.json", "/metrics", "/v1/snapshots/{id}"):
@@ -360,7 +354,7 @@ class Calls:
         body, query = self.arguments(method, path, operation)
         url = path.replace("{name}", "orders").replace("/brokers/{id}/", "/brokers/2/") + query
         url = url.replace("/controllers/{id}/", "/controllers/3000/")
-        status, answer = self.node.ask(method, url, body)
+        status, answer = self.node.request(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")
         option = "" if method == "GET" else f"-X {method} "
         data = "" if body is None else f" -d '{json.dumps(body)}'"
@@ -437,7 +431,7 @@ def main() -> None:
     parser.add_argument("--write", action="store_true")
     arguments = parser.parse_args()
     failures = [f"src/settings/security_keys.rs: {it} is missing" for it in missing_security_keys()]
-    node = Node(arguments.yakt, arguments.folder)
+    node = SampleNode(arguments.yakt, arguments.folder)
     try:
         pages = {
             "http": http(node),
@@ -446,7 +440,7 @@ def main() -> None:
             "configuration": configuration(),
         }
     finally:
-        node.stop()
+        node.stop(30)
     failures += [f"CONDITIONAL_METRICS: {it} is missing" for it in missing_metrics(pages["metrics"])]
     for name, text in pages.items():
         file = REFERENCE / f"{name}.md"

@@ -14,7 +14,8 @@ from containers import SPACE, read, write
 
 from harness import network
 from harness.certificates import Authority
-from harness.stock import RUN, until
+from harness.progress import until
+from harness.stock import RUN
 
 API_PORT = 6443
 SERVER = f"https://{network.address(0)}:{API_PORT}"

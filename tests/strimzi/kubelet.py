@@ -13,7 +13,8 @@ from control_plane import API_PORT, CORE, ControlPlane
 
 from harness import network
 from harness.namespaces import Net
-from harness.stock import RUN, note
+from harness.progress import note
+from harness.stock import RUN
 
 LOOK_EVERY_SECONDS = 1
 BACK_OFF_SECONDS = 10

@@ -10,7 +10,7 @@ import time
 from records import Records
 from stand_ins import PATIENCE_SECONDS, Cluster, Pod, wait_until_ready
 
-from harness.stock import note, until
+from harness.progress import note, until
 
 GUARD = "this directory belongs to a YAKt controller"
 SEALED = "The migration cannot be undone any more"

@@ -5,7 +5,7 @@ import glob
 from confluent_kafka.admin import NewTopic
 
 from harness import clients
-from harness.stock import note, until
+from harness.progress import note, until
 
 RECORDS_PER_TOPIC = 20
 

@@ -17,7 +17,8 @@ from generated_config import BROKER, CLIENT_PORT, CONTROLLER_PORT, host, pod_nam
 from harness import network
 from harness.certificates import Authority
 from harness.namespaces import Net
-from harness.stock import COMPAT, LIBS, RUN, until
+from harness.progress import until
+from harness.stock import COMPAT, LIBS, RUN
 
 API_PORT, METRICS_PORT = 6443, 9404
 TOKEN = "the-token-of-the-pod"

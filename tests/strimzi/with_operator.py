@@ -12,7 +12,8 @@ from migration import GUARD
 from records import Records
 
 from harness.namespaces import Net
-from harness.stock import RUN, note, until
+from harness.progress import note, until
+from harness.stock import RUN
 
 STOCK_IMAGE, YAKT_IMAGE = "quay.io/strimzi/kafka:1.2.0-kafka-4.3.1", "example.com/kafka:1.2.0-kafka-4.3.1-yakt"
 KAFKA, POOL = f"{STRIMZI}/kafkas/{CLUSTER}", f"{STRIMZI}/kafkanodepools/controllers"

@@ -15,7 +15,8 @@ from records import Records
 from stand_ins import Cluster, Pod, wait_until_ready
 
 from harness.certificates import Authority
-from harness.stock import FORBIDDEN, RUN, note, until
+from harness.progress import note, until
+from harness.stock import FORBIDDEN, RUN
 
 
 def refusals(cluster: Cluster, pod: Pod) -> None:

@@ -5,7 +5,8 @@ import subprocess
 import time
 
 from harness import clients
-from harness.stock import Cluster, Server, note, say
+from harness.progress import note, say
+from harness.stock import Server, StockCluster
 
 # Container engines kill ten seconds after their signal.
 CONTROLLERS_END_WITHIN = 10
@@ -25,7 +26,7 @@ def ended(server: Server, since: float, within: float) -> float:
     return took
 
 
-def stop_at_once(cluster: Cluster, brokers_after: float = 0.0) -> None:
+def stop_at_once(cluster: StockCluster, brokers_after: float = 0.0) -> None:
     """The brokers hear of it so many seconds after their controllers."""
     brokers, controllers = list(cluster.brokers.values()), list(cluster.controllers.values())
     begin = time.monotonic()
@@ -39,13 +40,13 @@ def stop_at_once(cluster: Cluster, brokers_after: float = 0.0) -> None:
         assert took < CONTROLLERS_END_WITHIN, f"{server.name} took {took} s"
     for server in brokers:
         ended(server, begin, BROKERS_END_WITHIN)
-        let_go = server.says("controller has asked us to exit controlled shutdown") is not None
+        let_go = server.find_in_log("controller has asked us to exit controlled shutdown") is not None
         say(f"{server.name} is let go: {let_go}")
 
 
 def alone() -> None:
     """One controller; it is stopped alone first, for a restart that the broker must not notice."""
-    with Cluster("stop-one", controllers=1, brokers=1) as cluster:
+    with StockCluster("stop-one", controllers=1, brokers=1) as cluster:
         cluster.add_controllers()
         cluster.add_broker(1)
         clients.create_topic(cluster.at_brokers, "orders", 6)
@@ -61,7 +62,7 @@ def alone() -> None:
 
 def late() -> None:
     """Something else has to end first on the brokers' machine."""
-    with Cluster("stop-late", controllers=3, brokers=1) as cluster:
+    with StockCluster("stop-late", controllers=3, brokers=1) as cluster:
         cluster.add_controllers()
         cluster.add_broker(1)
         clients.create_topic(cluster.at_brokers, "orders", 6)
@@ -69,7 +70,7 @@ def late() -> None:
 
 
 def three() -> None:
-    with Cluster("stop-all", controllers=3, brokers=3) as cluster:
+    with StockCluster("stop-all", controllers=3, brokers=3) as cluster:
         cluster.add_controllers()
         for id in cluster.broker_addresses:
             cluster.add_broker(id, wait=False)

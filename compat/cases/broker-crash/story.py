@@ -9,12 +9,12 @@ import socket
 import struct
 import threading
 import time
-import urllib.request
 
 from confluent_kafka import Producer
 
 from harness import clients, ports
-from harness.stock import YAKT, Cluster, Server, note, say, until
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 RESETS = int(os.environ["RESETS"])
 # A broker needs up to 0.4 s to connect again. Resets come before that, and after it.
@@ -107,40 +107,28 @@ class Gaps(threading.Thread):
         self.producer.flush(60)
 
 
-def get(cluster: Cluster, path: str) -> str:
-    with urllib.request.urlopen(f"http://{cluster.http[3001]}{path}", timeout=60) as answer:
-        return answer.read().decode()
+def get(cluster: StockCluster, path: str) -> str:
+    return cluster.http_text(3001, path)
 
 
-def fenced(cluster: Cluster) -> dict[str, int]:
+def fenced(cluster: StockCluster) -> dict[str, int]:
     """How many brokers were fenced, by reason."""
     found = re.findall(r'(?m)^yakt_brokers_fenced_total\{reason="(\w+)"\} (\d+)', get(cluster, "/metrics"))
     return {reason: int(count) for reason, count in found}
 
 
-def add_controller(cluster: Cluster) -> Proxy:
+def add_controller(cluster: StockCluster) -> Proxy:
     """Clients and brokers are told the address of the proxy."""
     behind = ports.take()
     proxy = Proxy(behind)
     proxy.start()
     at = cluster.controller_addresses[3001] = cluster.at_controllers = cluster.at_start = f"127.0.0.1:{proxy.port}"
-    cluster.http[3001] = f"127.0.0.1:{ports.take()}"
-    properties = cluster.common() | {
-        "process.roles": "controller",
-        "node.id": 3001,
-        "controller.quorum.voters": f"3001@{at}",
-        "listeners": f"CONTROLLER://127.0.0.1:{behind}",
-        "advertised.listeners": f"CONTROLLER://{at}",
-        "log.dirs": cluster.disk(3001),
-        "yakt.http.listeners": f"http://{cluster.http[3001]}",
-    }
-    command = [YAKT, "run", cluster.write("3001", properties), "--cluster-id", cluster.id]
-    cluster.controllers[3001] = Server(f"{cluster.name}-3001", command, "is up", os.environ)
-    cluster.controllers[3001].start()
+    listeners = {"listeners": f"CONTROLLER://127.0.0.1:{behind}", "advertised.listeners": f"CONTROLLER://{at}"}
+    cluster.declare_controller(3001, cluster.common() | listeners).start()
     return proxy
 
 
-def resets(cluster: Cluster, proxy: Proxy) -> None:
+def resets(cluster: StockCluster, proxy: Proxy) -> None:
     dice, closed = random.Random(1), 0
     for _ in range(RESETS):
         closed += proxy.reset(dice.choice([1, 2]))
@@ -150,14 +138,14 @@ def resets(cluster: Cluster, proxy: Proxy) -> None:
     say(f"{RESETS} resets of living brokers, fenced: {sum(fenced(cluster).values())}")
 
 
-def freeze(cluster: Cluster) -> None:
-    cluster.brokers[1].freeze()
+def freeze(cluster: StockCluster) -> None:
+    cluster.brokers[1].pause()
     time.sleep(FROZEN_SECONDS)
     say(f"SIGSTOP for {FROZEN_SECONDS} s, fenced: {sum(fenced(cluster).values())}")
-    cluster.brokers[1].thaw()
+    cluster.brokers[1].resume()
 
 
-def crash(cluster: Cluster) -> None:
+def crash(cluster: StockCluster) -> None:
     gaps = Gaps(cluster.at_brokers)
     gaps.start()
     time.sleep(3)
@@ -177,7 +165,7 @@ def crash(cluster: Cluster) -> None:
     say(f"the audit says: {', '.join(map(str, because))}")
 
 
-def comes_back(cluster: Cluster, how: str) -> None:
+def comes_back(cluster: StockCluster, how: str) -> None:
     """A broker that starts at once is not taken for a second one with its id."""
     log = cluster.controllers[3001].log
     cluster.brokers[1].start()
@@ -186,7 +174,7 @@ def comes_back(cluster: Cluster, how: str) -> None:
         say(f"{how}, and started at once: refused {file.read().count('DuplicateBrokerRegistration')} times")
 
 
-with Cluster("crash", controllers=1, brokers=2) as cluster:
+with StockCluster("crash", controllers=1, brokers=2) as cluster:
     proxy = add_controller(cluster)
     for id in cluster.broker_addresses:
         cluster.add_broker(id, wait=False)

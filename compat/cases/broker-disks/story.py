@@ -6,7 +6,8 @@ import struct
 
 from harness import clients, frames
 from harness.metadata import Metadata
-from harness.stock import Cluster, format_it, say, until
+from harness.progress import say, until
+from harness.stock import StockCluster, format_it
 
 ALTER_REPLICA_LOG_DIRS = 34
 PARTITIONS = 4
@@ -133,7 +134,7 @@ def cordon(cluster, client, paths):
     say("they are no longer: new replicas are on both")
 
 
-with Cluster("disks", controllers=1, brokers=2) as cluster:
+with StockCluster("disks", controllers=1, brokers=2) as cluster:
     cluster.add_controllers(**ONE_IS_ENOUGH)
     two = ",".join(os.path.join(cluster.folder, name) for name in ("1-a", "1-b"))
     cluster.add_broker(1, wait=False, log_dirs=two, **NOTICE, **ONE_IS_ENOUGH)

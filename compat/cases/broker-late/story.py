@@ -5,10 +5,11 @@ import json
 import os
 import re
 import shutil
-import urllib.request
 
 from harness import clients
-from harness.stock import ON_YAKT, Cluster, dumped, note, say, until
+from harness.node import open_http
+from harness.progress import note, say, until
+from harness.stock import ON_YAKT, StockCluster, dumped
 
 # Apache makes snapshots by itself, when so many bytes have come, and drops old ones; YAKt is asked for one.
 OFTEN = (
@@ -31,14 +32,12 @@ def snapshot(cluster):
 
 
 def asked_snapshot(cluster, end):
-    at = f"http://{cluster.http[3001]}/v1/snapshots"
-    with urllib.request.urlopen(urllib.request.Request(at, method="POST", data=b""), timeout=60) as answer:
-        made = json.load(answer)
+    made = cluster.http_json(3001, "/v1/snapshots", b"", "POST")
     note(f"POST /v1/snapshots: {made}")
     if made["end_offset"] < end:
         return None
     path = os.path.join(cluster.folder, made["id"] + ".checkpoint")
-    with urllib.request.urlopen(f"{at}/{made['id']}", timeout=60) as answer, open(path, "wb") as file:
+    with open_http(cluster.http[3001], f"/v1/snapshots/{made['id']}") as answer, open(path, "wb") as file:
         shutil.copyfileobj(answer, file)
     return path
 
@@ -55,8 +54,7 @@ def the_log_is_cut(cluster, end):
         kept = lambda: [int(os.path.basename(path)[:20]) for path in glob.glob(os.path.join(log_of(3001), "0*.checkpoint"))]
         until("old snapshots are dropped", lambda: min(it for it in kept() if it > 0) > end and 0 not in kept())
         return
-    with urllib.request.urlopen(f"http://{cluster.http[3001]}/v1/snapshots", timeout=60) as answer:
-        kept = [it["end_offset"] for it in json.load(answer)["snapshots"]]
+    kept = [it["end_offset"] for it in cluster.http_json(3001, "/v1/snapshots")["snapshots"]]
     assert min(kept) > end, f"YAKt keeps {kept}"
 
 
@@ -141,8 +139,7 @@ def told_by_snapshot(dump):
 
 
 def told_by_http(cluster, path, key):
-    with urllib.request.urlopen(f"http://{cluster.http[3001]}/v1/{path}", timeout=60) as answer:
-        return json.load(answer)[key]
+    return cluster.http_json(3001, f"/v1/{path}")[key]
 
 
 def told_by_v1(cluster, like):
@@ -221,7 +218,7 @@ def newest_segment(id):
     return sorted(glob.glob(os.path.join(log_of(id), "0*.log")))[-1]
 
 
-with Cluster("late", controllers=1, brokers=3) as cluster:
+with StockCluster("late", controllers=1, brokers=3) as cluster:
     one = {"offsets_topic_replication_factor": 1, "min_insync_replicas": 1}
     cluster.add_controllers(**OFTEN, **one)
     cluster.add_broker(1, wait=False, **one)

@@ -5,7 +5,8 @@ import os
 import re
 
 from harness import clients
-from harness.stock import Cluster, note, say, until
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 # A throttled move lets this much through at first, and hardly anything after.
 FIRST_BYTES = 1 << 20
@@ -110,7 +111,7 @@ def bad_plans(cluster):
     say("fewer replicas, where that is not allowed: " + str("replication factor is changed from 3 to 2" in reassign(cluster, held)))
 
 
-with Cluster("reassign", controllers=1, brokers=3) as cluster:
+with StockCluster("reassign", controllers=1, brokers=3) as cluster:
     cluster.add_controllers()
     for id in cluster.broker_addresses:
         cluster.add_broker(id, wait=False, min_insync_replicas=1)

@@ -7,7 +7,8 @@ from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 
 from harness import clients, ports
-from harness.stock import Cluster, say, until
+from harness.progress import say, until
+from harness.stock import StockCluster
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -189,7 +190,7 @@ def tokens(cluster):
         say(f"secrets in the controller's log: {len(told)}")
 
 
-with Cluster("security", controllers=1, brokers=1) as cluster:
+with StockCluster("security", controllers=1, brokers=1) as cluster:
     boot(cluster)
     say("the broker is up")
     acls(cluster)

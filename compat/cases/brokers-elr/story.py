@@ -2,7 +2,8 @@
 
 from harness import clients
 from harness.metadata import Metadata
-from harness.stock import Cluster, note, say, until
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 # Who is back is soon let in, and leaders are balanced soon.
 QUICK = {
@@ -102,7 +103,7 @@ def killed(cluster):
     stands(cluster, "cheap", standing(3, [2, 3]))
 
 
-with Cluster("elr", controllers=1, brokers=3) as cluster:
+with StockCluster("elr", controllers=1, brokers=3) as cluster:
     cluster.add_controllers(**QUICK)
     for id in cluster.broker_addresses:
         cluster.add_broker(id, wait=False, **QUICK)

@@ -5,7 +5,8 @@ import re
 import subprocess
 
 from harness import clients
-from harness.stock import JAVA, PATIENCE_SECONDS, Cluster, note, say, until
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import JAVA, StockCluster
 
 RECORDS = 100_000
 
@@ -110,7 +111,7 @@ def quorum_tools(cluster):
 def stop_and_restart(cluster):
     broker, at = cluster.brokers[1], cluster.at_brokers
     status = broker.terminate()
-    said = broker.says("controller has asked us to exit controlled shutdown") is not None
+    said = broker.find_in_log("controller has asked us to exit controlled shutdown") is not None
     say(f"SIGTERM: status {status}, the controller let it go: {said}")
     broker.start()
     until("the broker leads again", lambda: len(clients.leaders(clients.admin(at), "orders")) == 3)
@@ -120,7 +121,7 @@ def stop_and_restart(cluster):
     say(f"the group goes on: {len(clients.read_by_group(at, 'orders', 'classic', 1100))}")
 
 
-with Cluster("one", controllers=1, brokers=1) as cluster:
+with StockCluster("one", controllers=1, brokers=1) as cluster:
     cluster.add_controllers()
     cluster.add_broker(1)
     say("the broker is up")

@@ -5,7 +5,8 @@ import re
 from harness import clients
 from harness.metadata import Metadata
 from harness.observer import Watch
-from harness.stock import Cluster, note, say, until
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 PARTITIONS = 6
 
@@ -51,15 +52,15 @@ def controller_freezes(cluster, account, watch):
     """It takes connections and answers nobody, as after a partition; later it learns that it was replaced."""
     before, leader = epoch(cluster), cluster.leading()
     server = cluster.controllers[leader]
-    watch.frozen.add(leader)
-    server.freeze()
+    watch.paused.add(leader)
+    server.pause()
     another_leads(cluster, before)
     clients.create_topic(cluster.at_brokers, f"after-freeze-of-{leader}", 1)
     account.goes_on()
-    server.thaw()
+    server.resume()
     # An Apache follower refuses to answer, a YAKt one asks the leader.
     until("it follows", lambda: (cluster.describe_quorum(leader) or (-1,))[0] != leader)
-    watch.frozen.discard(leader)
+    watch.paused.discard(leader)
     say("SIGSTOP of the leading controller: another leads, a topic is created, records flow; after SIGCONT it follows")
 
 
@@ -73,7 +74,7 @@ def broker_falls(cluster, account, client, id, how):
         server.kill()
     else:
         status = server.terminate()
-        let_go = server.says("controller has asked us to exit controlled shutdown") is not None
+        let_go = server.find_in_log("controller has asked us to exit controlled shutdown") is not None
         clean = f", status {status}, the controller let it go: {let_go}"
     others = clients.admin(",".join(it for other, it in cluster.broker_addresses.items() if other != id))
 
@@ -151,7 +152,7 @@ def preferred_leaders(cluster, client):
     say("preferred leaders are elected again")
 
 
-with Cluster("three", controllers=3, brokers=3) as cluster:
+with StockCluster("three", controllers=3, brokers=3) as cluster:
     cluster.add_controllers()
     for id in cluster.broker_addresses:
         cluster.add_broker(id, wait=False)

@@ -4,7 +4,8 @@ import re
 
 from harness import clients
 from harness.metadata import Metadata
-from harness.stock import Cluster, older_version, say, until
+from harness.progress import say, until
+from harness.stock import StockCluster, older_version
 
 BEFORE, AFTER = "4.3", "4.4"
 AUTHORIZER = {
@@ -14,12 +15,12 @@ AUTHORIZER = {
 GONE = 3003
 
 
-def tools(cluster: Cluster, *lines: str) -> list[str]:
+def tools(cluster: StockCluster, *lines: str) -> list[str]:
     """What they say, without the commands."""
     return [line for line in cluster.tools(*lines).splitlines() if line and not line.startswith("$ ")]
 
 
-def replace_brokers(cluster: Cluster, account: clients.Account) -> None:
+def replace_brokers(cluster: StockCluster, account: clients.Account) -> None:
     for id in cluster.brokers:
         refused = tools(cluster, f"kafka-features --bootstrap-server {cluster.at_brokers} upgrade --release-version {AFTER}")
         say(f"not yet to {AFTER}: a broker {re.search('only supports .*', refused[0])[0]}")
@@ -28,7 +29,7 @@ def replace_brokers(cluster: Cluster, account: clients.Account) -> None:
         say(f"broker {id} is of {AFTER} now")
 
 
-def raise_level(cluster: Cluster) -> None:
+def raise_level(cluster: StockCluster) -> None:
     at = f"--bootstrap-server {cluster.at_brokers}"
     too_early = cluster.tools(f"kafka-acls {at} --add --deny-principal User:ANONYMOUS --deny-host 10.0.0.0/8 --operation Write --topic closed")
     say("an ACL for a range of addresses, before: " + re.search(r"(?m)^Caused by: \S+\.(\w+): ", too_early)[1])
@@ -37,7 +38,7 @@ def raise_level(cluster: Cluster) -> None:
     cluster.settle()
 
 
-def deny_ranges(cluster: Cluster) -> None:
+def deny_ranges(cluster: StockCluster) -> None:
     """The clients of this case come from 127.0.0.1."""
     at = cluster.at_brokers
     clients.create_topic(at, "closed", 1)
@@ -55,7 +56,7 @@ def deny_ranges(cluster: Cluster) -> None:
     say(f"written from a denied range: {refusal}, from another: {clients.attempt(at, 'open', 100) or 'accepted'}")
 
 
-def strike_off(cluster: Cluster) -> None:
+def strike_off(cluster: StockCluster) -> None:
     """As an administrator does it with a controller that is gone for good."""
     at = f"--bootstrap-server {cluster.at_brokers}"
     if cluster.leading() == GONE:
@@ -72,7 +73,7 @@ def strike_off(cluster: Cluster) -> None:
     say("registered controllers: " + ", ".join(map(str, sorted(Metadata(cluster).controllers))))
 
 
-with Cluster("upgrade", controllers=3, brokers=2) as cluster:
+with StockCluster("upgrade", controllers=3, brokers=2) as cluster:
     cluster.add_controllers(release=BEFORE, **AUTHORIZER, super_users="User:ANONYMOUS")
     for id in cluster.broker_addresses:
         # While one is replaced the other goes on alone.

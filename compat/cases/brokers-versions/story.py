@@ -8,7 +8,8 @@ import re
 
 from harness import clients
 from harness.metadata import Metadata
-from harness.stock import COMPAT, NEWEST, Cluster, say, until
+from harness.progress import say, until
+from harness.stock import COMPAT, NEWEST, StockCluster
 
 with open(os.path.join(COMPAT, "older-brokers.txt")) as file:
     # Kafka 3.9 has cases of its own.
@@ -141,7 +142,7 @@ def upgrade(cluster):
 
 
 def together():
-    with Cluster("versions", controllers=3, brokers=len(VERSIONS)) as cluster:
+    with StockCluster("versions", controllers=3, brokers=len(VERSIONS)) as cluster:
         cluster.add_controllers(release=FORMATTED)
         add_brokers(cluster)
         say(f"brokers {', '.join(VERSIONS[id] or 'of ' + NEWEST for id in VERSIONS)} are up")

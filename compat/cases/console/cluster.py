@@ -2,13 +2,10 @@
 
 import json
 import os
-import signal
 import struct
-import subprocess
 import sys
 import time
 import urllib.error
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Self
@@ -31,7 +28,9 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from harness import frames, ports
+from harness import frames
+from harness.cluster import Cluster, free_address
+from harness.process import Process
 
 compat = Path(os.environ["COMPAT"])
 PATIENCE_S = 60
@@ -62,77 +61,50 @@ SCREENS = {
 }
 
 
-class Cluster:
+class ConsoleCluster(Cluster):
     """A running cluster in a folder."""
 
     def __init__(self, folder: Path, controllers: tuple[int, ...] = CONTROLLERS, name: str = "staging") -> None:
+        super().__init__(folder, "Y29uc29sZS1vZi10ZXN0cw", {node: free_address() for node in controllers})
         self.name = name
-        self.folder = folder
-        self.kafka = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
-        self.http = {node: f"127.0.0.1:{ports.take()}" for node in controllers}
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.incarnations: dict[int, str] = {}
         self.clients: dict[str, AdminClient] = {}
-        self.cluster_id = "Y29uc29sZS1vZi10ZXN0cw"
 
     def __enter__(self) -> Self:
         try:
             self.start()
         except BaseException:
-            self.stop()
+            self.kill_all()
             raise
         return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop()
 
     def root(self) -> str:
         """The address of the console."""
         return f"http://{self.http[CONTROLLERS[0]]}/"
 
     def start(self) -> None:
-        voters = ",".join(f"{node}@{address}" for node, address in self.kafka.items())
-        for node in self.kafka:
-            lines = [
-                "process.roles=controller",
-                f"node.id={node}",
-                f"controller.quorum.voters={voters}",
-                "controller.listener.names=CONTROLLER",
-                f"listeners=CONTROLLER://{self.kafka[node]}",
-                f"log.dirs={self.folder}/{node}",
-                f"yakt.http.listeners=http://{self.http[node]}",
-                f"yakt.cluster.name={self.name}",
-                "broker.session.timeout.ms=3000",
-                "auto.leader.rebalance.enable=false",
-                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                "super.users=User:ANONYMOUS;User:admin",
-            ]
-            (self.folder / f"{node}.properties").write_text("\n".join(lines) + "\n")
-            self.run(node)
+        properties = {
+            "yakt.cluster.name": self.name,
+            "broker.session.timeout.ms": 3000,
+            "auto.leader.rebalance.enable": "false",
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:ANONYMOUS;User:admin",
+        }
+        for node in self.controller_addresses:
+            self.declare_controller(node, properties).start(wait=False)
         self.wait(lambda: self.get("/v1/cluster")["controller"] is not None)
 
-    def run(self, node: int) -> None:
-        command = [os.environ["YAKT"], "run", f"{self.folder}/{node}.properties", "--cluster-id", self.cluster_id]
-        with (self.folder / f"{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+    def restart(self, node: int) -> None:
+        self.controllers[node].start(wait=False)
 
     def kill(self, node: int) -> None:
-        process = self.processes.pop(node)
-        process.send_signal(signal.SIGKILL)
-        process.wait()
+        (self.controllers | self.brokers)[node].ensure_stopped()
 
-    def stop(self) -> None:
-        for node in list(self.processes):
-            self.kill(node)
-
-    def ask(self, path: str, body: object = None, node: int = CONTROLLERS[0], method: str | None = None) -> str:
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://{self.http[node]}{path}", data, method=method)
-        with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
-            return answer.read().decode()
+    def request(self, path: str, body: object = None, method: str | None = None) -> str:
+        return self.http_text(CONTROLLERS[0], path, body, method)
 
     def get(self, path: str, node: int = CONTROLLERS[0]) -> dict:
-        return json.loads(self.ask(path, node=node))
+        return self.http_json(node, path)
 
     def wait(self, is_there: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE_S
@@ -147,11 +119,11 @@ class Cluster:
             time.sleep(0.1)
 
     def post(self, path: str, record: str, **fields: object) -> dict:
-        return json.loads(self.ask(path, {"name": record, "fields": fields}))
+        return json.loads(self.request(path, {"name": record, "fields": fields}))
 
     def register(self, broker: int, rack: str) -> None:
         """A broker without a process. Clients that follow it come back to the controller."""
-        host, port = self.kafka[CONTROLLERS[0]].split(":")
+        host, port = self.controller_addresses[CONTROLLERS[0]].split(":")
         fields = {"brokerId": broker, "brokerHost": host, "brokerPort": int(port), "rackId": rack}
         self.incarnations[broker] = self.post("/register_broker", "RegisterBrokerRecord", **fields)["internalUUID"]
 
@@ -161,20 +133,20 @@ class Cluster:
 
     def start_live_broker(self, broker: int, file: dict[str, str] | None = None) -> None:
         """A process that sends heartbeats. With `file`, the broker reports these settings."""
-        address = self.kafka[CONTROLLERS[0]]
+        address = self.controller_addresses[CONTROLLERS[0]]
         if file is not None:
             address = listen(address, file)
-        leader = self.kafka[self.get("/v1/cluster")["controller"]]
+        leader = self.controller_addresses[self.get("/v1/cluster")["controller"]]
         command = [sys.executable, "-m", "harness.frames", "broker", "--controller", leader]
-        log = (self.folder / f"broker-{broker}.log").open("ab")
         command += ["--id", str(broker), "--advertise", address, "--directory", f"1{broker:031x}"]
-        self.processes[broker] = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+        self.brokers[broker] = Process(f"broker-{broker}", command, f"{self.folder}/broker-{broker}.log")
+        self.brokers[broker].start(wait=False)
         self.wait(lambda: any(it["id"] == broker and not it["fenced"] for it in self.get("/v1/brokers")["brokers"]))
 
     def admin(self, client_id: str) -> AdminClient:
         """A client lives as long as the answers that it waits for."""
         if client_id not in self.clients:
-            options = {"bootstrap.servers": self.kafka[CONTROLLERS[0]], "client.id": client_id, "log_level": 0}
+            options = {"bootstrap.servers": self.controller_addresses[CONTROLLERS[0]], "client.id": client_id, "log_level": 0}
             self.clients[client_id] = AdminClient(options)
         return self.clients[client_id]
 
@@ -184,7 +156,7 @@ class Cluster:
 
     def create_many(self, names: list[str], partitions: int, replicas: int) -> None:
         """Without a client library, which would read the metadata of all partitions again and again."""
-        connection = frames.Connection(self.kafka[CONTROLLERS[0]])
+        connection = frames.Connection(self.controller_addresses[CONTROLLERS[0]])
         shape = struct.pack(">ih", partitions, replicas) + frames.array([]) + frames.array([]) + frames.TAGS
         step = PARTITIONS_PER_REQUEST // partitions
         for first in range(0, len(names), step):
@@ -198,10 +170,10 @@ class Cluster:
 
     def decommission(self, broker: int) -> None:
         """Only brokers with heartbeats get replicas. The moves never end, since no broker copies anything."""
-        self.ask(f"/v1/brokers/{broker}/decommission?allow_fewer_racks=true&force=true", method="POST")
+        self.request(f"/v1/brokers/{broker}/decommission?allow_fewer_racks=true&force=true", method="POST")
 
     def cancel_decommission(self, broker: int) -> None:
-        self.ask(f"/v1/brokers/{broker}/decommission", method="DELETE")
+        self.request(f"/v1/brokers/{broker}/decommission", method="DELETE")
         self.wait(lambda: self.get("/v1/moves")["state"] == "idle")
 
     def delete(self, name: str, client_id: str = "cleanup.py") -> None:
@@ -243,7 +215,7 @@ class Cluster:
         entity = frames.array([frames.text("user") + frames.text(user) + frames.TAGS])
         quota = frames.array([frames.text(key) + struct.pack(">d?", value, False) + frames.TAGS])
         body = frames.array([entity + quota + frames.TAGS]) + b"\0" + frames.TAGS
-        frames.Connection(self.kafka[CONTROLLERS[0]]).call(ALTER_CLIENT_QUOTAS, 1, body)
+        frames.Connection(self.controller_addresses[CONTROLLERS[0]]).call(ALTER_CLIENT_QUOTAS, 1, body)
 
     def fill(self) -> None:
         """What the questions are about."""
@@ -264,5 +236,4 @@ class Cluster:
         self.set_quota("alice", "producer_byte_rate", 1048576)
         self.delete("gone")
         rules = b"old.topics=single\nold.replication.factor=2..\npay.topics=payments[.].*\npay.protect=true\n"
-        request = urllib.request.Request(f"{self.root()}v1/policy", rules, method="PUT")
-        urllib.request.urlopen(request, timeout=PATIENCE_S).close()
+        self.request("/v1/policy", rules, "PUT")

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 import usability
 from browser import chromium
-from cluster import CONTROLLERS, Cluster
+from cluster import CONTROLLERS, ConsoleCluster
 from playwright.sync_api import TimeoutError, expect
 from session import Look, Step
 
@@ -182,12 +182,12 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
     look.sees(r"single\s+healthy\s+1\s+1\s+\S+( default)?\s+broker default\s+broker default")
     look.page.get_by_text("The configuration file of 3 brokers is unknown").click()
     look.sees("Broker 101, 102, 103: it was registered over HTTP")
-    assert "broker default,broker default" in look.cluster.ask("/v1/topics?q=single&format=csv")
+    assert "broker default,broker default" in look.cluster.request("/v1/topics?q=single&format=csv")
     look.go("topics/single")
     look.sees(r"Retention\s+broker default")
     look.go("changes?topic=%3Dorders&action=config")
     look.sees(r"retention\.ms broker default → 1 day")
-    with TemporaryDirectory() as folder, Cluster(Path(folder), CONTROLLERS[:1]) as cluster:
+    with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
         other = Look(look.browser, cluster)
         other.sees(r"No brokers.*Controllers\s+1\s+node 3001 is active")
         expect(other.page.get_by_role("status")).not_to_contain_text("Healthy")
@@ -324,7 +324,7 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     look.cluster.kill(other)
     expect(look.page.get_by_role("status")).to_contain_text("active controller: none")
     look.sees("No active controller")
-    look.cluster.run(other)
+    look.cluster.restart(other)
     expect(look.page.get_by_role("status")).to_contain_text(re.compile(r"active controller: \d"))
 
 
@@ -337,7 +337,7 @@ def a_stopped_node_says_that_the_page_is_old(look: Look) -> None:
         look.page.get_by_role("navigation").get_by_role("link", name=screen).click()
         expect(look.main()).to_contain_text(re.compile(r"Connection lost at \d\d:\d\d:\d\d"))
         expect(look.main()).not_to_contain_text("Failed to fetch")
-    look.cluster.run(CONTROLLERS[0])
+    look.cluster.restart(CONTROLLERS[0])
     expect(look.main()).not_to_contain_text("this page is out of date")
     look.ignore("Failed to load")
     look.ignore("ERR_")
@@ -373,7 +373,7 @@ LOOKS: list[Callable[[Look], None]] = [
 
 
 def main() -> None:
-    with TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster, chromium() as browser:
+    with TemporaryDirectory() as folder, ConsoleCluster(Path(folder)) as cluster, chromium() as browser:
         cluster.fill()
         cluster.reassign("orders", 0, 103)
         look = Look(browser, cluster)

@@ -7,7 +7,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 
 from browser import IS_COMPLETE, WIDE, chromium
-from cluster import CONTROLLERS, Cluster
+from cluster import CONTROLLERS, ConsoleCluster
 from playwright.sync_api import Browser, Page
 
 FIRST_SCREEN_RUNS = 7
@@ -71,7 +71,7 @@ def load(page: Page, address: str) -> tuple[float, int, int]:
     return ms, *page.evaluate(TRANSFERRED, ms)
 
 
-def first_screen(browser: Browser, cluster: Cluster, name: str, runs: int) -> None:
+def first_screen(browser: Browser, cluster: ConsoleCluster, name: str, runs: int) -> None:
     first, later = [], []
     for _ in range(runs):
         page = open_page(browser)
@@ -83,7 +83,7 @@ def first_screen(browser: Browser, cluster: Cluster, name: str, runs: int) -> No
         print(f"| {name}, {visit} | {ms:.0f} ms | {requests:.0f} | {size / 1000:.0f} kB |", flush=True)
 
 
-def browser_alone(browser: Browser, cluster: Cluster) -> None:
+def browser_alone(browser: Browser, cluster: ConsoleCluster) -> None:
     """The floor: the browser loads and shows one line of text from the same node."""
     times = []
     for _ in range(FIRST_SCREEN_RUNS):
@@ -96,7 +96,7 @@ def browser_alone(browser: Browser, cluster: Cluster) -> None:
     print(f"| the browser alone: one line of text | {median(times):.0f} ms | 1 | 0 kB |", flush=True)
 
 
-def screens(page: Page, cluster: Cluster, addresses: dict[str, str]) -> None:
+def screens(page: Page, cluster: ConsoleCluster, addresses: dict[str, str]) -> None:
     for name, address in addresses.items():
         moment, _, screen = address.partition("#")
         times = []
@@ -108,7 +108,7 @@ def screens(page: Page, cluster: Cluster, addresses: dict[str, str]) -> None:
         print(f"| {name} | {times[0]:.0f} ms | {median(times):.0f} ms |", flush=True)
 
 
-def large_cluster(browser: Browser, cluster: Cluster, topics: int) -> None:
+def large_cluster(browser: Browser, cluster: ConsoleCluster, topics: int) -> None:
     for broker in BROKERS:
         cluster.register(broker, f"rack-{broker % 3}")
     cluster.create_many([f"topic-{nth:05}" for nth in range(topics)], PARTITIONS, 3)
@@ -150,11 +150,11 @@ def main() -> None:
     topics = parser.parse_args().topics
     print("| first screen, median | time | requests | transferred |\n| --- | --- | --- | --- |")
     with chromium() as browser:
-        with TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
+        with TemporaryDirectory() as folder, ConsoleCluster(Path(folder)) as cluster:
             cluster.fill()
             browser_alone(browser, cluster)
             first_screen(browser, cluster, "3 controllers, 4 topics", FIRST_SCREEN_RUNS)
-        with TemporaryDirectory() as folder, Cluster(Path(folder), CONTROLLERS[:1]) as cluster:
+        with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
             large_cluster(browser, cluster, topics)
 
 

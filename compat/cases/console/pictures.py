@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from browser import NARROW, WIDE, chromium, show
-from cluster import CONTROLLERS, SCREENS, Cluster, compat
+from cluster import CONTROLLERS, SCREENS, ConsoleCluster, compat
 from confluent_kafka.admin import ResourceType
 from playwright.sync_api import Page
 
@@ -21,7 +21,7 @@ HEIGHT_MAX = 1600
 class Camera:
     """Takes the pictures whose names match the regular expression `only`."""
 
-    def __init__(self, page: Page, cluster: Cluster, only: str) -> None:
+    def __init__(self, page: Page, cluster: ConsoleCluster, only: str) -> None:
         self.page, self.cluster, self.only = page, cluster, only
 
     def take(self, state: str, screens: dict[str, str]) -> None:
@@ -47,7 +47,7 @@ def now() -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
-def photograph(camera: Camera, cluster: Cluster) -> None:
+def photograph(camera: Camera, cluster: ConsoleCluster) -> None:
     screens = {name: f"#/{address}" for name, address in SCREENS.items()}
     camera.take("empty", screens)
 
@@ -64,22 +64,22 @@ def photograph(camera: Camera, cluster: Cluster) -> None:
     cluster.set_status(102, "FENCED")
     leader = cluster.get("/v1/cluster")["controller"]
     cluster.kill(next(node for node in CONTROLLERS[1:] if node != leader))
-    cluster.wait(lambda: "offline_controllers" in cluster.ask("/v1/health"))
+    cluster.wait(lambda: "offline_controllers" in cluster.request("/v1/health"))
     change = cluster.get("/v1/audit?action=broker")["entries"][0]["offset"]
     screens |= {"change": f"#/changes/{change}", "difference": f"?mark={before}#/difference", "broker": "#/brokers/102"}
     camera.take("broken", screens)
     camera.take("past", {"overview": f"?at={before}#/", "unknown": "?at=2020-01-01T00:00:00Z#/"})
 
-    cluster.kill(next(node for node in CONTROLLERS[1:] if node in cluster.processes))
-    cluster.wait(lambda: "no_leader" in cluster.ask("/v1/health"))
+    cluster.kill(next(node for node in CONTROLLERS[1:] if node in cluster.running(cluster.controllers)))
+    cluster.wait(lambda: "no_leader" in cluster.request("/v1/health"))
     camera.take("leaderless", {"overview": "#/", "controllers": "#/controllers"})
     show(camera.page, cluster.root() + "#/")
-    cluster.stop()
+    cluster.kill_all()
     camera.page.get_by_text("this page is out of date").wait_for()
     camera.take("stopped", {"overview": "#/", "topics": "#/topics"})
 
 
-def photograph_moves(camera: Camera, cluster: Cluster) -> None:
+def photograph_moves(camera: Camera, cluster: ConsoleCluster) -> None:
     cluster.fill()
     cluster.start_live_broker(104)
     cluster.create(["invoices"], [[104, 103]] * 3)
@@ -90,7 +90,7 @@ def photograph_moves(camera: Camera, cluster: Cluster) -> None:
     camera.take("moving", {"moves": "#/moves", "plan": "#/moves/plan?decommission=104"})
 
 
-def photograph_for_the_manual(camera: Camera, cluster: Cluster) -> None:
+def photograph_for_the_manual(camera: Camera, cluster: ConsoleCluster) -> None:
     """A day's work in a cluster of six brokers, one of which has just failed."""
     for broker in range(101, 107):
         cluster.register(broker, f"eu-central-1{'abc'[broker % 3]}")
@@ -128,7 +128,7 @@ def main() -> None:
         if re.search(only, MANUAL_PICTURE):
             all_series[photograph_for_the_manual] = "production"
         for series, name in all_series.items():
-            with TemporaryDirectory() as folder, Cluster(Path(folder), name=name) as cluster:
+            with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), name=name) as cluster:
                 series(Camera(page, cluster, only), cluster)
     print(f"{len(list(FOLDER.glob('*.png')))} pictures are in {FOLDER}")
 

@@ -4,7 +4,7 @@ import re
 from urllib.parse import quote
 
 from browser import show
-from cluster import Cluster
+from cluster import ConsoleCluster
 from playwright.sync_api import Browser, Locator, Page, expect
 
 PATIENCE_MS = 20_000
@@ -17,7 +17,7 @@ Step = str | tuple[str, str]
 class Look:
     """A cluster, and a page of it that notes whatever goes wrong."""
 
-    def __init__(self, browser: Browser, cluster: Cluster) -> None:
+    def __init__(self, browser: Browser, cluster: ConsoleCluster) -> None:
         self.browser, self.cluster = browser, cluster
         self.wrong: list[str] = []
         self.page = self.open()
@@ -57,7 +57,7 @@ class Look:
                 place = self.page.get_by_role("table") if step.endswith(" ") else self.page
                 place.get_by_role("link", name=name).or_(place.get_by_role("button", name=name)).first.click()
         self.sees(said)
-        answer = self.cluster.ask(quote(route, safe="/?&=:*"))
+        answer = self.cluster.request(quote(route, safe="/?&=:*"))
         assert part in answer, f"{what}: {route} says {answer}"
 
     def ignore(self, status: str) -> None:

@@ -3,17 +3,17 @@
 import os
 import re
 import shutil
-import subprocess
 import urllib.error
-import urllib.request
 
 from harness import clients
-from harness.stock import YAKT, Cluster, note, say, until
+from harness.node import run_yakt
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 KNOWS_MORE = "is ahead of the controllers"
 
 
-class Forgetful(Cluster):
+class Forgetful(StockCluster):
     def begin(self) -> None:
         self.declare_controllers()
         self.start_controllers()
@@ -30,13 +30,13 @@ class Forgetful(Cluster):
     def lose_disks(self) -> None:
         """The controllers die, and come back on empty mount points."""
         for id, server in self.controllers.items():
-            server.away()
+            server.ensure_stopped()
             os.rename(self.disk(id), self.disk(id) + ".real")
         self.start_controllers()
 
     def mount_disks(self) -> None:
         for id, server in self.controllers.items():
-            server.away()
+            server.ensure_stopped()
             shutil.rmtree(self.disk(id))
             os.rename(self.disk(id) + ".real", self.disk(id))
         self.start_controllers()
@@ -47,7 +47,7 @@ class Forgetful(Cluster):
 
     def tell_held(self) -> None:
         """Waits until the broker is kept out, and says where that can be read."""
-        leader = until("the leader says so", lambda: next((it for it in self.controllers.values() if it.says(KNOWS_MORE)), None))
+        leader = until("the leader says so", lambda: next((it for it in self.controllers.values() if it.find_in_log(KNOWS_MORE)), None))
         note(f"{leader.name} says so")
         unready = [until("it is not ready", lambda id=id: self.unready(id)) for id in self.controllers]
         say(f"  /readyz of each controller says so: {all(KNOWS_MORE in it for it in unready)}")
@@ -55,12 +55,12 @@ class Forgetful(Cluster):
 
     def tell_refused(self) -> None:
         refused = f"BrokerRegistration of broker 1 .*{KNOWS_MORE}"
-        until("it is not registered", lambda: any(it.says(refused) for it in self.controllers.values()))
+        until("it is not registered", lambda: any(it.find_in_log(refused) for it in self.controllers.values()))
         say("  its registration is refused")
 
     def unready(self, id: int) -> str:
         try:
-            urllib.request.urlopen(f"http://{self.http[id]}/readyz", timeout=60).close()
+            self.http_text(id, "/readyz")
         except urllib.error.HTTPError as refusal:
             text = refusal.read().decode()
             return text if KNOWS_MORE in text else ""
@@ -79,7 +79,7 @@ class Forgetful(Cluster):
         self.tell_dropped()
 
     def yakt(self, *words: str) -> str:
-        done = subprocess.run([YAKT, *words], capture_output=True, text=True, timeout=60)
+        done = run_yakt(*words)
         said = done.stdout + done.stderr
         note(said)
         return said

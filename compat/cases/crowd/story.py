@@ -7,7 +7,7 @@ import threading
 import time
 
 from harness import frames, observer
-from harness.stock import until
+from harness.progress import until
 
 ADDRESS = os.environ["CONTROLLER"]
 CONNECTIONS, EACH, WAIT_MS = 400, 25, 100

@@ -4,7 +4,9 @@ import subprocess
 
 from harness import clients
 from harness.moves_cluster import MovesCluster, spread
-from harness.stock import PATIENCE_SECONDS, YAKT, dumped, note, say, until
+from harness.node import YAKT
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import dumped
 
 BROKERS = [1, 2, 3]
 WAIT = ("--wait", "4m")

@@ -4,7 +4,8 @@ import subprocess
 import threading
 
 from harness import clients
-from harness.stock import PATIENCE_SECONDS, Cluster, say, until
+from harness.progress import PATIENCE_SECONDS, say, until
+from harness.stock import StockCluster
 
 OFFSETS = "__consumer_offsets"
 # As where nobody has configured anything: Kafka's own defaults, and nothing about internal topics.
@@ -21,13 +22,13 @@ def kcat(servers: str, *arguments: str, text: str = "") -> str:
     return done.stdout
 
 
-def replicas(cluster: Cluster) -> set[tuple[int, int]]:
+def replicas(cluster: StockCluster) -> set[tuple[int, int]]:
     """How many replicas the partitions of __consumer_offsets have, and how many of them are in sync."""
     found = clients.described(clients.admin(cluster.at_start), OFFSETS)
     return {(len(it.replicas), len(it.isrs)) for it in found.values()}
 
 
-with Cluster("first", controllers=1, brokers=3) as cluster:
+with StockCluster("first", controllers=1, brokers=3) as cluster:
     at = cluster.at_start
     cluster.add_controllers(**UNTOUCHED)
     read: list[str] = []

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from harness import clients
 from harness.migration_cluster import Moving
-from harness.stock import older_version, say
+from harness.progress import say
+from harness.stock import older_version
 
 VERSIONS = {1: older_version("3.9"), 2: older_version("4.0"), 3: older_version("4.1"), 4: None}
 # Twice controller.quorum.fetch.timeout.ms, and well below the session timeout.
@@ -28,10 +29,10 @@ class MixedBrokers(Moving):
     def pause_and_count(self, topic: str) -> None:
         """Each broker then leads a partition of a new topic."""
         for broker in self.brokers.values():
-            broker.freeze()
+            broker.pause()
         time.sleep(PAUSE_SECONDS)
         for broker in self.brokers.values():
-            broker.thaw()
+            broker.resume()
         self.settle()
         clients.create_topic_at(self.at_brokers, topic, [[id] for id in self.brokers])
         acknowledged = clients.produce(self.at_brokers, topic, range(RECORDS))

@@ -4,7 +4,9 @@ import os
 import subprocess
 
 from harness import ports
-from harness.stock import JAVA, YAKT, Cluster, Server, format_apaches, format_it, note, say, until
+from harness.node import YAKT
+from harness.progress import note, say, until
+from harness.stock import JAVA, Server, StockCluster, format_apaches, format_it
 
 SCRAM = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="{0}" password="{0}-secret";'
 PLAIN = (
@@ -14,7 +16,7 @@ PLAIN = (
 NEW_CONTROLLERS = (4001, 4002, 4003)
 
 
-class ScramCluster(Cluster):
+class ScramCluster(StockCluster):
     """One controller of YAKt and one broker."""
 
     def common(self) -> dict:
@@ -43,7 +45,7 @@ class ScramCluster(Cluster):
         path = self.controller_file(3001, self.at_controllers, {"yakt.http.listeners": "http://127.0.0.1:0"})
         users = [f"--add-scram=SCRAM-SHA-512=[name={user},password={user}-secret]" for user in ("controller", "broker")]
         format_it(path, self.id, os.environ, "--standalone", *users)
-        self.controllers[3001] = Server(f"{self.name}-3001", [YAKT, "run", path], "is up", os.environ)
+        self.controllers[3001] = self.new_node(3001, path)
         self.controllers[3001].start()
         return path
 

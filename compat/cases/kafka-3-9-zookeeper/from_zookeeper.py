@@ -3,16 +3,16 @@
 Records are written in every phase, and all of them are read in the next ones.
 """
 
-import json
 import re
 import subprocess
-import urllib.request
 
 from confluent_kafka import KafkaException
 
 from harness import clients, ports
 from harness.migration_cluster import Moving
-from harness.stock import JAVA, NEWEST, YAKT, Server, format_apaches, note, of_version, older_version, say, until
+from harness.node import YAKT
+from harness.progress import note, say, until
+from harness.stock import JAVA, NEWEST, Server, format_apaches, of_version, older_version
 
 BROKER, CONTROLLER = 1, 3001
 RECORDS_PER_PHASE = 300
@@ -41,7 +41,7 @@ class FromZooKeeper(Moving):
         self.zookeeper = Server(f"{self.name}-server", command, "binding to port", of_version(self.version))
 
     def __exit__(self, *error: object) -> None:
-        self.zookeeper.away()
+        self.zookeeper.ensure_stopped()
         super().__exit__(*error)
 
     def restart_broker(self, properties: dict) -> None:
@@ -88,8 +88,7 @@ class FromZooKeeper(Moving):
         say(f"  --check ends with status {done.returncode}: " + " ".join([*warnings, *done.stderr.splitlines()]))
 
     def say_problems(self) -> None:
-        with urllib.request.urlopen(f"http://{self.http[CONTROLLER]}/v1/health", timeout=60) as response:
-            problems = json.load(response)["problems"]
+        problems = self.http_json(CONTROLLER, "/v1/health")["problems"]
         say(f"  topics that block the upgrade: {[it['objects'] for it in problems if it['object_type'] == 'topic']}")
 
     def alter(self, topic: str, key: str, value: str | None) -> None:

@@ -6,7 +6,8 @@ import struct
 from confluent_kafka import KafkaException
 
 from harness import clients, frames
-from harness.stock import Cluster, of_version, older_version, say
+from harness.progress import say
+from harness.stock import StockCluster, of_version, older_version
 
 VERSION = older_version("3.9")
 AUTHORIZER = {
@@ -77,7 +78,7 @@ def alter_configurations(broker: str) -> None:
 
 
 os.environ.update(of_version(VERSION))
-with Cluster("kafka-3-9", controllers=1, brokers=1) as cluster:
+with StockCluster("kafka-3-9", controllers=1, brokers=1) as cluster:
     cluster.add_controllers(release="3.9", **AUTHORIZER)
     cluster.add_broker(1, version=VERSION, **AUTHORIZER)
     at = cluster.at_brokers

@@ -14,21 +14,10 @@ from types import ModuleType
 
 from harness import ports
 from harness.certificates import Authority
+from harness.node import YAKT
+from harness.progress import PATIENCE_SECONDS, note, say, until
 from harness.secured_cluster import AUTHORIZER, SCRAM
-from harness.stock import (
-    COMPAT,
-    JAVA,
-    PATIENCE_SECONDS,
-    RUN,
-    YAKT,
-    Cluster,
-    Server,
-    directory_id,
-    format_apaches,
-    note,
-    say,
-    until,
-)
+from harness.stock import COMPAT, JAVA, RUN, Server, StockCluster, directory_id, format_apaches
 from manual import blocks
 
 Keys = dict[str, str]
@@ -82,7 +71,7 @@ def without(keys: Keys, pattern: str) -> Keys:
     return {key: value for key, value in keys.items() if not re.search(pattern, key)}
 
 
-class KerberosCluster(Cluster):
+class KerberosCluster(StockCluster):
     """A dynamic quorum and two brokers of Apache Kafka with GSSAPI on all listeners, and a producer."""
 
     def __init__(self) -> None:
@@ -97,7 +86,7 @@ class KerberosCluster(Cluster):
 
     def __exit__(self, *error: object) -> None:
         for command in self.commands:
-            command.away()
+            command.ensure_stopped()
         super().__exit__(*error)
 
     def quorum(self, addresses: dict[int, str]) -> Keys:
@@ -273,8 +262,8 @@ class KerberosCluster(Cluster):
         say("take-over --check: " + yakt(*arguments, "--check").splitlines()[-1])
         self.take_over(arguments)
         for id, path in paths.items():
-            command = [YAKT, "run", path, *([] if id == first else ["--cluster-id", self.id])]
-            self.controllers[id] = Server(f"{self.name}-yakt-{id}", command, "is up", os.environ)
+            options = [] if id == first else ["--cluster-id", self.id]
+            self.controllers[id] = self.new_node(f"yakt-{id}", path, *options)
             self.controllers[id].start()
             until(f"node {id} is ready", lambda id=id: self.is_ready(id))
         self.wait_for_yakt()
@@ -369,7 +358,7 @@ def main() -> None:
             cluster.restart_with_scram()
             cluster.count_records()
     finally:
-        kdc.away()
+        kdc.ensure_stopped()
 
 
 if __name__ == "__main__":

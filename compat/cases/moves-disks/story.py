@@ -12,8 +12,8 @@ import subprocess
 from harness import clients, ports
 from harness.certificates import Authority
 from harness.moves_cluster import BROKER, MB, MovesCluster
+from harness.progress import note, say, until
 from harness.secured_cluster import PLAIN
-from harness.stock import note, say, until
 
 DISKS = {4: [20 * MB], 5: [200 * MB, 20 * MB]}
 

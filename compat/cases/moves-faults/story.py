@@ -4,7 +4,7 @@ import collections
 
 from harness import clients
 from harness.moves_cluster import MB, MovesCluster, spread
-from harness.stock import say, until
+from harness.progress import say, until
 
 
 def check_limits(cluster: MovesCluster) -> bool:

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from harness import clients
 from harness.migration_cluster import Moving
 from harness.moves_cluster import MB, MovesCluster, spread
-from harness.stock import say, until
+from harness.progress import say, until
 
 
 class ToolsCluster(MovesCluster, Moving):

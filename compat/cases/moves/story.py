@@ -5,7 +5,7 @@ import time
 
 from harness import clients
 from harness.moves_cluster import MB, MovesCluster, spread
-from harness.stock import say, until
+from harness.progress import say, until
 
 # Without a throttle, all copies end within this time.
 THROTTLED_SECONDS = 5

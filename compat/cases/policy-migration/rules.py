@@ -7,7 +7,9 @@ import subprocess
 
 from harness import clients
 from harness.migration_cluster import Moving
-from harness.stock import YAKT, Server, older_version, say
+from harness.node import YAKT
+from harness.progress import say
+from harness.stock import older_version
 
 WARNING = "do not enforce them"
 
@@ -55,7 +57,7 @@ def migrate(version: str | None) -> None:
         path = os.path.join(cluster.folder, f"yakt-{controller}.properties")
         cluster.controllers[controller].terminate()
         cluster.yakt("take-over", "-c", path, "--from", exported)
-        cluster.controllers[controller] = Server(f"{cluster.name}-again", [YAKT, "run", path], "is up", os.environ)
+        cluster.controllers[controller] = cluster.new_node("again", path)
         cluster.controllers[controller].start()
         cluster.leading()
         cluster.settle()

@@ -4,12 +4,13 @@ import json
 import os
 import re
 import subprocess
-import urllib.request
 
 from confluent_kafka import Producer
 
 from harness import clients
-from harness.stock import YAKT, Cluster, say, until
+from harness.node import YAKT
+from harness.progress import say, until
+from harness.stock import StockCluster
 
 RULES = """
 all.name=[a-z.]+
@@ -21,11 +22,11 @@ prod.protect=true
 RECORDS = 100
 
 
-def policy(cluster: Cluster, *words: str) -> str:
+def policy(cluster: StockCluster, *words: str) -> str:
     return subprocess.run([YAKT, "policy", cluster.at_controllers, *words], capture_output=True, text=True, check=True).stdout
 
 
-def attempt(cluster: Cluster, command: str) -> None:
+def attempt(cluster: StockCluster, command: str) -> None:
     """Prints the command, and the controller's message if it is refused."""
     tool, options = command.split(" ", 1)
     output = cluster.tools(f"{tool} --bootstrap-server {cluster.at_brokers} {options}")
@@ -33,7 +34,7 @@ def attempt(cluster: Cluster, command: str) -> None:
     say(f"{command}\n  {refusal[0] if refusal else output.splitlines()[1]}")
 
 
-def run(cluster: Cluster) -> None:
+def run(cluster: StockCluster) -> None:
     servers = cluster.at_brokers
     rules = os.path.join(cluster.folder, "rules.properties")
     with open(rules, "w") as file:
@@ -76,14 +77,13 @@ def run(cluster: Cluster) -> None:
     cluster.check_brokers()
 
 
-def violations(cluster: Cluster) -> int:
-    (address,) = cluster.http.values()
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=60) as response:
-        return sum(map(int, re.findall(r"(?m)^yakt_policy_violations_total\S+ (\d+)$", response.read().decode())))
+def violations(cluster: StockCluster) -> int:
+    (id,) = cluster.http
+    return sum(map(int, re.findall(r"(?m)^yakt_policy_violations_total\S+ (\d+)$", cluster.http_text(id, "/metrics"))))
 
 
 if __name__ == "__main__":
-    with Cluster("policy", 1, 1) as stock:
+    with StockCluster("policy", 1, 1) as stock:
         stock.add_controllers()
         stock.add_broker(1)
         run(stock)

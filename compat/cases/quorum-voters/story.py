@@ -5,7 +5,8 @@ import os
 import re
 
 from harness import clients
-from harness.stock import ON_YAKT, Cluster, note, say, until
+from harness.progress import note, say, until
+from harness.stock import ON_YAKT, StockCluster
 
 
 def describe(cluster, what):
@@ -46,7 +47,7 @@ def remove(cluster, id, door):
     await_voters(cluster, sorted(now.keys() - {id}))
 
 
-with Cluster("quorum", controllers=3, brokers=1) as cluster:
+with StockCluster("quorum", controllers=3, brokers=1) as cluster:
     # A change of voters is answered when a majority has it; a loaded machine takes longer than the two seconds of
     # the default.
     cluster.add_controllers(voters=[3001], controller_quorum_request_timeout_ms=30_000)

@@ -3,15 +3,16 @@
 import os
 import re
 import shutil
-import subprocess
 
 from harness import clients
-from harness.stock import YAKT, Cluster, note, say, until
+from harness.node import run_yakt
+from harness.progress import note, say, until
+from harness.stock import StockCluster
 
 SURVIVOR, LOST = 3003, (3001, 3002)
 
 
-class Bereft(Cluster):
+class Bereft(StockCluster):
     def begin(self) -> None:
         self.declare_controllers()
         for server in self.controllers.values():
@@ -26,8 +27,7 @@ class Bereft(Cluster):
         clients.produce(self.at_brokers, topic, range(100))
 
     def recover(self, *words: str) -> str:
-        command = [YAKT, "recover", "-c", os.path.join(self.folder, f"{SURVIVOR}.properties"), *words]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+        done = run_yakt("recover", "-c", os.path.join(self.folder, f"{SURVIVOR}.properties"), *words, seconds=120)
         note(done.stdout + done.stderr)
         return done.stdout + done.stderr
 
@@ -79,11 +79,7 @@ def main() -> None:
 
 
 def voters(cluster: Bereft) -> list:
-    import json
-    import urllib.request
-
-    with urllib.request.urlopen(f"http://{cluster.http[SURVIVOR]}/v1/quorum", timeout=10) as answer:
-        return json.load(answer)["voters"]
+    return cluster.http_json(SURVIVOR, "/v1/quorum", seconds=10)["voters"]
 
 
 main()

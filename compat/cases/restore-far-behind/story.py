@@ -10,8 +10,8 @@ import threading
 import time
 
 from harness import frames, observer, slow_controller, topic_requests
+from harness.progress import say, until
 from harness.restore_cluster import Restoring
-from harness.stock import say, until
 
 TOPICS = ("by-log", "by-snapshot", "restored-first", "cut-off")
 BATCHES_BEHIND = 300
@@ -97,11 +97,11 @@ def main() -> None:
         cluster.tell("by-log", "by-snapshot", "restored-first")
 
         say("the topic is restored while the broker runs and is cut off")
-        broker.freeze()
+        broker.pause()
         until("the broker is fenced", lambda: "0 of 1 are alive" in cluster.yakt("status", cluster.at_controllers))
         assert frames.delete_topic(cluster.controller, "cut-off") == 0
         cluster.restore("--topics")
-        broker.thaw()
+        broker.resume()
         cluster.settle()
         cluster.tell("cut-off")
         cluster.check_brokers()

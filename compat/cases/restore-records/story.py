@@ -5,8 +5,8 @@ import os
 import re
 
 from harness import clients
+from harness.progress import say, until
 from harness.restore_cluster import PARTITIONS, RECORDS, Restoring
-from harness.stock import say, until
 
 DELAY = "log.segment.delete.delay.ms"
 HOUR_MS = "3600000"

@@ -12,7 +12,9 @@ from confluent_kafka import KafkaError, Message
 
 from harness import clients
 from harness.moves_cluster import spread
-from harness.stock import COMPAT, ON_YAKT, PATIENCE_SECONDS, YAKT, Cluster, dumped, note, say, until
+from harness.node import YAKT
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import COMPAT, ON_YAKT, StockCluster, dumped
 
 BROKERS = [1, 2, 3]
 PARTITIONS = 12
@@ -47,7 +49,7 @@ class TimedAccount(clients.Account):
 
 
 class RollingRestart:
-    def __init__(self, cluster: Cluster, account: TimedAccount) -> None:
+    def __init__(self, cluster: StockCluster, account: TimedAccount) -> None:
         self.cluster, self.account = cluster, account
         self.admin = clients.admin(cluster.at_brokers)
         self.stop_waits: list[int] = []
@@ -103,7 +105,7 @@ class RollingRestart:
 
 
 def main() -> None:
-    with Cluster("rolling-restart", controllers=1, brokers=len(BROKERS)) as cluster:
+    with StockCluster("rolling-restart", controllers=1, brokers=len(BROKERS)) as cluster:
         cluster.add_controllers(auto_leader_rebalance_enable="false")
         for id in BROKERS:
             cluster.add_broker(id, wait=False, log_index_size_max_bytes=65_536)

@@ -1,8 +1,8 @@
 """The three steps of docs/secure-cluster.md by which a running cluster gets TLS and logins."""
 
 from harness import clients, ports
+from harness.progress import say
 from harness.secured_cluster import SCRAM, Secured
-from harness.stock import say
 
 OLD, NEW = "CONTROLLER", "LOCKED"
 MAP = f"{OLD}:PLAINTEXT,{NEW}:SASL_SSL,PLAINTEXT:PLAINTEXT"

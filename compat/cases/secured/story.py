@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from confluent_kafka.admin import AdminClient
 
 from harness import clients
+from harness.progress import say, until
 from harness.secured_cluster import PLAIN, SCRAM, Secured
-from harness.stock import say, until
 
 
 def create(cluster: Secured, topic: str) -> str:

@@ -2,11 +2,10 @@
 
 import os
 import re
-import urllib.request
 
 from harness.identity_provider import AUDIENCE, ISSUER, Issuer
+from harness.progress import say, until
 from harness.secured_cluster import AUTHORIZER, MODULE, Secured
-from harness.stock import say, until
 
 OAUTH = f"{MODULE}.oauthbearer"
 # Two renewals and more fit into a case.
@@ -16,9 +15,8 @@ LIFETIME_SECONDS = 10
 def counted(cluster: Secured, metric: str) -> int:
     """A counter of all controllers together."""
     total = 0
-    for address in cluster.http.values():
-        with urllib.request.urlopen(f"http://{address}/metrics", timeout=5) as answer:
-            found = re.search(rf"(?m)^{re.escape(metric)} (\d+)$", answer.read().decode())
+    for id in cluster.http:
+        found = re.search(rf"(?m)^{re.escape(metric)} (\d+)$", cluster.http_text(id, "/metrics", seconds=5))
         assert found, metric
         total += int(found[1])
     return total

@@ -12,7 +12,8 @@ from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.errors import KafkaError
 
 from harness import slow_controller
-from harness.stock import COMPAT, JAVA, Cluster, note, say
+from harness.progress import note, say
+from harness.stock import COMPAT, JAVA, StockCluster
 
 TOPICS_EACH = 3
 CREATE_TOPICS, ENVELOPE = 19, 58
@@ -68,7 +69,7 @@ served: set[str] = set()
 # One for each program.
 PROGRAMS: list[Callable[[str, list[str]], None]] = [librdkafka, kafka_python, java, go]
 
-with Cluster("slow", controllers=1, brokers=1) as cluster:
+with StockCluster("slow", controllers=1, brokers=1) as cluster:
     at = cluster.controller_addresses[3001]
     slow_controller.start(cluster, lambda key: DELAY_SECONDS if key in (CREATE_TOPICS, ENVELOPE) else 0)
     cluster.add_broker(1)

@@ -3,32 +3,20 @@
 import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 from harness import clients, observer, ports
-from harness.stock import (
-    JAVA,
-    NEWEST,
-    PATIENCE_SECONDS,
-    YAKT,
-    Cluster,
-    Server,
-    directory_id,
-    format_apaches,
-    note,
-    of_version,
-    say,
-    until,
-)
+from harness.node import YAKT, run_yakt
+from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.stock import JAVA, NEWEST, Server, StockCluster, directory_id, format_apaches, of_version
 
 RECORDS = [str(number) for number in range(2_000)]
 # What Kafka's log says when it is started on the directory of a YAKt node.
 REFUSED = "belongs to a YAKt controller"
 
 
-class Combined(Cluster):
+class Combined(StockCluster):
     """Each server has a broker and a controller under one id."""
 
     def __init__(self, name: str, servers: int, version: str | None, is_static: bool) -> None:
@@ -74,7 +62,7 @@ class Combined(Cluster):
         return Server(f"{self.name}-{name}", command, r"Kafka Server started", of_version(self.version))
 
     def yakt(self, *words: str, fails: bool = False) -> str:
-        done = subprocess.run([YAKT, *words], check=False, capture_output=True, text=True, timeout=60)
+        done = run_yakt(*words)
         note(done.stdout + done.stderr)
         assert (done.returncode != 0) == fails, done.stdout + done.stderr
         return done.stdout + done.stderr
@@ -93,9 +81,8 @@ class Combined(Cluster):
         self.controller_addresses = {1000 + id: at for id, at in self.controller_addresses.items()}
         for id in self.brokers:
             self.http[1000 + id] = f"127.0.0.1:{ports.take()}"
-            command = [YAKT, "run", self.path(id, "-controller"), "--cluster-id", self.id]
-            command += ["--override", f"yakt.http.listeners=http://{self.http[1000 + id]}"]
-            self.controllers[1000 + id] = Server(f"{self.name}-yakt-{id}", command, "is up", os.environ)
+            options = ["--cluster-id", self.id, "--override", f"yakt.http.listeners=http://{self.http[1000 + id]}"]
+            self.controllers[1000 + id] = self.new_node(f"yakt-{id}", self.path(id, "-controller"), *options)
             self.controllers[1000 + id].start()
             self.leading()
 
@@ -173,7 +160,7 @@ class Combined(Cluster):
         until("Kafka's controller leads", lambda: self.leader_of([self.controller_addresses[id]]))
         kafka.terminate()
         self.controllers[id].start()
-        moved = self.controllers[id].says("began an empty metadata log there")
+        moved = self.controllers[id].find_in_log("began an empty metadata log there")
         say(f"without the guard it begins an empty log, which YAKt sets aside: {bool(moved)}")
         self.leading()
         self.settle()

@@ -4,7 +4,7 @@ import sys
 
 from harness import clients
 from harness.migration_cluster import Moving
-from harness.stock import note, say
+from harness.progress import note, say
 
 
 def move(controllers: int, version: str | None = None, is_static: bool = True) -> None:

@@ -4,8 +4,9 @@ import os
 import re
 
 from harness import clients
+from harness.progress import say
 from harness.restore_cluster import PARTITIONS, Restoring
-from harness.stock import COMPAT, say
+from harness.stock import COMPAT
 
 with open(os.path.join(COMPAT, "..", "docs", "recover.md")) as page:
     SECTION = page.read().split("\n## Undo the deletion of a topic\n")[1].split("\n## ")[0]

@@ -3,11 +3,9 @@
 import os
 import shutil
 import subprocess
-import time
-import urllib.error
-import urllib.request
 
-from harness import ports
+from harness.cluster import free_address
+from harness.node import Node, run_yakt
 
 START_SECONDS = 60
 CLUSTER_ID = "authentication"
@@ -55,38 +53,31 @@ class Yakt:
     name = "YAKt"
 
     def __init__(self) -> None:
-        self.program = os.environ["YAKT"]
-        self.process: subprocess.Popen[bytes] | None = None
+        self.node: Node | None = None
 
     def start(self, file: str) -> str | None:
         """Why it does not start, or None."""
-        http = f"127.0.0.1:{ports.take()}"
+        http = free_address()
         with open(file, "a") as more:
             print(f"yakt.http.listeners=http://{http}", file=more)
         log = f"{file}.log"
-        formatting = ["format", "-t", CLUSTER_ID, "-c", file, "--standalone", "--release-version", "4.4"]
-        with open(log, "wb") as output:
-            if subprocess.run([self.program, *formatting], stdout=output, stderr=output, check=False).returncode:
-                return last_line(log)
-            self.process = subprocess.Popen([self.program, "run", file], stdout=output, stderr=output)
-        deadline = time.monotonic() + START_SECONDS
-        while time.monotonic() < deadline:
-            if self.process.poll() is not None:
-                return last_line(log)
-            try:
-                with urllib.request.urlopen(f"http://{http}/readyz", timeout=5):
-                    return None
-            except urllib.error.HTTPError:
-                pass
-            except OSError:
-                pass
-            time.sleep(0.05)
+        done = run_yakt("format", "-t", CLUSTER_ID, "-c", file, "--standalone", "--release-version", "4.4")
+        with open(log, "w") as output:
+            output.write(done.stdout + done.stderr)
+        if done.returncode:
+            return last_line(log)
+        self.node = Node(self.name, [file], log, http)
+        self.node.http_seconds = 5
+        self.node.start(wait=False)
+        if self.node.wait_ready(START_SECONDS):
+            return None
+        if self.node.exit_status() is not None:
+            return last_line(log)
         raise RuntimeError(f"the node is not ready; see {log}")
 
     def stop(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        if self.node:
+            self.node.ensure_stopped()
 
     end = stop
 
