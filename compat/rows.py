@@ -1,16 +1,16 @@
 """Cases that print rows: what is compared row by row, and stands in the tables of README.md and METHODS.md.
 
-    rows.py compare CASE SUBJECT DOOR ACTUAL [--rewrite]
+    rows.py compare CASE SUBJECT ENTRY_POINT ACTUAL [--rewrite]
         fails if a row differs from what Apache said, without a reason, or is missing, or is too many
     rows.py tables [--write]
         fails if the tables are not those that follow from the cases; with --write they are written
 
 A row is a line `## NAME` and what stands below it. `expected.txt` is what Apache says through its broker,
-which is also what a YAKt node must say to a client that begins there (door `yakt`);
+which is also what a YAKt node must say to a client that begins there (entry point `yakt`);
 `expected.controller.txt` is what Apache says to --bootstrap-controller. Where YAKt says something else for
 a good reason, the case's known-differences.md has
 
-    ## NAME (DOOR...)
+    ## NAME (ENTRY_POINT...)
     The reason, in sentences.
     ```
     what YAKt says
@@ -27,7 +27,7 @@ import re
 import sys
 
 COMPAT = os.path.dirname(os.path.abspath(__file__))
-DOORS = {
+ENTRY_POINTS = {
     "broker": "Apache's broker",
     "controller": "`--bootstrap-controller`",
     "yakt": "a YAKt node",
@@ -57,18 +57,18 @@ def read(*path):
         return opened.read()
 
 
-def expected(case, door):
-    """The rows of this door; those whose names end with `(broker only)` are for no other."""
-    found = rows(read(case, expected_name(door)))
-    return {row: said for row, said in found.items() if door == "broker" or not row.endswith(" (broker only)")}
+def expected(case, entry_point):
+    """The rows of this entry point; those whose names end with `(broker only)` are for no other."""
+    found = rows(read(case, expected_name(entry_point)))
+    return {row: said for row, said in found.items() if entry_point == "broker" or not row.endswith(" (broker only)")}
 
 
-def expected_name(door):
-    return "expected.controller.txt" if door == "controller" else "expected.txt"
+def expected_name(entry_point):
+    return "expected.controller.txt" if entry_point == "controller" else "expected.txt"
 
 
 def differences(case):
-    """(row, door) to (reason, what YAKt says)."""
+    """(row, entry point) to (reason, what YAKt says)."""
     found = {}
     for title, body in rows(read(case, "known-differences.md")).items():
         match = re.fullmatch(r"(.*) \(([a-z ,]+)\)", title)
@@ -76,21 +76,21 @@ def differences(case):
             continue
         reason, _, rest = body.partition("```\n")
         said = rest.partition("```")[0]
-        for door in match[2].replace(",", " ").split():
-            if door not in DOORS:
-                raise SystemExit(f"{case}: {title}: there is no door {door}")
-            found[match[1], door] = (" ".join(reason.split()), said)
+        for entry_point in match[2].replace(",", " ").split():
+            if entry_point not in ENTRY_POINTS:
+                raise SystemExit(f"{case}: {title}: there is no entry point {entry_point}")
+            found[match[1], entry_point] = (" ".join(reason.split()), said)
     return found
 
 
 def compare(args):
-    door, on_yakt = args.door, args.subject != "kafka"
+    entry_point, on_yakt = args.entry_point, args.subject != "kafka"
     actual = rows(read(args.actual))
-    if args.rewrite and not on_yakt and door != "yakt":
-        with open(os.path.join(args.case, expected_name(door)), "w") as file:
+    if args.rewrite and not on_yakt and entry_point != "yakt":
+        with open(os.path.join(args.case, expected_name(entry_point)), "w") as file:
             file.write(read(args.actual))
-    wanted = expected(args.case, door)
-    known = {row: it for (row, where), it in differences(args.case).items() if where == door} if on_yakt else {}
+    wanted = expected(args.case, entry_point)
+    known = {row: it for (row, where), it in differences(args.case).items() if where == entry_point} if on_yakt else {}
     bad = [(row, "a difference is listed, but there is no such row", "") for row in known if row not in wanted]
     for row in wanted.keys() | actual.keys():
         if row not in actual:
@@ -118,7 +118,7 @@ def cases():
     """Folders of the cases that print rows, in the order of their tables."""
     folder = os.path.join(COMPAT, "cases")
     found = [os.path.join(folder, name) for name in sorted(os.listdir(folder))]
-    return [case for case in found if header(case, "doors")]
+    return [case for case in found if header(case, "entry-points")]
 
 
 def refused(said):
@@ -142,24 +142,24 @@ class Notes:
         return [f"{number}. {reason}" for number, reason in enumerate(self.reasons, 1)]
 
 
-def cell(case, row, door, known, notes):
-    said = expected(case, door).get(row)
+def cell(case, row, entry_point, known, notes):
+    said = expected(case, entry_point).get(row)
     if said is None:
         return ""
     if said.startswith("not called: "):
         return f"not called ({notes.of(said.splitlines()[0][len('not called: '):])})"
-    if (row, door) in known:
-        return f"differs ({notes.of(known[row, door][0])})"
+    if (row, entry_point) in known:
+        return f"differs ({notes.of(known[row, entry_point][0])})"
     return "refuses, as Apache" if refused(said) else "passes"
 
 
 def table(case, title):
-    doors = header(case, "doors").split()
+    entry_points = header(case, "entry-points").split()
     known, notes = differences(case), Notes()
-    all_rows = {row: None for door in doors for row in expected(case, door)}
-    lines = [f"| {title} | " + " | ".join(DOORS[door] for door in doors) + " |", "| --- |" + " --- |" * len(doors)]
+    all_rows = {row: None for entry_point in entry_points for row in expected(case, entry_point)}
+    lines = [f"| {title} | " + " | ".join(ENTRY_POINTS[entry_point] for entry_point in entry_points) + " |", "| --- |" + " --- |" * len(entry_points)]
     for row in all_rows:
-        cells = [cell(case, row, door, known, notes) for door in doors]
+        cells = [cell(case, row, entry_point, known, notes) for entry_point in entry_points]
         lines.append(f"| `{row}` | " + " | ".join(cells) + " |")
     return "\n".join(lines + [""] + notes.lines()).rstrip() + "\n"
 
@@ -216,7 +216,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     one = commands.add_parser("compare")
-    for name in ("case", "subject", "door", "actual"):
+    for name in ("case", "subject", "entry_point", "actual"):
         one.add_argument(name)
     one.add_argument("--rewrite", action="store_true")
     one.set_defaults(run=compare)

@@ -10,10 +10,10 @@ import subprocess
 import sys
 
 from harness import clients
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.node import YAKT
-from harness.progress import PATIENCE_SECONDS, note, say, until
-from harness.stock import Server, dumped
+from harness.progress import TIMEOUT_SECONDS, note, say, until
+from harness.stock import Server, parse_dump
 
 # A command that is killed has done something by then, and is not always at its end.
 KILLED_WITHIN_SECONDS = 1.5
@@ -24,7 +24,7 @@ TRANSACTION_MS = 900_000
 
 
 class Work:
-    """What goes on over each step beside the producer of the account: an open transaction, and a group's position."""
+    """What goes on over each step beside the producer of the verifier: an open transaction, and a group's position."""
 
     def __init__(self, servers: str) -> None:
         self.servers, self.rounds = servers, 0
@@ -38,13 +38,13 @@ class Work:
         self.rounds += 1
         self.producer.begin_transaction()
         self.producer.produce("payments", f"begun-{self.rounds}", partition=0)
-        self.producer.flush(PATIENCE_SECONDS)
+        self.producer.flush(TIMEOUT_SECONDS)
         self.letters = [f"{self.rounds}-{number}" for number in range(100)]
         assert clients.produce(self.servers, "letters", self.letters) == len(self.letters)
 
     def end(self) -> None:
         self.producer.produce("payments", f"ended-{self.rounds}", partition=0)
-        self.producer.commit_transaction(PATIENCE_SECONDS)
+        self.producer.commit_transaction(TIMEOUT_SECONDS)
         paid = clients.read_all(self.servers, "payments", **{"isolation.level": "read_committed"})[0]
         expected = ["first", *(f"{what}-{it + 1}" for it in range(self.rounds) for what in ("begun", "ended"))]
         assert paid == expected, f"{paid} are paid, and not {expected}"
@@ -52,7 +52,7 @@ class Work:
         assert read == self.letters, f"the group goes on with {read[:3]}, and not with {self.letters[:3]}"
 
 
-class Switching(Moving):
+class FaultyMigrationCluster(MigrationCluster):
     """What goes wrong is a method; each step names those that can happen in it."""
 
     def __init__(self, seed: int) -> None:
@@ -110,7 +110,7 @@ class Switching(Moving):
             resource.setrlimit(resource.RLIMIT_FSIZE, (ROOM_BYTES, ROOM_BYTES))
 
         process = self.command(*self.words, preexec_fn=little_room)
-        assert process.wait(PATIENCE_SECONDS) == 1, f"it ended with status {process.returncode}"
+        assert process.wait(TIMEOUT_SECONDS) == 1, f"it ended with status {process.returncode}"
         self.begins_anew(process)
 
     def begins_anew(self, process: subprocess.Popen) -> None:
@@ -146,7 +146,7 @@ class Switching(Moving):
         super().yakt(*self.words)
         for server in self.controllers.values():
             server.start(wait=False)
-        self.leading()
+        self.wait_for_leader()
         clients.create_topic(self.at_brokers, "in-between", 3)
         for server in self.controllers.values():
             server.terminate()
@@ -169,14 +169,14 @@ class Switching(Moving):
         words = [YAKT, "take-over", "-c", path, "--follow", self.at_controllers]
         follower = Server(f"{self.name}-killed", words, "Stop all controllers except the leader", os.environ)
         follower.start()
-        leader = self.leading()
+        leader = self.wait_for_leader()
         stopped = [server for id, server in self.controllers.items() if id != leader]
         for server in stopped:
             server.kill()
         follower.kill()
         for server in stopped:
             server.start(wait=False)
-        until("the old ones have a leader", lambda: self.leader() and self.standing_now())
+        until("the old ones have a leader", lambda: self.leader() and self.try_epoch_and_high_watermark())
         shutil.rmtree(self.directory_of(path), ignore_errors=True)
 
     def leads(self) -> None:
@@ -185,10 +185,10 @@ class Switching(Moving):
 
     def leader_dies(self) -> None:
         """The new leader is killed at once, and started again."""
-        server = self.controllers[self.leading()]
+        server = self.controllers[self.wait_for_leader()]
         server.kill()
         server.start()
-        self.leading()
+        self.wait_for_leader()
 
     def broker_dies(self) -> None:
         """A broker is killed, and started again."""
@@ -212,9 +212,9 @@ class Switching(Moving):
         for id in self.controller_addresses:
             own = {"log.dirs": os.path.join(out, str(id))}
             path = self.write(f"back-{id}", self.of_controller(id, "back") | servers | own)
-            self.controllers[id] = self.apaches_controller(f"back-{id}", path)
+            self.controllers[id] = self.apache_controller(f"back-{id}", path)
             self.controllers[id].start(wait=False)
-        self.leading()
+        self.wait_for_leader()
 
     def check_log(self, path: str) -> None:
         """What the old controllers wrote is in the log of a stopped YAKt node, record for record, as Kafka's tool reads it."""
@@ -223,7 +223,7 @@ class Switching(Moving):
         files = sorted(os.path.join(out, it) for it in os.listdir(out) if it.endswith(".log"))
         records = []
         for file in (self.old_log, ",".join(files)):
-            records.append(dumped(self.tools(f"kafka-dump-log --cluster-metadata-decoder --files {file}")))
+            records.append(parse_dump(self.tools(f"kafka-dump-log --cluster-metadata-decoder --files {file}")))
         old, now = records
         assert old and now[: len(old)] == old, f"{len(old)} records of the old log are others now"
         say(f"  the old controllers' records are in the log: {len(old) > 100}")
@@ -237,29 +237,29 @@ class Switching(Moving):
 
 
 def switch(seed: int) -> None:
-    with Switching(seed) as cluster:
+    with FaultyMigrationCluster(seed) as cluster:
         say(f"seed {seed}: {len(cluster.controller_addresses)} controllers")
         cluster.begin()
         at = cluster.at_brokers
         clients.create_topic(at, "orders", 6)
-        account, work = clients.Account(at, "orders"), Work(at)
+        verifier, work = clients.RecordVerifier(at, "orders"), Work(at)
         pids = {id: it.process.pid for id, it in cluster.brokers.items()}
         for where, go in [("YAKt", cluster.to_yakt), ("Apache's controllers", cluster.to_apache)]:
             say(f"to {where}")
-            account.goes_on()
+            verifier.wait_for_progress()
             work.begin()
             before = cluster.state()
             go()
             cluster.leads()
             cluster.settle()
-            account.goes_on()
+            verifier.wait_for_progress()
             work.end()
             after = cluster.state()
             in_between = [line for line in after.splitlines() if "in-between" not in line]
             assert before.splitlines() == in_between, f"{before}\nis now\n{after}"
             cluster.check_kept({id: pids[id] for id in cluster.unharmed})
             clients.create_topic(at, f"made-by-{where[:4]}", 3)
-        problems = account.close()
+        problems = verifier.close()
         assert not problems, problems
         cluster.check_brokers()
         say("all that was acknowledged is there, and no broker has noticed but those that were killed")

@@ -6,7 +6,7 @@ import subprocess
 import time
 from pathlib import Path
 
-PATIENCE_S = 30
+TIMEOUT_S = 30
 STARTED = []
 
 
@@ -35,7 +35,7 @@ def start(log, *command, **more):
 
 def wait(what, ask, is_there):
     """Asks again and again until the answer is such; gives it back."""
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     while not is_there(answer := ask()):
         assert time.monotonic() < end, f"{what} does not come; the last answer was {answer}"
         time.sleep(0.05)

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import image
 import make
-from machine import PATIENCE_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
+from machine import TIMEOUT_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
 
 from harness.mounts import mount_file
 
@@ -132,7 +132,7 @@ def stop(node):
     """SIGTERM to the program itself, which may be the child of the tool that changed the user."""
     children = Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()
     must("kill", children[0] if children else node.pid)
-    assert node.wait(PATIENCE_S) == 0, "it ends well"
+    assert node.wait(TIMEOUT_S) == 0, "it ends well"
 
 
 def what_prometheus_says(folder, program):
@@ -163,7 +163,7 @@ def what_prometheus_says(folder, program):
     asked = set(re.findall("(?:kafka|yakt)_[a-z_]+", rules)) - {"yakt_certificate_end_seconds"}
     assert asked <= names, f"rules use metrics that are not exported: {asked - names}"
     node.terminate()
-    assert node.wait(PATIENCE_S) == 0
+    assert node.wait(TIMEOUT_S) == 0
 
 
 def as_a_service(folder, first, second):
@@ -291,7 +291,7 @@ def the_image(folder, image):
         _, text = wait(f"the image ({name})", status, is_well)
         holds(name, text, "1 of 1 voters are up to date", cluster or "Cluster")
         node.terminate()
-        assert node.wait(PATIENCE_S) == 0, "it ends well"
+        assert node.wait(TIMEOUT_S) == 0, "it ends well"
         return re.search("Cluster +(.*)", text)[1]
 
     own = runs("as it is", [], 9093)
@@ -359,7 +359,7 @@ def names_that_come_late(folder, program):
     # Each pod comes back at another address, one after the other.
     for id in [1, 2, 3]:
         nodes[id].terminate()
-        assert nodes[id].wait(PATIENCE_S) == 0
+        assert nodes[id].wait(TIMEOUT_S) == 0
         places[id] = f"127.0.2.{id}"
         run_at(id, places[id])
         write()
@@ -367,7 +367,7 @@ def names_that_come_late(folder, program):
     for node in nodes.values():
         node.terminate()
     for node in nodes.values():
-        node.wait(PATIENCE_S)
+        node.wait(TIMEOUT_S)
 
 
 def inside(asked):

@@ -31,7 +31,7 @@ import org.apache.kafka.common.resource.*;
  * Calls every public method of Kafka's {@code Admin} once or more, and prints a row for each: what it
  * answered. Fails if a method has no row, or a row no method.
  *
- * <p>The variable DOOR says whether BOOTSTRAP is a broker (or a YAKt node, as clients see it) or a
+ * <p>The variable ENTRY_POINT says whether BOOTSTRAP is a broker (or a YAKt node, as clients see it) or a
  * controller. What a row needs beforehand is done through BROKER.
  */
 @SuppressWarnings("removal") // deprecated methods are public all the same
@@ -62,7 +62,7 @@ public final class AdminMethods {
         cluster();
         itself();
         checkComplete();
-        boolean atController = System.getenv("DOOR").equals("controller");
+        boolean atController = System.getenv("ENTRY_POINT").equals("controller");
         Properties here = properties(System.getenv("BOOTSTRAP"));
         if (atController) {
             here.put("bootstrap.controllers", here.remove("bootstrap.servers"));

@@ -38,7 +38,7 @@ class Broker(stock.Server):
             "log.cleaner.dedupe.buffer.size": 10485760,
         }
         path = cluster.write(f"broker-{id}", properties)
-        stock.format_it(path, cluster.id, os.environ)
+        stock.format_node(path, cluster.id, os.environ)
         inside = ["ip", "netns", "exec", namespace(host)]
         command = [*inside, *stock.JAVA, "-Xmx320m", "kafka.Kafka", path]
         super().__init__(f"broker-{id}", command, "Kafka Server started", os.environ)
@@ -51,7 +51,7 @@ class Broker(stock.Server):
             self.resume()
         super().kill()
 
-    def complaint(self):
+    def forbidden_log_line(self):
         """A line of its log that no controller may make it write."""
         with open(self.log, errors="replace") as log:
             return next((line for line in log if stock.FORBIDDEN.search(line)), None)
@@ -70,8 +70,8 @@ class Brokers:
         addresses = ",".join(broker.address for broker in self.all)
         clients.create_topic(addresses, TOPIC, PARTITIONS, BROKERS)
         self.admin = clients.admin(addresses)
-        self.account = clients.Account(addresses, TOPIC)
-        self.account.goes_on()
+        self.verifier = clients.RecordVerifier(addresses, TOPIC)
+        self.verifier.wait_for_progress()
 
     def heal(self):
         for broker in self.all:
@@ -91,12 +91,12 @@ class Brokers:
     def end(self, note):
         """What went wrong, as sentences."""
         until("all replicas are in sync again", self.whole, WHOLE_SECONDS)
-        self.account.goes_on()
-        problems = self.account.close()
-        note(f"stock brokers: {len(self.account.acknowledged)} records acknowledged, {len(self.account.read)} read; all in sync")
+        self.verifier.wait_for_progress()
+        problems = self.verifier.close()
+        note(f"stock brokers: {len(self.verifier.acknowledged)} records acknowledged, {len(self.verifier.read)} read; all in sync")
         for broker in self.all:
-            complaint = broker.complaint()
-            if complaint:
-                problems.append(f"broker {broker.id} said: {complaint.strip()}")
+            line = broker.forbidden_log_line()
+            if line:
+                problems.append(f"broker {broker.id} said: {line.strip()}")
             broker.kill()
         return problems

@@ -23,15 +23,15 @@ ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
 VOTER_CHANGE_SECONDS = 3.0
 
 
-class Orders:
+class ShimControl:
     """What shim.c does to a process from within, as a file that it reads all the time."""
 
     def __init__(self, path):
         self.path = path
         self.environment = [f"LD_PRELOAD={os.environ['SHIM']}", f"CHAOS_ORDERS={path}"]
-        self.give()
+        self.write()
 
-    def give(self, clock_off_seconds=0.0, sync_longer_seconds=0.0):
+    def write(self, clock_off_seconds=0.0, sync_longer_seconds=0.0):
         orders = struct.pack("=qq", int(clock_off_seconds * 1e9), int(sync_longer_seconds * 1e6))
         # In place: the process has the file mapped.
         with open(self.path, "r+b" if os.path.exists(self.path) else "wb") as file:
@@ -49,7 +49,7 @@ class ChaosNode(Node):
         self.unmounted = self.data + ".unmounted"
         # The number of its starts, and the last one of them in which it responded to a request.
         self.life = self.answered_in = 0
-        self.orders = Orders(f"{self.data}.orders")
+        self.shim = ShimControl(f"{self.data}.orders")
         self.clock_off_seconds = self.sync_longer_seconds = 0.0
         properties = cluster.controller_properties(self.id) | {"yakt.http.writes": "true"}
         # By which the others reach it.
@@ -59,7 +59,7 @@ class ChaosNode(Node):
             properties["listeners"] = f"CONTROLLER://{self.kafka},LOCKED://{network.address(host)}:{self.port}"
             properties["controller.quorum.voters"] = cluster.static_voters().replace(f":{KAFKA_PORT}", f":{self.port}")
         arguments = [cluster.write(str(self.id), properties | settings), "--cluster-id", cluster.id]
-        inside = ["ip", "netns", "exec", namespace(host), "env", *self.orders.environment]
+        inside = ["ip", "netns", "exec", namespace(host), "env", *self.shim.environment]
         super().__init__(str(self.id), arguments, f"{self.data}.log", cluster.http[self.id], prefix=inside)
 
     def start(self, wait: bool = False) -> None:
@@ -67,7 +67,7 @@ class ChaosNode(Node):
         super().start(wait)
 
     def check_alive(self) -> None:
-        """A fault goes on if the node has exited; `Run.note_deaths` reports that."""
+        """A fault goes on if the node has exited; `Run.note_exits` reports that."""
 
     def terminate(self, seconds: float = 30) -> int:
         """Stops the node gracefully, as an operator does; a paused process cannot handle the signal."""
@@ -80,11 +80,11 @@ class ChaosNode(Node):
 
     def clock_is_off(self, seconds):
         self.clock_off_seconds = seconds
-        self.orders.give(seconds, self.sync_longer_seconds)
+        self.shim.write(seconds, self.sync_longer_seconds)
 
     def disk_is_slow(self, seconds):
         self.sync_longer_seconds = seconds
-        self.orders.give(self.clock_off_seconds, seconds)
+        self.shim.write(self.clock_off_seconds, seconds)
 
     def wipe(self):
         """Deletes the log, as an operator error would; `meta.properties` remains."""
@@ -163,12 +163,12 @@ class ChaosCluster(Cluster):
             return {}
         return {voter["id"]: voter["directory_id"] for voter in told["voters"]}
 
-    def all_vote(self):
+    def all_are_voters(self):
         """Whether the leader knows every node under the identity that it has now."""
         known = self.voters()
         return all(known.get(node.id) == node.directory_id() for node in self.nodes)
 
-    def left_out(self):
+    def non_voters(self):
         """Nodes that are not voters; empty without a leader."""
         known = self.voters()
         return [node for node in self.nodes if known and node.id not in known]
@@ -193,11 +193,11 @@ class ChaosCluster(Cluster):
         except OSError:
             return None
 
-    def let_all_vote(self):
+    def add_missing_voters(self):
         """Lets excluded nodes rejoin. Returns whether all nodes are voters."""
-        for node in self.left_out():
+        for node in self.non_voters():
             self.change_voter(ADD_RAFT_VOTER, node)
-        return self.all_vote()
+        return self.all_are_voters()
 
     def heal(self):
         """Undoes all faults: every node runs on its disk, the network is connected, clocks are right and disks are

@@ -17,7 +17,7 @@ from harness.cluster import Cluster
 from harness.mounts import mount_file
 from harness.node import format_storage, random_cluster_id
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 KAFKA_PORT, HTTP_PORT = 19393, 15012
 REMOVE_RAFT_VOTER = 81
 IDS = (1, 2, 3)
@@ -57,7 +57,7 @@ class NamedCluster(Cluster):
         self.controllers[id].start(wait=False)
 
     def stop(self, id):
-        self.controllers[id].stop(PATIENCE_SECONDS)
+        self.controllers[id].stop(TIMEOUT_SECONDS)
 
     def count_in_log(self, id, text):
         return sum(text in line for line in self.controllers[id].output().splitlines())
@@ -66,7 +66,7 @@ class NamedCluster(Cluster):
         return self.http_json(id, path, seconds=5)
 
     def wait(self, id, what, condition):
-        end, last = time.monotonic() + PATIENCE_SECONDS, None
+        end, last = time.monotonic() + TIMEOUT_SECONDS, None
         while time.monotonic() < end:
             try:
                 if condition():
@@ -119,7 +119,7 @@ def one_name_for_all(folder):
     body = frames.text(cluster.id) + identity + frames.TAGS
 
     def remove():
-        connection = frames.Connection(f"{address(2)}:{KAFKA_PORT}", PATIENCE_SECONDS)
+        connection = frames.Connection(f"{address(2)}:{KAFKA_PORT}", TIMEOUT_SECONDS)
         with connection.socket:
             return connection.call(REMOVE_RAFT_VOTER, 0, body).take("ih")[1] == 0
 

@@ -155,7 +155,7 @@ class Nemesis:
         """A node that lost acknowledged entries must not vote until it has them again. Wiping two nodes at a time would
         be an unrecoverable loss."""
         node = self.rng.choice(self.others(self.leader()))
-        if not self.cluster.all_vote():
+        if not self.cluster.all_are_voters():
             self.note("not yet: a node has to be let back first")
         elif node.is_started() and not node.paused:
             node.kill()
@@ -169,7 +169,7 @@ class Nemesis:
         nodes = self.rng.sample(self.cluster.nodes, len(self.cluster.nodes))
         majority = nodes[: len(nodes) // 2 + 1]
         off = self.rng.random() < 0.5
-        if not self.cluster.all_vote():
+        if not self.cluster.all_are_voters():
             self.note("not yet: a node has to be let back first")
             return
         for node in nodes:
@@ -199,15 +199,15 @@ class Nemesis:
     def change_voters(self):
         """Takes one out, or lets back the one that is out, while all else goes on."""
         node = self.any()
-        out = self.cluster.left_out()
+        out = self.cluster.non_voters()
         if out:
-            self.tell_change("is let back in", out[0], clusters.ADD_RAFT_VOTER)
-        elif self.cluster.all_vote():
-            self.tell_change("is taken out", node, clusters.REMOVE_RAFT_VOTER)
+            self.change_and_note("is let back in", out[0], clusters.ADD_RAFT_VOTER)
+        elif self.cluster.all_are_voters():
+            self.change_and_note("is taken out", node, clusters.REMOVE_RAFT_VOTER)
         else:
             self.note("not yet: nobody leads, or a node that lost its log has to be let back first")
 
-    def tell_change(self, what, node, key):
+    def change_and_note(self, what, node, key):
         self.note(f"{node.id} {what}: error code {self.cluster.change_voter(key, node)}")
 
     def leaders_clock_jumps(self):

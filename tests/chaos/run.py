@@ -87,11 +87,11 @@ class Run:
             time.sleep(0.05)
         raise SystemExit(f"within {seconds} s it did not come true that {what} ({found}); logs are in {self.directory}")
 
-    def trouble(self, seconds):
+    def inject_faults(self, seconds):
         end = time.monotonic() + seconds
         while time.monotonic() < end and not self.any_problem():
             time.sleep(self.nemesis.once())
-            self.note_deaths()
+            self.note_exits()
             self.cluster.heal()
             if self.brokers:
                 self.brokers.heal()
@@ -110,7 +110,7 @@ class Run:
         traceback.print_exception(about.exc_type, about.exc_value, about.exc_traceback)
         self.problems.append(f"{about.thread.name}: {about.exc_value!r}")
 
-    def note_deaths(self):
+    def note_exits(self):
         """Reports processes that exited without being stopped by the test."""
         if self.brokers:
             self.problems += [f"broker {id} ended by itself" for id in self.brokers.ended_by_themselves()]
@@ -125,12 +125,12 @@ class Run:
         self.over.set()
         for thread in self.clients + self.readers + self.watchers:
             thread.join()
-        self.note_deaths()
+        self.note_exits()
         last = client.Client(self.seed, CLIENTS, self.cluster, {}, self.history, self.over)
         for name in list(self.history.topics):
             self.wait(RECOVERY_SECONDS, f"{name} is read", lambda: last.ask(name, "read"))
         self.history.close()
-        self.wait(MEMBERS_SECONDS, "all nodes vote", self.cluster.let_all_vote)
+        self.wait(MEMBERS_SECONDS, "all nodes vote", self.cluster.add_missing_voters)
         self.wait(RECOVERY_SECONDS, "all nodes show the same", self.agree)
         if self.brokers and not self.problems:
             self.problems += self.brokers.end(note)
@@ -180,7 +180,7 @@ def main():
     if args.upgrade_to:
         upgrade.Upgrade(run, args.upgrade_to, note).go_through()
     else:
-        run.trouble(args.minutes * 60)
+        run.inject_faults(args.minutes * 60)
     run.end()
     run.judge()
     for problem in run.problems[:20]:

@@ -47,7 +47,7 @@ def usage(cluster: Cluster, id: int) -> Usage:
 
 
 def leader_of(cluster: Cluster) -> int:
-    deadline = time.monotonic() + frames.PATIENCE_SECONDS
+    deadline = time.monotonic() + frames.TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         for id, address in cluster.controller_addresses.items():
             quorum = observer.describe_quorum(address)

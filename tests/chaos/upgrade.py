@@ -53,19 +53,19 @@ class Upgrade:
         node.program = program
         self.start(node)
         self.note(f"{node.id} runs {self.release_of(node)}")
-        self.goes_on()
+        self.check_writes()
 
     def start(self, node: clusters.ChaosNode) -> None:
         """The next one is stopped when this one is ready, as docs/operate.md has it."""
         node.start()
         self.run.wait(WRITE_SECONDS, f"{node.id} is ready", node.is_ready)
 
-    def goes_on(self) -> None:
+    def check_writes(self) -> None:
         """Checks that writes are acknowledged, immediately and for a while, and that no node has exited on its own."""
         self.write()
         time.sleep(SECONDS_BETWEEN)
         self.write()
-        self.run.note_deaths()
+        self.run.note_exits()
 
     def write(self) -> None:
         """A topic of its own, which is read at the end of the run like all others."""
@@ -83,7 +83,7 @@ class Upgrade:
             leader = self.run.wait(WRITE_SECONDS, "somebody leads", self.run.cluster.leader)
             if leader.program == program:
                 self.note(f"{leader.id} leads, which runs {self.release_of(leader)}")
-                return self.goes_on()
+                return self.check_writes()
             others = [node for node in self.nodes if node is not leader and node.program != program]
             for node in others:
                 node.pause()

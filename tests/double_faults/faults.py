@@ -13,7 +13,7 @@ from harness import clients, frames, network, observer
 from harness.namespaces import Net
 from harness.node import YAKT
 from harness.progress import note, until
-from harness.stock import ON_YAKT, StockCluster, format_it
+from harness.stock import ON_YAKT, StockCluster, format_node
 
 RESET = "reject with tcp reset"
 RESET_NEW = f"tcp flags & (syn | ack) == syn {RESET}"
@@ -64,7 +64,7 @@ class Faults:
         until(f"broker {broker} is fenced", lambda: addresses[broker] not in observer.brokers(addresses[other]))
 
     def await_controller(self) -> None:
-        self.cluster.standing()
+        self.cluster.epoch_and_high_watermark()
 
     # Processes, hosts and disks
 
@@ -96,7 +96,7 @@ class Faults:
 
     def new_disk(self, broker: int) -> None:
         shutil.rmtree(self.cluster.disk(broker))
-        format_it(self.cluster.brokers[broker].command[-1], self.cluster.id, os.environ)
+        format_node(self.cluster.brokers[broker].command[-1], self.cluster.id, os.environ)
 
     def start(self, broker: int) -> None:
         if broker in self.silent:
@@ -108,7 +108,7 @@ class Faults:
         self.cluster.brokers[broker].start(wait=False)
 
     def crash_controller(self) -> None:
-        self.cluster.controllers[self.cluster.leading()].kill()
+        self.cluster.controllers[self.cluster.wait_for_leader()].kill()
 
     def start_controllers(self) -> None:
         for server in self.cluster.controllers.values():
@@ -152,7 +152,7 @@ class Faults:
 
     def register_second_process(self, broker: int, seconds: float) -> None:
         """Sends the registration of another process with this id for so long, or until it is admitted."""
-        address = self.cluster.controller_addresses[self.cluster.leading()]
+        address = self.cluster.controller_addresses[self.cluster.wait_for_leader()]
         second = frames.Broker(address, broker, f"{network.address(0)}:9092")
         deadline = time.monotonic() + seconds
         with second.connection.socket:

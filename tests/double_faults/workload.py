@@ -8,7 +8,7 @@ from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import NewTopic
 
 from harness import clients
-from harness.progress import PATIENCE_SECONDS, until
+from harness.progress import TIMEOUT_SECONDS, until
 
 # The acks of its producer and min.insync.replicas, by the end of the name of a topic.
 TOPICS = {"all-min-1": ("all", 1), "all-min-2": ("all", 2), "one": ("1", 1)}
@@ -55,7 +55,7 @@ class Writer(threading.Thread):
     def stop(self) -> None:
         self.stopping.set()
         self.join()
-        assert self.producer.flush(PATIENCE_SECONDS) == 0, f"the producer of {self.topic} did not finish"
+        assert self.producer.flush(TIMEOUT_SECONDS) == 0, f"the producer of {self.topic} did not finish"
 
     def count(self) -> tuple[int, int]:
         """The numbers of lost and of acknowledged records."""

@@ -1,4 +1,4 @@
-"""Producers and consumers that keep accounts; on librdkafka."""
+"""Producers and consumers that verify records, on librdkafka."""
 
 import itertools
 import logging
@@ -11,7 +11,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 from harness import propagation
-from harness.progress import PATIENCE_SECONDS, note, until
+from harness.progress import TIMEOUT_SECONDS, note, until
 from harness.stock import RUN
 
 # librdkafka repeats a question for metadata that got lost only when it refreshes, by default after five minutes: a member of a
@@ -53,7 +53,7 @@ def create(servers, topic, partitions):
 def is_created(client, topic, again):
     """False where nobody knows: the controller fell, or does not answer. Who asks again may hear that it is there."""
     try:
-        client.create_topics([topic])[topic.topic].result(PATIENCE_SECONDS)
+        client.create_topics([topic])[topic.topic].result(TIMEOUT_SECONDS)
     except KafkaException as failure:
         error = failure.args[0]
         note(f"{topic.topic} is not created: {error}")
@@ -66,7 +66,7 @@ def is_created(client, topic, again):
 
 def delete_topic(servers, name):
     client = admin(servers)
-    client.delete_topics([name])[name].result(PATIENCE_SECONDS)
+    client.delete_topics([name])[name].result(TIMEOUT_SECONDS)
     until(f"{name} is gone", lambda: name not in client.list_topics(timeout=10).topics)
     propagation.level(servers.split(","))
 
@@ -94,7 +94,7 @@ def alter(servers, kind, name, key, value):
     entry = ConfigEntry(key, value, incremental_operation=operation)
     resource = ConfigResource(ResourceType[kind], name, incremental_configs=[entry])
     client = admin(servers)
-    client.incremental_alter_configs([resource])[resource].result(PATIENCE_SECONDS)
+    client.incremental_alter_configs([resource])[resource].result(TIMEOUT_SECONDS)
 
 
 def attempt(servers, topic, size, **configs):
@@ -102,7 +102,7 @@ def attempt(servers, topic, size, **configs):
     result = []
     producer = Producer({"bootstrap.servers": servers, "message.max.bytes": 10_000_000, **QUIET, **configs})
     producer.produce(topic, bytes(size), partition=0, on_delivery=lambda error, _: result.append(error))
-    producer.flush(PATIENCE_SECONDS)
+    producer.flush(TIMEOUT_SECONDS)
     return result[0] and result[0].name()
 
 
@@ -118,7 +118,7 @@ def produce(servers, topic, values, **configs):
     for value in values:
         producer.produce(topic, str(value), key=str(value), on_delivery=on_delivery)
         producer.poll(0)
-    producer.flush(PATIENCE_SECONDS)
+    producer.flush(TIMEOUT_SECONDS)
     return len(acknowledged)
 
 
@@ -127,15 +127,15 @@ def transaction(producer, topic, values, commit):
     for value in values:
         producer.produce(topic, str(value), partition=0)
     if commit:
-        producer.commit_transaction(PATIENCE_SECONDS)
+        producer.commit_transaction(TIMEOUT_SECONDS)
     else:
-        producer.flush(PATIENCE_SECONDS)
-        producer.abort_transaction(PATIENCE_SECONDS)
+        producer.flush(TIMEOUT_SECONDS)
+        producer.abort_transaction(TIMEOUT_SECONDS)
 
 
 def transactional(servers, name, **configs):
     producer = Producer({"bootstrap.servers": servers, "transactional.id": name, **QUIET, **configs})
-    producer.init_transactions(PATIENCE_SECONDS)
+    producer.init_transactions(TIMEOUT_SECONDS)
     return producer
 
 
@@ -156,7 +156,7 @@ def read_by_group(servers, topic, group, count, **configs):
     )
     consumer.subscribe([topic])
     values = []
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while len(values) < count and time.monotonic() < deadline:
         message = consumer.poll(0.5)
         if message is not None and message.error() is None:
@@ -195,7 +195,7 @@ def read_all(servers, topic, **configs):
         positions = consumer.position([TopicPartition(topic, id) for id in ends])
         return all(it.offset >= ends[it.partition] for it in positions)
 
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not at_end() and time.monotonic() < deadline:
         for message in consumer.consume(1000, 0.5):
             if message.error() is None:
@@ -206,20 +206,20 @@ def read_all(servers, topic, **configs):
 
 def known_partitions(consumer, topic):
     """Their ids, once the broker that is asked knows the topic."""
-    known = lambda: list(consumer.list_topics(topic, PATIENCE_SECONDS).topics[topic].partitions)
+    known = lambda: list(consumer.list_topics(topic, TIMEOUT_SECONDS).topics[topic].partitions)
     return until(f"{topic} is known", known)
 
 
 def watermarks(consumer, partition):
     """None while its leader, just started, does not know yet that it leads."""
     try:
-        return consumer.get_watermark_offsets(partition, PATIENCE_SECONDS)
+        return consumer.get_watermark_offsets(partition, TIMEOUT_SECONDS)
     except KafkaException:
         return None
 
 
-class Account:
-    """A producer and a reading consumer that go on whatever happens, and what they have to show for it.
+class RecordVerifier:
+    """A producer and a consumer that continue through all faults, and compare what was acknowledged with what was read.
 
     Values are numbers that grow; the key spreads them over the partitions.
     """
@@ -258,7 +258,7 @@ class Account:
             except BufferError:
                 pass  # so many are under way; the number is left out
             self.producer.poll(0.005)
-        self.producer.flush(PATIENCE_SECONDS)
+        self.producer.flush(TIMEOUT_SECONDS)
         self.produced_all.set()
 
     def delivered(self, error, message):
@@ -282,7 +282,7 @@ class Account:
     def missing(self):
         return self.acknowledged - {number for _, _, number in self.read}
 
-    def goes_on(self, count=200):
+    def wait_for_progress(self, count=200):
         """Waits until so many more are acknowledged, all of them sent from now on."""
         wanted = max(self.acknowledged, default=0)
         until("the producer goes on", lambda: sum(1 for it in list(self.acknowledged) if it > wanted) >= count)
@@ -291,7 +291,7 @@ class Account:
         """What went wrong, as sentences; none is as it should be."""
         self.over.set()
         for thread in self.threads:
-            thread.join(2 * PATIENCE_SECONDS)
+            thread.join(2 * TIMEOUT_SECONDS)
         problems = [f"not acknowledged: {self.failed[:5]}"] if self.failed else []
         numbers = [number for _, _, number in self.read]
         if self.missing():

@@ -37,7 +37,7 @@ class Cluster:
         """The ids of those that are started and not paused."""
         return [id for id, process in processes.items() if process.is_started() and not process.paused]
 
-    def disk(self, id: int) -> str:
+    def disk(self, id: int | str) -> str:
         """The data directory of a node."""
         return os.path.join(self.folder, str(id))
 

@@ -26,7 +26,7 @@ NOT_CONTROLLER = 41
 RETRIED = (NOT_CONTROLLER, 7, 8)  # and REQUEST_TIMED_OUT, BROKER_NOT_AVAILABLE
 # A metadata offset beyond any log: "I have seen everything".
 CAUGHT_UP = 1 << 60
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 FEATURES = [
     ("metadata.version", 7, 33),
     ("kraft.version", 0, 1),
@@ -172,7 +172,7 @@ class Broker:
         return retried(once)
 
     def unfence(self):
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             error, _caught_up, fenced, _shut_down = self.heartbeat()
             if error == 0 and not fenced:
@@ -208,7 +208,7 @@ def cluster_id(connection):
 
 def retried(once):
     """Asks again while the controller is not ready; answers of `once` begin with an error code."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         answer = once()
         if answer[0] not in RETRIED or time.monotonic() > deadline:
@@ -283,7 +283,7 @@ def story(args):
 def stay(args):
     broker = Broker(args.controller, args.id, args.advertise)
     broker.directory = args.directory
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while (error := broker.register()) != 0:  # an earlier incarnation may still be alive
         if time.monotonic() > deadline:
             raise SystemExit(f"the broker cannot be registered: error {error}")

@@ -1,6 +1,6 @@
 """What the records of a metadata log add up to, as far as the stories look: brokers, topics, partitions, leaders."""
 
-from harness.stock import dumped
+from harness.stock import parse_dump
 
 
 class Metadata:
@@ -10,7 +10,7 @@ class Metadata:
         self.directories, self.controllers, self.topics, self.partitions = {}, set(), {}, {}
         # Brokers that announce their end, that were fenced after that, and that led something until then.
         self.leaving, self.left, self.led_until_fenced = set(), set(), set()
-        for type, data in dumped(cluster.dump_log()):
+        for type, data in parse_dump(cluster.dump_log()):
             getattr(self, type.lower().removesuffix("_record"), lambda _data: None)(data)
 
     def register_broker(self, data):

@@ -7,7 +7,7 @@ import time
 
 from harness import propagation
 
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 # What differs from run to run.
 DIFFERING = re.compile(r"(?i)epoch|timestamp|^port$|size|throttle|_bytes$|cursor|producer_id|_lag$")
 
@@ -50,7 +50,7 @@ def say(about, call):
 
 
 def until(what, question):
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         try:
             if question():

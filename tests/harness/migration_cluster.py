@@ -10,13 +10,13 @@ import time
 from harness import clients, ports
 from harness.node import YAKT, run_yakt
 from harness.process import Process
-from harness.progress import PATIENCE_SECONDS, note, say, until
-from harness.stock import JAVA, Server, StockCluster, directory_id, format_apaches, of_version
+from harness.progress import TIMEOUT_SECONDS, note, say, until
+from harness.stock import JAVA, Server, StockCluster, directory_id, environment_of, format_with_kafka
 
 REGISTERED = "Successfully registered broker"
 
 
-class Moving(StockCluster):
+class MigrationCluster(StockCluster):
     """Its first controllers are Apache's: one static voter, or several, which may be static as well."""
 
     # Of Apache's controllers and brokers; None is that of everything else.
@@ -24,11 +24,11 @@ class Moving(StockCluster):
     # Whether its controllers know each other by their files alone.
     is_static = True
     # The controller that gave the quorum away, and runs on to show brokers the way.
-    signpost: Process | None = None
+    former_controller: Process | None = None
 
     def __exit__(self, *error) -> None:
-        if self.signpost:
-            self.signpost.ensure_stopped()
+        if self.former_controller:
+            self.former_controller.ensure_stopped()
         super().__exit__(*error)
 
     def begin(self) -> None:
@@ -37,8 +37,8 @@ class Moving(StockCluster):
         for id in self.controller_addresses:
             path = self.write(f"apache-{id}", self.of_controller(id, "apache"))
             whom = [] if self.is_static else ["--initial-controllers", initial]
-            format_apaches(path, self.id, *whom, version=self.version)
-            self.controllers[id] = self.apaches_controller(f"apache-{id}", path)
+            format_with_kafka(path, self.id, *whom, version=self.version)
+            self.controllers[id] = self.apache_controller(f"apache-{id}", path)
             self.controllers[id].start(wait=False)
         for id in self.broker_addresses:
             self.add_broker(id, wait=False, version=self.version)
@@ -82,7 +82,7 @@ class Moving(StockCluster):
         for id, path in paths.items():
             self.controllers[id] = self.new_node(f"yakt-{id}", path, "--cluster-id", self.id)
             self.controllers[id].start()
-        self.leading()
+        self.wait_for_leader()
 
     def checked(self, words: list) -> str:
         return run_yakt(*words, "--check").stdout
@@ -117,7 +117,7 @@ class Moving(StockCluster):
         say(f"the controller has lost its disk; newer than the backup is the copy of a {newest}")
         self.yakt("recover", "-c", path, *copies, "--confirm", plan.split()[-1])
         self.controllers[id].start()
-        self.leading()
+        self.wait_for_leader()
         self.settle()
         read = [sum(map(len, clients.read_all(self.at_brokers, it).values())) for it in ("young", "deleted")]
         say(f"made since the backup, and brought back: {read} records")
@@ -136,7 +136,7 @@ class Moving(StockCluster):
     def take_over_running(self, path: str) -> None:
         words = ["take-over", "-c", path, "--follow", self.at_controllers]
         if self.is_static:
-            lost = next(id for id in self.controllers if id != self.leading())
+            lost = next(id for id in self.controllers if id != self.wait_for_leader())
             self.lost = self.controllers.pop(lost)
             self.lost.kill()
             named = f"controller {lost} at {self.controller_addresses[lost]} does not run"
@@ -145,15 +145,15 @@ class Moving(StockCluster):
         say("while they run: " + self.yakt(*words, "--check").splitlines()[-1])
         follower = Server(f"{self.name}-follower", [YAKT, *words], "Stop all controllers except the leader", os.environ)
         follower.start()
-        leader = self.leading()
+        leader = self.wait_for_leader()
         followers = [server for id, server in self.controllers.items() if id != leader]
         for server in followers:
             server.process.send_signal(signal.SIGTERM)
         follower.wait_line(f"Stop controller {leader} now")
         for server in followers:
-            server.process.wait(PATIENCE_SECONDS)
+            server.process.wait(TIMEOUT_SECONDS)
         self.controllers[leader].kill()
-        assert follower.process.wait(PATIENCE_SECONDS) == 0
+        assert follower.process.wait(TIMEOUT_SECONDS) == 0
         say("all is there when the last one has stopped")
 
     def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003)) -> None:
@@ -161,8 +161,8 @@ class Moving(StockCluster):
         (old,) = self.controller_addresses
         at_old = self.controller_addresses[old]
         addresses = {id: f"127.0.0.1:{ports.take()}" for id in ids}
-        heirs = ",".join(map(str, addresses))
-        self.signpost = self.controllers.pop(old)
+        successors = ",".join(map(str, addresses))
+        self.former_controller = self.controllers.pop(old)
         self.controller_addresses = addresses
         self.at_controllers = ",".join(addresses.values())
         servers = {
@@ -173,19 +173,19 @@ class Moving(StockCluster):
             # One of them asks to be let in as soon as it is there.
             wish = {"controller.quorum.auto.join.enable": str(id == 4001).lower()}
             path = self.write(f"heir-{id}", self.of_controller(id, "heir") | servers | wish)
-            format_apaches(path, self.id, "--no-initial-controllers", version=self.version)
-            self.controllers[id] = self.apaches_controller(f"heir-{id}", path)
+            format_with_kafka(path, self.id, "--no-initial-controllers", version=self.version)
+            self.controllers[id] = self.apache_controller(f"heir-{id}", path)
             self.controllers[id].start(wait=False)
 
         def run(*more: str) -> subprocess.CompletedProcess:
-            return run_yakt("hand-back", at_old, "--to", heirs, *more, seconds=90)
+            return run_yakt("hand-back", at_old, "--to", successors, *more, seconds=90)
 
         until("the heirs follow", lambda: run().returncode == 0)
         begun = time.monotonic()
         done = run("--yes")
         note(f"{time.monotonic() - begun:.2f} s: {done.stdout}{done.stderr}")
         assert done.returncode == 0, done.stderr
-        self.leading()
+        self.wait_for_leader()
 
     def to_apache(self) -> None:
         """Back again, by files: the only controller is stopped, and one of Apache's starts on what it exports."""
@@ -196,13 +196,13 @@ class Moving(StockCluster):
         self.yakt("export", "-c", os.path.join(self.folder, f"yakt-{id}.properties"), "--controllers", named, "-o", out)
         servers = {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": self.at_controllers}
         path = self.write("back", self.of_controller(id, "back") | servers | {"log.dirs": os.path.join(out, str(id))})
-        self.controllers[id] = self.apaches_controller(f"back-{id}", path)
+        self.controllers[id] = self.apache_controller(f"back-{id}", path)
         self.controllers[id].start()
-        self.leading()
+        self.wait_for_leader()
 
-    def apaches_controller(self, name: str, path: str) -> Server:
+    def apache_controller(self, name: str, path: str) -> Server:
         command = [*JAVA, "-Xmx256m", "kafka.Kafka", path]
-        return Server(f"{self.name}-{name}", command, r"Kafka Server started", of_version(self.version))
+        return Server(f"{self.name}-{name}", command, r"Kafka Server started", environment_of(self.version))
 
     def described(self) -> str:
         """All that administrators can ask for, without what goes on changing."""

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from harness import clients
 from harness.node import run_yakt
-from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.progress import TIMEOUT_SECONDS, note, say, until
 from harness.stock import StockCluster, older_version
 
 Json = dict[str, Any]
@@ -58,7 +58,7 @@ class MovesCluster(StockCluster):
         """The answer of a follower, if there is one."""
 
         def answer() -> Json | None:
-            leader = self.leading()
+            leader = self.wait_for_leader()
             node = min(self.running(self.controllers), key=lambda id: id == leader)
             try:
                 return self.http_json(node, path, method=method, seconds=30)
@@ -68,7 +68,7 @@ class MovesCluster(StockCluster):
 
         return until(f"{path} is answered", answer, 60)
 
-    def await_state(self, state: str, seconds: int = PATIENCE_SECONDS) -> Json:
+    def await_state(self, state: str, seconds: int = TIMEOUT_SECONDS) -> Json:
         def reached() -> Json | None:
             report = self.ask("/v1/moves")
             assert report["partitions_moving"] <= 50
@@ -103,7 +103,7 @@ class MovesCluster(StockCluster):
         for partition in range(len(assignment)):
             for _ in range(size // 10_000):
                 producer.produce(topic, bytes(10_000), partition=partition)
-        assert producer.flush(PATIENCE_SECONDS) == 0
+        assert producer.flush(TIMEOUT_SECONDS) == 0
 
     def throttles(self) -> list[str]:
         """The keys of throttles that Kafka's tool shows."""
@@ -117,9 +117,9 @@ class MovesCluster(StockCluster):
         until("no throttle is left", lambda: not self.throttles(), 60)
         say("  kafka-configs shows no throttle")
 
-    def check_account(self, account: clients.Account) -> None:
-        account.goes_on()
-        say(f"records lost, repeated or out of order: {account.close()}")
+    def check_records(self, verifier: clients.RecordVerifier) -> None:
+        verifier.wait_for_progress()
+        say(f"records lost, repeated or out of order: {verifier.close()}")
         self.check_brokers()
 
 

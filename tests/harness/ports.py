@@ -11,7 +11,7 @@ import socket
 FROM = 10_000
 # For each port a socket that nobody sends to. It keeps the port from all who ask here, also in other processes, and
 # while its server is away; servers take TCP, and do not notice.
-given = []
+reserved = []
 
 
 def take():
@@ -35,7 +35,7 @@ def is_free(port):
     except OSError:
         kept.close()
         return False
-    given.append(kept)
+    reserved.append(kept)
     return True
 
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from harness.progress import PATIENCE_SECONDS, note, until
+from harness.progress import TIMEOUT_SECONDS, note, until
 
 
 class Process:
@@ -51,7 +51,7 @@ class Process:
     def wait_up(self) -> None:
         self.wait_line(self.start_pattern)
 
-    def wait_line(self, pattern: str, seconds: float = PATIENCE_SECONDS) -> None:
+    def wait_line(self, pattern: str, seconds: float = TIMEOUT_SECONDS) -> None:
         """Waits for a line that this start of the process has written."""
         self.check_alive()
         until(f"{self.name} says {pattern}", lambda: self.find_in_log(pattern) or self.check_alive(), seconds)
@@ -82,7 +82,7 @@ class Process:
         self.popen().send_signal(signal.SIGCONT)
         self.paused = False
 
-    def stop(self, seconds: float = PATIENCE_SECONDS) -> int:
+    def stop(self, seconds: float = TIMEOUT_SECONDS) -> int:
         """Sends SIGTERM, and returns the exit status."""
         self.popen().terminate()
         try:
@@ -92,7 +92,7 @@ class Process:
         self.process = None
         return status
 
-    def terminate(self, seconds: float = PATIENCE_SECONDS) -> int:
+    def terminate(self, seconds: float = TIMEOUT_SECONDS) -> int:
         """Stops a process that must be alive, and notes how long that took."""
         self.check_alive()
         begin = time.monotonic()

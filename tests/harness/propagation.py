@@ -12,14 +12,14 @@ import time
 from harness import observer
 
 # A loaded machine starves a broker for seconds at a time.
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 
 
 def settle(controllers, brokers):
     """Waits for these brokers, by their addresses. A broker tells how far its metadata has come; it shows
     clients a new state at once, but goes on to tell its replicas, its authorizer and others of it. All of
     that is over when it has come further once more, for it takes one state after the other."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     wanted = ask("the controllers", deadline, lambda: committed(controllers))
     reached = {it: ask(it, deadline, lambda it=it: applied(it, wanted - 1)) for it in brokers}
     for it, offset in reached.items():
@@ -28,7 +28,7 @@ def settle(controllers, brokers):
 
 def level(brokers):
     """Waits until all of these that answer show clients what the furthest of them shows now."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     told = {it: observer.applied_offset(it) for it in brokers}
     there = [it for it, offset in told.items() if offset is not None]
     furthest = max((told[it] for it in there), default=-1)
@@ -43,7 +43,7 @@ def ask(who, deadline, question):
         if answer is not None and answer is not False:
             return answer
         if time.monotonic() > deadline:
-            raise SystemExit(f"{who} did not come so far in {PATIENCE_SECONDS} s")
+            raise SystemExit(f"{who} did not come so far in {TIMEOUT_SECONDS} s")
         time.sleep(0.02)
 
 

@@ -10,7 +10,7 @@ RECORDS = 200
 PARTITIONS = 4
 
 
-class Restoring(StockCluster):
+class RestoreCluster(StockCluster):
     def fill(self, topic: str, replicas: list[list[int]] | None = None) -> None:
         """Creates the topic with records, by default on all brokers."""
         clients.create_topic_at(self.at_brokers, topic, replicas or [list(self.brokers)] * PARTITIONS)
@@ -39,7 +39,7 @@ class Restoring(StockCluster):
         self.brokers[id].start(wait=False)
         self.await_brokers()
 
-    def tell(self, *topics: str) -> None:
+    def say_records(self, *topics: str) -> None:
         for topic in topics:
             until(
                 f"{topic} has leaders",
@@ -48,7 +48,7 @@ class Restoring(StockCluster):
             read = clients.read_all(self.at_brokers, topic)
             say(f"  {topic} has {sum(map(len, read.values()))} records")
 
-    def tell_replicas(self, topic: str) -> None:
+    def say_replicas(self, topic: str) -> None:
         """Waits until all replicas are in sync."""
         client = clients.admin(self.at_brokers)
 

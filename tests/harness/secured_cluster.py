@@ -1,4 +1,4 @@
-"""Clusters whose controllers ask everybody who they are; used like those of stock.py."""
+"""A stock cluster whose controllers require authentication."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ PROTOCOLS = "CONTROLLER:SASL_SSL,WORDS:SASL_SSL,CARDS:SSL,PLAINTEXT:PLAINTEXT"
 RULES = "RULE:^CN=([^,]+),.*$/$1/,DEFAULT"
 
 
-class Secured(StockCluster):
+class SecuredCluster(StockCluster):
     """Nobody reads its controllers without a login, so that this one asks them over HTTP how they are."""
 
     def __init__(self, name: str, controllers: int, brokers: int) -> None:
@@ -25,7 +25,7 @@ class Secured(StockCluster):
         self.authority = Authority(os.path.join(self.folder, "certificates"))
         self.node = self.authority.sign("node", "/O=compat/CN=controller")
         # Each way in has a listener of its own.
-        self.doors = {name: {id: ports.take() for id in self.controller_addresses} for name in ("WORDS", "CARDS")}
+        self.listener_ports = {name: {id: ports.take() for id in self.controller_addresses} for name in ("WORDS", "CARDS")}
 
     def leader(self) -> int | None:
         for id in self.running(self.controllers):
@@ -66,10 +66,10 @@ class Secured(StockCluster):
             more |= self.trust(listener) | self.show(listener, self.node)
         users = {"broker": "broker-secret", "admin": "admin-secret"}
         # The oldest broker has to understand it.
-        self.add_controllers(release="4.0", users=users, listeners=self.doors, **more)
+        self.add_controllers(release="4.0", users=users, listeners=self.listener_ports, **more)
 
     def start_broker(self, id: int, listener: str, version: str | None, more: dict[str, str]) -> None:
-        at = self.doors.get(listener)
+        at = self.listener_ports.get(listener)
         servers = ",".join(f"127.0.0.1:{port}" for port in at.values()) if at else self.at_controllers
         common = {
             "controller.quorum.bootstrap.servers": servers,

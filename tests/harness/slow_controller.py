@@ -24,7 +24,7 @@ def start(cluster: StockCluster, delay: Delay, *overrides: str) -> None:
     listener = socket.create_server(("127.0.0.1", int(at.split(":")[1])))
     threading.Thread(target=accept, args=(listener, behind, delay), daemon=True).start()
     controller.start()
-    cluster.leading()
+    cluster.wait_for_leader()
 
 
 def accept(listener: socket.socket, controller_port: int, delay: Delay) -> None:

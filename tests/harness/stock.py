@@ -1,5 +1,6 @@
 """Clusters of stock Apache Kafka brokers, for the cases that need whole ones: started, killed, watched.
 
+The variables COMPAT, RUN, JAVA, CLASSPATH and SUBJECT must be set (compat/lib.sh).
 The controllers are Apache's if the variable SUBJECT says so, else YAKt nodes; the brokers are always Apache's.
 Waiting is for a line of a log or for an answer, never for a time.
 """
@@ -20,11 +21,11 @@ from harness import frames, observer, propagation
 from harness.cluster import Cluster, free_address
 from harness.node import YAKT, Node, format_storage
 from harness.process import Process
-from harness.progress import PATIENCE_SECONDS, until
+from harness.progress import TIMEOUT_SECONDS, until
 
 JAVA = os.environ["JAVA"].split()
 COMPAT = os.environ["COMPAT"]
-APACHES_STORAGE = [*JAVA, "kafka.tools.StorageTool"]
+KAFKA_STORAGE_TOOL = [*JAVA, "kafka.tools.StorageTool"]
 LIBS = next(it for it in os.environ["CLASSPATH"].split(":") if it.endswith("/*")).removesuffix("/*")
 ON_YAKT = os.environ["SUBJECT"] != "kafka"
 RUN = os.environ["RUN"]
@@ -35,9 +36,9 @@ NEWEST = "4.4"
 # a topic may say that its high watermark is not monotonic, for a moment after a change of leaders; and
 # the metadata log is rightly dropped for a snapshot that goes further. Apache's controllers show brokers
 # what is not committed yet, and may take it back when they fall; YAKt shows only what is committed.
-TAKEN_BACK = r"|RaftManager.*(Truncated to offset|requested truncation)" if ON_YAKT else ""
+TRUNCATION = r"|RaftManager.*(Truncated to offset|requested truncation)" if ON_YAKT else ""
 FORBIDDEN = re.compile(
-    r" FATAL |^(?!.*UnifiedLog partition=(?!__cluster_metadata)).*[Nn]on-monotonic|Encountered .*fault" + TAKEN_BACK
+    r" FATAL |^(?!.*UnifiedLog partition=(?!__cluster_metadata)).*[Nn]on-monotonic|Encountered .*fault" + TRUNCATION
 )
 
 
@@ -66,7 +67,7 @@ class JavaTools:
     def __init__(self, log):
         self.log, self.process = log, None
 
-    def say(self, lines, seconds):
+    def run(self, lines, seconds):
         """What they print; a JVM in which one does not end in time is ended, and TimeoutError raised."""
         if self.process is None:
             with open(self.log, "ab") as log:
@@ -77,13 +78,13 @@ class JavaTools:
         too_long.start()
         self.process.stdin.write("\n".join([*lines, self.END]) + "\n")
         self.process.stdin.flush()
-        said = ""
+        output = ""
         for line in self.process.stdout:
             if line == f"$ {self.END}\n":
                 self.process.stdout.readline()
                 too_long.cancel()
-                return said
-            said += line
+                return output
+            output += line
         self.ensure_stopped()
         raise TimeoutError(f"in {seconds} s there is no end of: {' '.join(lines)}")
 
@@ -168,10 +169,10 @@ class StockCluster(Cluster):
         voters = voters or list(paths)
         initial = ",".join(f"{id}@{self.controller_addresses[id]}:{directory_id(id)}" for id in voters)
         for id, path in paths.items():
-            whom = ["--initial-controllers", initial] if id in voters else ["--no-initial-controllers"]
+            options = ["--initial-controllers", initial] if id in voters else ["--no-initial-controllers"]
             for user, password in (users or {}).items():
-                whom += ["--add-scram", f"SCRAM-SHA-512=[name={user},password={password}]"]
-            format_it(path, self.id, os.environ, *whom, "--release-version", release)
+                options += ["--add-scram", f"SCRAM-SHA-512=[name={user},password={password}]"]
+            format_node(path, self.id, os.environ, *options, "--release-version", release)
             prefix = self.command_prefixes.get(id, [])
             if ON_YAKT:
                 self.controllers[id] = self.new_node(id, path, http=self.http[id], prefix=prefix)
@@ -182,7 +183,7 @@ class StockCluster(Cluster):
             server.start(wait=False)
         for server in self.controllers.values():
             server.wait_up()
-        self.leading()
+        self.wait_for_leader()
 
     def add_broker(self, id, wait=True, version=None, **more):
         """Formats and starts a broker with an empty directory, of an older version if one is named."""
@@ -200,18 +201,18 @@ class StockCluster(Cluster):
         }
         properties |= {key.replace("_", "."): value for key, value in more.items()}
         path = self.write(str(id), properties)
-        format_it(path, self.id, of_version(version))
+        format_node(path, self.id, environment_of(version))
         command = [*self.command_prefixes.get(id, []), *JAVA, "-Xmx320m", "kafka.Kafka", path]
-        self.brokers[id] = Server(f"{self.name}-{id}", command, r"Kafka Server started", of_version(version))
+        self.brokers[id] = Server(f"{self.name}-{id}", command, r"Kafka Server started", environment_of(version))
         self.brokers[id].start(wait=False)
         if wait:
             self.await_brokers()
 
-    def exchange_broker(self, id, version=None):
+    def replace_broker(self, id, version=None):
         """Stops a broker in good order, and starts one of another version on what it leaves behind."""
         old = self.brokers[id]
         old.terminate()
-        self.brokers[id] = Server(old.name, old.command, old.start_pattern, of_version(version))
+        self.brokers[id] = Server(old.name, old.command, old.start_pattern, environment_of(version))
         self.brokers[id].start(wait=False)
         self.await_brokers()
 
@@ -235,35 +236,35 @@ class StockCluster(Cluster):
     def leader(self):
         """Node id of the active controller; None while there is none."""
         for id in self.running(self.controllers):
-            told = self.describe_quorum(id)
-            if told is not None and told[0] >= 0:
-                return told[0]
+            quorum = self.describe_quorum(id)
+            if quorum is not None and quorum[0] >= 0:
+                return quorum[0]
         return None
 
-    def leading(self):
+    def wait_for_leader(self):
         """The same, as soon as there is one."""
         return until("a controller leads", self.leader)
 
-    def standing(self):
+    def epoch_and_high_watermark(self):
         """(epoch, high watermark) of the active controller."""
-        return until("the active controller tells how it stands", self.standing_now)
+        return until("the active controller tells how it stands", self.try_epoch_and_high_watermark)
 
-    def standing_now(self):
+    def try_epoch_and_high_watermark(self):
         leader = self.leader()
-        told = leader and self.describe_quorum(leader)
-        return told[1:] if told and told[2] >= 0 else None
+        quorum = leader and self.describe_quorum(leader)
+        return quorum[1:] if quorum and quorum[2] >= 0 else None
 
     def read_log(self):
         """The committed metadata log from offset 0 on, as the active controller serves it to an observer."""
         log, offset, last_epoch = b"", 0, 0
         connection, leader = None, None
         while True:
-            epoch, end = self.standing()
+            epoch, end = self.epoch_and_high_watermark()
             if offset >= end:
                 return log
-            leads = self.leading()
-            if leads != leader:
-                leader, connection = leads, frames.Connection(self.controller_addresses[leads])
+            current = self.wait_for_leader()
+            if current != leader:
+                leader, connection = current, frames.Connection(self.controller_addresses[current])
             records = observer.fetch(connection, epoch, offset, last_epoch)
             for first, size, batch_epoch, last_delta in observer.batches(records):
                 offset, last_epoch = first + last_delta + 1, batch_epoch
@@ -277,12 +278,12 @@ class StockCluster(Cluster):
             file.write(self.read_log())
         return self.tools(f"kafka-dump-log --cluster-metadata-decoder --files {path}")
 
-    def tools(self, *lines, seconds=PATIENCE_SECONDS):
+    def tools(self, *lines, seconds=TIMEOUT_SECONDS):
         """What Kafka's command line tools say, all in one JVM."""
-        said = self.java_tools.say(lines, seconds)
+        output = self.java_tools.run(lines, seconds)
         for text, name in [(self.id, "CLUSTER_ID"), (self.folder, "FOLDER")]:
-            said = said.replace(text, name)
-        return said
+            output = output.replace(text, name)
+        return output
 
     def check_brokers(self):
         """Nobody ended by itself, and nobody said what no broker may say."""
@@ -304,7 +305,7 @@ def older_version(release: str) -> str:
         return next(version for version in file.read().split() if version.startswith(release + "."))
 
 
-def of_version(version):
+def environment_of(version):
     """The environment of a process of this version, or with None of the newest."""
     return dict(os.environ, CLASSPATH=f"{LIBS}-{version}/*") if version else os.environ
 
@@ -314,17 +315,17 @@ def directory_id(number):
     return base64.urlsafe_b64encode(struct.pack(">QQ", 0x5354_4F43_4B00_4000, 0x8000_0000_0000_0000 + number)).decode()[:22]
 
 
-def dumped(text):
+def parse_dump(text):
     """Type and fields of the records in what kafka-dump-log --cluster-metadata-decoder printed."""
     payloads = re.findall(r"(?m) payload: (\{.*\})$", text)
     return [(it["type"], it["data"]) for it in map(json.loads, payloads)]
 
 
-def format_it(path, cluster, environment, *more):
+def format_node(path, cluster, environment, *more):
     on_yakt = "process.roles=controller" in open(path).read() and ON_YAKT
-    format_storage(path, cluster, *more, tool=[YAKT] if on_yakt else APACHES_STORAGE, environment=environment)
+    format_storage(path, cluster, *more, tool=[YAKT] if on_yakt else KAFKA_STORAGE_TOOL, environment=environment)
 
 
-def format_apaches(path, cluster, *more, version=None):
+def format_with_kafka(path, cluster, *more, version=None):
     """The same for a controller of Apache's, whatever the subject is."""
-    format_storage(path, cluster, *more, tool=APACHES_STORAGE, environment=of_version(version))
+    format_storage(path, cluster, *more, tool=KAFKA_STORAGE_TOOL, environment=environment_of(version))

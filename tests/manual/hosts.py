@@ -15,7 +15,7 @@ from harness.process import Process
 
 NETWORK = "10.33.0"
 OWN_DIRECTORIES = ("etc", "home", "root")
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 # What the last command of a block leaves in the environment is there for the next, on each host.
 SHELL = """
@@ -112,7 +112,7 @@ class Host:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=PATIENCE_SECONDS,
+            timeout=TIMEOUT_SECONDS,
             check=False,
         )
 
@@ -132,7 +132,7 @@ class Host:
         self.servers.clear()
 
 
-def wait_until(what: str, condition: Callable[[], bool], seconds: float = PATIENCE_SECONDS) -> None:
+def wait_until(what: str, condition: Callable[[], bool], seconds: float = TIMEOUT_SECONDS) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:

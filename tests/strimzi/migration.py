@@ -8,7 +8,7 @@ import shutil
 import time
 
 from records import Records
-from stand_ins import PATIENCE_SECONDS, Cluster, Pod, wait_until_ready
+from stand_ins import TIMEOUT_SECONDS, Cluster, Pod, wait_until_ready
 
 from harness.progress import note, until
 
@@ -59,7 +59,7 @@ def program(pod: Pod) -> str:
 def blocks_the_operator(cluster: Cluster, pod: Pod) -> None:
     """The quorum check lets this other controller run, or fails."""
     operator = cluster.connect()
-    until(f"{pod.id} must not restart", lambda: operator.attempt("may-restart", pod.id) != "yes", PATIENCE_SECONDS)
+    until(f"{pod.id} must not restart", lambda: operator.attempt("may-restart", pod.id) != "yes", TIMEOUT_SECONDS)
 
 
 def to_yakt(cluster: Cluster, records: Records) -> None:
@@ -157,7 +157,7 @@ def accidents(cluster: Cluster, records: Records, seed: int) -> None:
         restart_together(pods[1:], target)
         stages = ["is ready for the migration", SEALED, SEALED, "has the newest log", "Its old files are in"]
         kill_at = {pod: chance.choice(stages) for pod in pods}
-        deadline = time.monotonic() + 3 * PATIENCE_SECONDS
+        deadline = time.monotonic() + 3 * TIMEOUT_SECONDS
         while kill_at:
             assert time.monotonic() < deadline, "the migration does not end"
             for pod, stage in list(kill_at.items()):

@@ -24,7 +24,7 @@ API_PORT, METRICS_PORT = 6443, 9404
 TOKEN = "the-token-of-the-pod"
 # A broker, and up to five controllers.
 IDS = range(6)
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 
 
 class Secrets:
@@ -113,7 +113,7 @@ class Pod:
     def run(self) -> tuple[int, str]:
         """A start that ends by itself."""
         self.start()
-        return self.container.process.wait(PATIENCE_SECONDS), self.container.output()
+        return self.container.process.wait(TIMEOUT_SECONDS), self.container.output()
 
     def stop(self) -> None:
         assert self.container.stop(), f"pod {self.id} has not ended within the grace period"
@@ -128,7 +128,7 @@ class Pod:
             assert runs or text in output, f"pod {self.id} has ended:\n{output[-3000:]}"
             return text in output
 
-        until(f"pod {self.id} prints {text!r}", has_printed, PATIENCE_SECONDS)
+        until(f"pod {self.id} prints {text!r}", has_printed, TIMEOUT_SECONDS)
 
     def page(self, path: str) -> tuple[int, str]:
         """What Prometheus gets."""
@@ -144,7 +144,7 @@ class Pod:
 
 def wait_until_ready(pods: Iterable[Pod]) -> None:
     for pod in pods:
-        until(f"pod {pod.id} is ready", pod.is_ready, PATIENCE_SECONDS)
+        until(f"pod {pod.id} is ready", pod.is_ready, TIMEOUT_SECONDS)
 
 
 class Operator:
@@ -217,7 +217,7 @@ class Cluster:
 
     def wait_until_rollable(self, pod: Pod) -> None:
         allowed = lambda: self.operator.attempt("may-restart", pod.id) == "yes"
-        until(f"the quorum check lets {pod.id} restart", allowed, PATIENCE_SECONDS)
+        until(f"the quorum check lets {pod.id} restart", allowed, TIMEOUT_SECONDS)
 
     def roll(self, lose_volumes: bool = False) -> None:
         """KafkaRoller: one controller after the other, the leader last, each when the quorum check allows it."""

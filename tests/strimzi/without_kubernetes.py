@@ -138,7 +138,7 @@ def start_with_clients(cluster: Cluster, image: Image) -> Records:
     return Records(cluster.servers)
 
 
-def close_account(cluster: Cluster, records: Records) -> None:
+def close_verifier(cluster: Cluster, records: Records) -> None:
     records.close(cluster.broker.path("volumes/*"))
     with open(cluster.broker.container.log) as log:
         assert (faults := [line for line in log if FORBIDDEN.search(line)]) == [], faults
@@ -163,7 +163,7 @@ def main() -> None:
         records = start_with_clients(cluster, cluster.stock)
         migration.accidents(cluster, records, seed=int(sys.argv[2]))
         migration.restart_without_metadata(cluster.broker, records)
-    close_account(cluster, records)
+    close_verifier(cluster, records)
 
 
 if __name__ == "__main__":

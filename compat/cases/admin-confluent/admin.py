@@ -24,7 +24,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from harness.method_rows import PATIENCE_SECONDS, Rows, say, settle, until
+from harness.method_rows import TIMEOUT_SECONDS, Rows, say, settle, until
 
 TOPIC, MISSING, GROUP, USER = "from-librdkafka", "missing-librdkafka", "librdkafka-group", "librdkafka"
 admin = AdminClient({"bootstrap.servers": os.environ["BOOTSTRAP"], "log_level": 0})
@@ -34,7 +34,7 @@ rows = Rows()
 def result(future):
     """What a future holds, in words that do not differ from run to run."""
     try:
-        return plain(future.result(PATIENCE_SECONDS))
+        return plain(future.result(TIMEOUT_SECONDS))
     except Exception as error:
         told = error.args[0]
         return f"{told.name()}: {told.str()}" if hasattr(told, "name") else str(told)
@@ -85,7 +85,7 @@ def create_topics():
 @rows.row("list_topics")
 def list_topics():
     settle()
-    found = admin.list_topics(timeout=PATIENCE_SECONDS)
+    found = admin.list_topics(timeout=TIMEOUT_SECONDS)
     for partition in sorted(found.topics[TOPIC].partitions.values(), key=lambda it: it.id):
         print("partition", partition.id, "leader", partition.leader, "replicas", partition.replicas, "isr", partition.isrs)
     print("brokers:", sorted(found.brokers))
@@ -125,7 +125,7 @@ def incremental_alter_configs():
 
 def changed():
     resource = ConfigResource(ResourceType.TOPIC, TOPIC)
-    entries = admin.describe_configs([resource])[resource].result(PATIENCE_SECONDS).values()
+    entries = admin.describe_configs([resource])[resource].result(TIMEOUT_SECONDS).values()
     return {entry.name: entry.value for entry in entries if not entry.is_default}
 
 
@@ -153,7 +153,7 @@ def alter_consumer_group_offsets():
 
     # A group that its coordinator does not know yet makes list_consumer_group_offsets end the process.
     until("the group's coordinator is there", lambda: all(
-        it.error is None for it in alter()[GROUP].result(PATIENCE_SECONDS).topic_partitions))
+        it.error is None for it in alter()[GROUP].result(TIMEOUT_SECONDS).topic_partitions))
     answer("answer", alter)
 
 
@@ -163,18 +163,18 @@ simple("list_consumer_group_offsets", lambda: admin.list_consumer_group_offsets(
 @rows.row("list_consumer_groups")
 def list_consumer_groups():
     def listed():
-        found = admin.list_consumer_groups().result(PATIENCE_SECONDS)
+        found = admin.list_consumer_groups().result(TIMEOUT_SECONDS)
         return [(it.group_id, it.state.name) for it in found.valid if it.group_id == GROUP], found.errors
 
     answer("answer", listed)
 
 
-simple("list_groups", lambda: [(it.id, it.state) for it in admin.list_groups(timeout=PATIENCE_SECONDS) if it.id == GROUP])
+simple("list_groups", lambda: [(it.id, it.state) for it in admin.list_groups(timeout=TIMEOUT_SECONDS) if it.id == GROUP])
 
 
 @rows.row("describe_consumer_groups")
 def describe_consumer_groups():
-    found = admin.describe_consumer_groups([GROUP])[GROUP].result(PATIENCE_SECONDS)
+    found = admin.describe_consumer_groups([GROUP])[GROUP].result(TIMEOUT_SECONDS)
     print("answer:", found.group_id, found.state.name, "members:", len(found.members))
 
 
@@ -216,12 +216,12 @@ def describe_user_scram_credentials():
 
 @rows.row("describe_cluster")
 def describe_cluster():
-    found = admin.describe_cluster(include_authorized_operations=True).result(PATIENCE_SECONDS)
+    found = admin.describe_cluster(include_authorized_operations=True).result(TIMEOUT_SECONDS)
     print("cluster:", found.cluster_id, "nodes:", sorted(node.id for node in found.nodes))
     print("authorized:", sorted(it.name for it in found.authorized_operations))
 
 
-simple("cluster_id", lambda: admin.cluster_id(PATIENCE_SECONDS))
+simple("cluster_id", lambda: admin.cluster_id(TIMEOUT_SECONDS))
 
 
 @rows.row("delete_topics")

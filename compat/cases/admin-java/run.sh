@@ -1,7 +1,7 @@
-# Every public method of Kafka's own Admin client, by every door.
+# Every public method of Kafka's own Admin client, at every entry point.
 # subjects: kafka mixed
 # stages: pair
-# doors: broker controller yakt
+# entry-points: broker controller yakt
 # rows: method of Kafka's Admin
 # seconds: 900
 $JAVA AdminMethods

@@ -1,7 +1,7 @@
 # Every method of ClusterAdmin, the admin client of Sarama.
 # subjects: kafka mixed
 # stages: pair
-# doors: broker yakt
+# entry-points: broker yakt
 # rows: method of Sarama's ClusterAdmin
 # seconds: 900
 "$BIN/sarama"

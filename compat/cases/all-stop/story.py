@@ -5,8 +5,9 @@ import subprocess
 import time
 
 from harness import clients
+from harness.process import Process
 from harness.progress import note, say
-from harness.stock import Server, StockCluster
+from harness.stock import StockCluster
 
 # Container engines kill ten seconds after their signal.
 CONTROLLERS_END_WITHIN = 10
@@ -14,7 +15,7 @@ CONTROLLERS_END_WITHIN = 10
 BROKERS_END_WITHIN = 60
 
 
-def ended(server: Server, since: float, within: float) -> float:
+def ended(server: Process, since: float, within: float) -> float:
     """Waits for its end, and gives back how many seconds it took."""
     try:
         server.process.wait(max(1.0, since + within - time.monotonic()))

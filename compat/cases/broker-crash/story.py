@@ -84,7 +84,7 @@ class Gaps(threading.Thread):
         super().__init__(daemon=True)
         self.producer = Producer({"bootstrap.servers": servers, "acks": "all", "linger.ms": 0, **clients.QUIET})
         self.acknowledged = [time.monotonic()] * PARTITIONS
-        self.longest, self.goes_on = 0.0, True
+        self.longest, self.wait_for_progress = 0.0, True
 
     def run(self) -> None:
         idle = set(range(PARTITIONS))
@@ -96,7 +96,7 @@ class Gaps(threading.Thread):
                 self.longest = max(self.longest, now - self.acknowledged[partition])
                 self.acknowledged[partition] = now
 
-        while self.goes_on:
+        while self.wait_for_progress:
             while idle:
                 it = idle.pop()
                 self.producer.produce(
@@ -157,7 +157,7 @@ def crash(cluster: StockCluster) -> None:
     leaders = until(
         "all partitions are led", lambda: all(gaps.acknowledged[it] > begin + 0.5 for it in range(PARTITIONS))
     )
-    gaps.goes_on = False
+    gaps.wait_for_progress = False
     gaps.join()
     note(f"longest time without writes to a partition: {gaps.longest:.3f} s, before the crash {before:.3f} s")
     say(f"kill -9: fenced long before its session ends, and all partitions take writes: {leaders}")
@@ -181,12 +181,12 @@ with StockCluster("crash", controllers=1, brokers=2) as cluster:
     cluster.await_brokers()
     clients.create_topic(cluster.at_brokers, "orders", PARTITIONS, min_insync_replicas=1)
     clients.create_topic(cluster.at_brokers, "account", 2, min_insync_replicas=1)
-    account = clients.Account(cluster.at_brokers, "account")
+    verifier = clients.RecordVerifier(cluster.at_brokers, "account")
     resets(cluster, proxy)
     freeze(cluster)
     crash(cluster)
-    account.goes_on()
-    say(f"records lost, repeated or out of order: {account.close()}")
+    verifier.wait_for_progress()
+    say(f"records lost, repeated or out of order: {verifier.close()}")
     comes_back(cluster, "killed")
     cluster.brokers[1].terminate()
     comes_back(cluster, "stopped in order")

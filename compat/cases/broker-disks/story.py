@@ -7,7 +7,7 @@ import struct
 from harness import clients, frames
 from harness.metadata import Metadata
 from harness.progress import say, until
-from harness.stock import StockCluster, format_it
+from harness.stock import StockCluster, format_node
 
 ALTER_REPLICA_LOG_DIRS = 34
 PARTITIONS = 4
@@ -101,7 +101,7 @@ def replace(cluster, client, path):
     broker = cluster.brokers[1]
     status = broker.terminate()
     os.remove(path)
-    format_it(os.path.join(cluster.folder, "1.properties"), cluster.id, os.environ, "--ignore-formatted")
+    format_node(os.path.join(cluster.folder, "1.properties"), cluster.id, os.environ, "--ignore-formatted")
     broker.start()
 
     def in_sync():

@@ -9,7 +9,7 @@ import shutil
 from harness import clients
 from harness.node import open_http
 from harness.progress import note, say, until
-from harness.stock import ON_YAKT, StockCluster, dumped
+from harness.stock import ON_YAKT, StockCluster, parse_dump
 
 # Apache makes snapshots by itself, when so many bytes have come, and drops old ones; YAKt is asked for one.
 OFTEN = (
@@ -23,7 +23,7 @@ PROTOCOLS = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
 
 def snapshot(cluster):
     """The path of a snapshot that has everything up to now."""
-    end = cluster.standing()[1]
+    end = cluster.epoch_and_high_watermark()[1]
     if ON_YAKT:
         return until("YAKt makes a snapshot", lambda: asked_snapshot(cluster, end))
     found = until("the controller makes a snapshot", lambda: newest(log_of(3001), end))
@@ -100,7 +100,7 @@ def read_by_tools(cluster, path):
 def told_by_snapshot(dump):
     """Brokers by id, topics by name, finalized levels by name and voters by id, in the words of /v1."""
     brokers, topics, levels, names = {}, {}, {}, {}
-    for type, it in dumped(dump):
+    for type, it in parse_dump(dump):
         if type == "REGISTER_BROKER_RECORD":
             brokers[it["brokerId"]] = {
                 "epoch": it["brokerEpoch"],

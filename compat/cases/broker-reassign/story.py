@@ -52,7 +52,7 @@ def generate(cluster):
     say("proposed are brokers " + str(sorted({id for it in proposed["partitions"] for id in it["replicas"]})))
 
 
-def move(cluster, client, account):
+def move(cluster, client, verifier):
     path = plan(cluster, "move", [[3, 1], [3, 2]])
     text = reassign(cluster, f"--execute --throttle 1000000 --reassignment-json-file {path}")
     say("executed: " + str("Successfully started partition reassignments for moving-0,moving-1" in text))
@@ -60,7 +60,7 @@ def move(cluster, client, account):
     # --verify has taken the throttles away.
     cluster.settle()
     until("clients see where they are", lambda: replicas(client) == [[3, 1], [3, 2]])
-    account.goes_on()
+    verifier.wait_for_progress()
     text = reassign(cluster, "--list")
     say(told(text))
     throttles = cluster.tools(
@@ -69,21 +69,21 @@ def move(cluster, client, account):
     say("the throttle is gone: " + str("throttled" not in throttles))
 
 
-def call_off(cluster, client, doors):
+def call_off(cluster, client, entry_points):
     """A byte a second is too slow for what is to be moved."""
     clients.create_topic_at(cluster.at_brokers, "heavy", [[3, 1]])
     clients.produce(cluster.at_brokers, "heavy", ["x" * 1000] * (8 * FIRST_BYTES // 1000))
     path = plan(cluster, "heavy", [[3, 2]], "heavy")
-    for door in doors:
+    for entry_point in entry_points:
         reassign(cluster, f"--execute --throttle 1 --reassignment-json-file {path}")
-        say(told(reassign(cluster, "--list", door)))
-        say(told(reassign(cluster, f"--cancel --preserve-throttles --reassignment-json-file {path}", door)))
-        say(told(reassign(cluster, "--list", door)))
+        say(told(reassign(cluster, "--list", entry_point)))
+        say(told(reassign(cluster, f"--cancel --preserve-throttles --reassignment-json-file {path}", entry_point)))
+        say(told(reassign(cluster, "--list", entry_point)))
         until("it is as before", lambda: replicas(client, "heavy") == [[3, 1]])
         cluster.settle()
 
 
-def shrink_and_grow(cluster, client, account):
+def shrink_and_grow(cluster, client, verifier):
     for name, lists in [("shrink", [[1], [3]]), ("grow", [[1, 2, 3], [3, 1, 2]])]:
         path = plan(cluster, name, lists)
         reassign(cluster, f"--execute --reassignment-json-file {path}")
@@ -91,7 +91,7 @@ def shrink_and_grow(cluster, client, account):
         say(told(text))
         until("clients see it", lambda lists=lists: replicas(client) == lists)
         cluster.settle()
-        account.goes_on()
+        verifier.wait_for_progress()
 
 
 def bad_plans(cluster):
@@ -118,16 +118,16 @@ with StockCluster("reassign", controllers=1, brokers=3) as cluster:
     cluster.await_brokers()
     client = clients.admin(cluster.at_brokers)
     clients.create_topic_at(cluster.at_brokers, "moving", [[1, 2], [2, 3]])
-    account = clients.Account(cluster.at_brokers, "moving")
-    account.goes_on()
+    verifier = clients.RecordVerifier(cluster.at_brokers, "moving")
+    verifier.wait_for_progress()
     generate(cluster)
-    move(cluster, client, account)
-    # The tool lets a controller list and cancel; where a client may begin at YAKt, that door is a third.
-    doors = [f"--bootstrap-server {cluster.at_brokers}", f"--bootstrap-controller {cluster.at_controllers}"]
-    call_off(cluster, client, [*doors, f"--bootstrap-server {cluster.at_start}"])
-    shrink_and_grow(cluster, client, account)
+    move(cluster, client, verifier)
+    # The tool lets a controller list and cancel; where a client may begin at YAKt, that entry point is a third.
+    entry_points = [f"--bootstrap-server {cluster.at_brokers}", f"--bootstrap-controller {cluster.at_controllers}"]
+    call_off(cluster, client, [*entry_points, f"--bootstrap-server {cluster.at_start}"])
+    shrink_and_grow(cluster, client, verifier)
     bad_plans(cluster)
-    problems = account.close()
-    note(f"{len(account.acknowledged)} acknowledged, {len(account.read)} read")
+    problems = verifier.close()
+    note(f"{len(verifier.acknowledged)} acknowledged, {len(verifier.read)} read")
     say("every acknowledged record was read once, in order: " + (", ".join(problems) or "yes"))
     cluster.check_brokers()

@@ -5,7 +5,7 @@ import re
 import subprocess
 
 from harness import clients
-from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.progress import TIMEOUT_SECONDS, note, say, until
 from harness.stock import JAVA, StockCluster
 
 RECORDS = 100_000
@@ -13,14 +13,14 @@ RECORDS = 100_000
 
 def kcat(servers, *arguments, text=""):
     quiet = [f"-X{key}={value}" for key, value in clients.QUIET.items()]
-    done = subprocess.run(["kcat", "-b", servers, *quiet, *arguments], input=text, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    done = subprocess.run(["kcat", "-b", servers, *quiet, *arguments], input=text, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     return done.stdout
 
 
 def java_clients(at):
     """What Kafka's own clients say that know nothing but this address."""
     environment = dict(os.environ, BOOTSTRAP=at)
-    done = subprocess.run([*JAVA, "Clients"], capture_output=True, text=True, timeout=PATIENCE_SECONDS, env=environment)
+    done = subprocess.run([*JAVA, "Clients"], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, env=environment)
     note(done.stderr)
     return re.sub(r"(?m)^## (.*)\n", r"\1: ", done.stdout).rstrip()
 

@@ -12,12 +12,12 @@ PARTITIONS = 6
 
 
 def epoch(cluster):
-    return cluster.standing()[0]
+    return cluster.epoch_and_high_watermark()[0]
 
 
 def another_leads(cluster, before):
     """Waits for a leader of a higher epoch than before."""
-    until("a controller leads in a higher epoch", lambda: (cluster.standing_now() or (0,))[0] > before)
+    until("a controller leads in a higher epoch", lambda: (cluster.try_epoch_and_high_watermark() or (0,))[0] > before)
     note(f"controller {cluster.leader()} leads in epoch {epoch(cluster)}")
 
 
@@ -31,8 +31,8 @@ def whole(cluster, client, topic):
     until(f"all ISRs of {topic} are whole", all_in)
 
 
-def controller_falls(cluster, account, how, id):
-    before, leader = epoch(cluster), cluster.leading()
+def controller_falls(cluster, verifier, how, id):
+    before, leader = epoch(cluster), cluster.wait_for_leader()
     server = cluster.controllers[id]
     clean = ""
     if how == "kill -9":
@@ -41,22 +41,22 @@ def controller_falls(cluster, account, how, id):
         clean = f", status as it should be: {server.terminate() in (0, 143)}"
     if id == leader:
         another_leads(cluster, before)
-    # A new topic needs the controller; the records of the account do not.
+    # A new topic needs the controller; the records of the verifier do not.
     clients.create_topic(cluster.at_brokers, f"after-{how.strip(' -9').lower()}-of-{id}", 1)
-    account.goes_on()
+    verifier.wait_for_progress()
     server.start()
     say(f"{how} of {id}{clean}: another leads, a topic is created, records flow, it comes back")
 
 
-def controller_freezes(cluster, account, watch):
+def controller_freezes(cluster, verifier, watch):
     """It takes connections and answers nobody, as after a partition; later it learns that it was replaced."""
-    before, leader = epoch(cluster), cluster.leading()
+    before, leader = epoch(cluster), cluster.wait_for_leader()
     server = cluster.controllers[leader]
     watch.paused.add(leader)
     server.pause()
     another_leads(cluster, before)
     clients.create_topic(cluster.at_brokers, f"after-freeze-of-{leader}", 1)
-    account.goes_on()
+    verifier.wait_for_progress()
     server.resume()
     # An Apache follower refuses to answer, a YAKt one asks the leader.
     until("it follows", lambda: (cluster.describe_quorum(leader) or (-1,))[0] != leader)
@@ -64,7 +64,7 @@ def controller_freezes(cluster, account, watch):
     say("SIGSTOP of the leading controller: another leads, a topic is created, records flow; after SIGCONT it follows")
 
 
-def broker_falls(cluster, account, client, id, how):
+def broker_falls(cluster, verifier, client, id, how):
     server = cluster.brokers[id]
     # A controller's fall may have cost a broker its session, and so its leaderships.
     found = prefer(cluster, client)
@@ -86,31 +86,31 @@ def broker_falls(cluster, account, client, id, how):
     if how == "SIGTERM":
         now = Metadata(cluster)
         clean += f", it handed its leaderships over first: {id in now.left and id not in now.led_until_fenced}"
-    account.goes_on()
+    verifier.wait_for_progress()
     server.start()
     whole(cluster, client, "account")
-    account.goes_on()
+    verifier.wait_for_progress()
     say(f"{how} of a broker{clean}: others lead its partitions, records flow, it comes back into every ISR")
 
 
-def all_controllers_fall(cluster, account):
+def all_controllers_fall(cluster, verifier):
     """What was committed before is the beginning of what is there after."""
-    log, before = cluster.read_log(), cluster.standing()
+    log, before = cluster.read_log(), cluster.epoch_and_high_watermark()
     for server in cluster.controllers.values():
         server.kill()
-    account.goes_on()
+    verifier.wait_for_progress()
     say("kill -9 of all controllers: records flow without them")
     for server in cluster.controllers.values():
         server.start(wait=False)
     for server in cluster.controllers.values():
         server.wait_up()
     another_leads(cluster, before[0])
-    after = cluster.standing()
+    after = cluster.epoch_and_high_watermark()
     again = cluster.read_log()
     say(f"all controllers are back: the offset is no lower: {after[1] >= before[1]}, the log goes on where it was: {again[:len(log)] == log}")
     clients.create_topic(cluster.at_brokers, "after-all", 1)
     say("a topic is created")
-    account.goes_on()
+    verifier.wait_for_progress()
 
 
 def quorum_tools(cluster):
@@ -163,23 +163,23 @@ with StockCluster("three", controllers=3, brokers=3) as cluster:
     whole(cluster, client, "account")
     watch = Watch(cluster.controller_addresses)
     watch.start()
-    account = clients.Account(cluster.at_brokers, "account")
-    account.goes_on()
+    verifier = clients.RecordVerifier(cluster.at_brokers, "account")
+    verifier.wait_for_progress()
     say(f"a group reads: {len(clients.read_by_group(cluster.at_brokers, 'account', 'group', 100))}")
     quorum_tools(cluster)
     for how in ("kill -9", "SIGTERM"):
         # The first leader leads until it is restarted itself.
         for id in cluster.controllers:
-            controller_falls(cluster, account, how, id)
+            controller_falls(cluster, verifier, how, id)
         if how == "kill -9":
-            controller_freezes(cluster, account, watch)
+            controller_freezes(cluster, verifier, watch)
         for id in cluster.brokers:
-            broker_falls(cluster, account, client, id, how)
+            broker_falls(cluster, verifier, client, id, how)
         preferred_leaders(cluster, client)
-    all_controllers_fall(cluster, account)
+    all_controllers_fall(cluster, verifier)
     whole(cluster, client, "account")
-    problems = account.close()
-    note(f"{len(account.acknowledged)} acknowledged, {len(account.read)} read")
+    problems = verifier.close()
+    note(f"{len(verifier.acknowledged)} acknowledged, {len(verifier.read)} read")
     say("every acknowledged record was read once, in order: " + (", ".join(problems) or "yes"))
     watch.stop()
     say("no epoch and no offset went back")

@@ -20,12 +20,12 @@ def tools(cluster: StockCluster, *lines: str) -> list[str]:
     return [line for line in cluster.tools(*lines).splitlines() if line and not line.startswith("$ ")]
 
 
-def replace_brokers(cluster: StockCluster, account: clients.Account) -> None:
+def replace_brokers(cluster: StockCluster, verifier: clients.RecordVerifier) -> None:
     for id in cluster.brokers:
         refused = tools(cluster, f"kafka-features --bootstrap-server {cluster.at_brokers} upgrade --release-version {AFTER}")
         say(f"not yet to {AFTER}: a broker {re.search('only supports .*', refused[0])[0]}")
-        cluster.exchange_broker(id)
-        account.goes_on()
+        cluster.replace_broker(id)
+        verifier.wait_for_progress()
         say(f"broker {id} is of {AFTER} now")
 
 
@@ -59,7 +59,7 @@ def deny_ranges(cluster: StockCluster) -> None:
 def strike_off(cluster: StockCluster) -> None:
     """As an administrator does it with a controller that is gone for good."""
     at = f"--bootstrap-server {cluster.at_brokers}"
-    if cluster.leading() == GONE:
+    if cluster.wait_for_leader() == GONE:
         cluster.controllers[GONE].kill()
         until("another leads", lambda: cluster.leader() not in (None, GONE))
     else:
@@ -80,15 +80,15 @@ with StockCluster("upgrade", controllers=3, brokers=2) as cluster:
         cluster.add_broker(id, wait=False, version=older_version(BEFORE), min_insync_replicas=1, **AUTHORIZER)
     cluster.await_brokers()
     clients.create_topic(cluster.at_brokers, "rolled", 4)
-    account = clients.Account(cluster.at_brokers, "rolled")
-    account.goes_on()
+    verifier = clients.RecordVerifier(cluster.at_brokers, "rolled")
+    verifier.wait_for_progress()
     say(f"two brokers of {BEFORE} on metadata.version {BEFORE}")
-    replace_brokers(cluster, account)
+    replace_brokers(cluster, verifier)
     raise_level(cluster)
     deny_ranges(cluster)
     strike_off(cluster)
-    account.goes_on()
-    problems = account.close()
+    verifier.wait_for_progress()
+    problems = verifier.close()
     say("every acknowledged record was read once, in order: " + (", ".join(problems) or "yes"))
     cluster.check_brokers()
     say("no process ended by itself, no broker complained of its controller")

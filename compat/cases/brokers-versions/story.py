@@ -97,10 +97,10 @@ def every_broker_serves(cluster, topic):
 
 
 def fail_over(cluster):
-    leader = cluster.leading()
-    before = cluster.standing()[0]
+    leader = cluster.wait_for_leader()
+    before = cluster.epoch_and_high_watermark()[0]
     cluster.controllers[leader].kill()
-    until("another controller leads", lambda: (cluster.standing_now() or (0,))[0] > before)
+    until("another controller leads", lambda: (cluster.try_epoch_and_high_watermark() or (0,))[0] > before)
     # The broker forwards it to the new leader, and learns of it from there.
     clients.create_topic(cluster.broker_addresses[STATIC], "after", 1)
     say("the leading controller is killed: a topic is created through the broker with static voters")
@@ -120,8 +120,8 @@ def upgrade(cluster):
     """The oldest broker is replaced by a new one, and the level raised to what all know now, until all are new. A
     level that one broker does not know is refused."""
     clients.create_topic_at(cluster.at_brokers, "rolled", spread(cluster, 3))
-    account = clients.Account(cluster.at_brokers, "rolled")
-    account.goes_on()
+    verifier = clients.RecordVerifier(cluster.at_brokers, "rolled")
+    verifier.wait_for_progress()
     for id, version in VERSIONS.items():
         if version is None:
             break
@@ -129,14 +129,14 @@ def upgrade(cluster):
         said = features(cluster, f"upgrade --release-version {next_release}")
         refused = re.search("(?m)^Could not upgrade metadata.version .*", said)
         say(f"not yet to {next_release}: {refused and refused[0]}")
-        cluster.exchange_broker(id)
+        cluster.replace_broker(id)
         await_whole(cluster, "rolled")
-        account.goes_on()
+        verifier.wait_for_progress()
         say(f"broker {id} was {version} and is of {NEWEST} now")
         raise_level(cluster, next_release)
-    cluster.exchange_broker(1)
+    cluster.replace_broker(1)
     await_whole(cluster, "rolled")
-    problems = account.close()
+    problems = verifier.close()
     say("every acknowledged record was read once, in order: " + (", ".join(problems) or "yes"))
     record_versions_by_level(cluster)
 

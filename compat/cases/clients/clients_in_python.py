@@ -13,7 +13,7 @@ from kafka.admin import KafkaAdminClient, NewTopic
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
 RECORDS = 100
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 # librdkafka asks again soon for metadata that it did not get.
 AGAIN = {"topic.metadata.refresh.interval.ms": 5000}
 
@@ -24,7 +24,7 @@ def say(row, *lines):
 
 def read(poll):
     """Polls until all are read."""
-    count, deadline = 0, time.monotonic() + PATIENCE_SECONDS
+    count, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
     while count < RECORDS and time.monotonic() < deadline:
         count += poll()
     return count
@@ -32,13 +32,13 @@ def read(poll):
 
 def librdkafka(topic):
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP, "log_level": 0, **AGAIN})
-    admin.create_topics([ConfluentTopic(topic, 1, 1)])[topic].result(PATIENCE_SECONDS)
+    admin.create_topics([ConfluentTopic(topic, 1, 1)])[topic].result(TIMEOUT_SECONDS)
     say("librdkafka: admin", "a topic is created")
     acknowledged = []
     producer = Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all", "log_level": 0, **AGAIN})
     for number in range(RECORDS):
         producer.produce(topic, str(number), on_delivery=lambda error, _: acknowledged.append(1) if error is None else None)
-    producer.flush(PATIENCE_SECONDS)
+    producer.flush(TIMEOUT_SECONDS)
     say("librdkafka: produce", f"{len(acknowledged)} acknowledged")
     for group in (False, True):
         consumer = Consumer({
@@ -52,12 +52,12 @@ def librdkafka(topic):
         count = read(lambda: sum(1 for it in consumer.consume(RECORDS, 0.5) if it.error() is None))
         if group:
             consumer.commit(asynchronous=False)
-            committed = consumer.committed([ConfluentPartition(topic, 0)], PATIENCE_SECONDS)[0].offset
+            committed = consumer.committed([ConfluentPartition(topic, 0)], TIMEOUT_SECONDS)[0].offset
             say("librdkafka: group", f"{count} read", f"{committed} committed")
         else:
             say("librdkafka: consume", f"{count} read")
         consumer.close()
-    admin.delete_topics([topic])[topic].result(PATIENCE_SECONDS)
+    admin.delete_topics([topic])[topic].result(TIMEOUT_SECONDS)
 
 
 def kafka_python(topic):
@@ -66,7 +66,7 @@ def kafka_python(topic):
     say("kafka-python: admin", "a topic is created")
     producer = KafkaProducer(bootstrap_servers=BOOTSTRAP, acks="all")
     futures = [producer.send(topic, str(number).encode()) for number in range(RECORDS)]
-    say("kafka-python: produce", f"{sum(1 for it in futures if it.get(PATIENCE_SECONDS))} acknowledged")
+    say("kafka-python: produce", f"{sum(1 for it in futures if it.get(TIMEOUT_SECONDS))} acknowledged")
     partition = TopicPartition(topic, 0)
     consumer = KafkaConsumer(bootstrap_servers=BOOTSTRAP, enable_auto_commit=False)
     consumer.assign([partition])

@@ -1,7 +1,7 @@
 # Producers, consumers, groups and admin clients that are told of one address alone.
 # subjects: kafka mixed
 # stages: pair
-# doors: broker yakt
+# entry-points: broker yakt
 # rows: client and what it does
 # seconds: 600
 $JAVA Clients

@@ -33,7 +33,7 @@ from harness.cluster import Cluster, free_address
 from harness.process import Process
 
 compat = Path(os.environ["COMPAT"])
-PATIENCE_S = 60
+TIMEOUT_S = 60
 CONTROLLERS = (3001, 3002, 3003)
 ALTER_CLIENT_QUOTAS = 49
 #: A request may create this many partitions, and some more.
@@ -107,7 +107,7 @@ class ConsoleCluster(Cluster):
         return self.http_json(node, path)
 
     def wait(self, is_there: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             try:
                 if is_there():
@@ -181,11 +181,11 @@ class ConsoleCluster(Cluster):
 
     def settle(self, ask: Callable[[], dict]) -> None:
         """Asks again during an election, which a loaded machine can cause at any time."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             try:
                 for answer in ask().values():
-                    answer.result(PATIENCE_S)
+                    answer.result(TIMEOUT_S)
                 return
             except KafkaException as error:
                 is_known = error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS

@@ -15,7 +15,7 @@ IDLE_LOOKS_MAX = 20
 SCREEN_RUNS = 3
 PARTITIONS = 100
 BROKERS = range(101, 107)
-PATIENCE_MS = 120_000
+TIMEOUT_MS = 120_000
 
 #: `complete` gives the time of the first frame after `since` in which the screen is complete.
 WATCH = f"""
@@ -45,7 +45,7 @@ CLICK = "(hash) => { const done = complete(performance.now()); location.hash = h
 
 def open_page(browser: Browser) -> Page:
     page = browser.new_context(viewport=WIDE).new_page()
-    page.set_default_timeout(PATIENCE_MS)
+    page.set_default_timeout(TIMEOUT_MS)
     page.add_init_script(WATCH)
     return page
 

@@ -7,8 +7,8 @@ from browser import show
 from cluster import ConsoleCluster
 from playwright.sync_api import Browser, Locator, Page, expect
 
-PATIENCE_MS = 20_000
-expect.set_options(timeout=PATIENCE_MS)
+TIMEOUT_MS = 20_000
+expect.set_options(timeout=TIMEOUT_MS)
 
 #: A click on a link or button of this name, or a text for a field.
 Step = str | tuple[str, str]
@@ -24,7 +24,7 @@ class Look:
 
     def open(self, **options: object) -> Page:
         page = self.browser.new_context(timezone_id="Europe/Berlin", **options).new_page()
-        page.set_default_timeout(PATIENCE_MS)
+        page.set_default_timeout(TIMEOUT_MS)
         page.on("console", lambda said: said.type == "error" and self.wrong.append(said.text))
         page.on("pageerror", lambda error: self.wrong.append(str(error)))
         page.on("request", lambda it: it.url.startswith(self.cluster.root()) or self.wrong.append(it.url))

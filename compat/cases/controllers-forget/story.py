@@ -10,10 +10,10 @@ from harness.node import run_yakt
 from harness.progress import note, say, until
 from harness.stock import StockCluster
 
-KNOWS_MORE = "is ahead of the controllers"
+IS_AHEAD = "is ahead of the controllers"
 
 
-class Forgetful(StockCluster):
+class LostDisksCluster(StockCluster):
     def begin(self) -> None:
         self.declare_controllers()
         self.start_controllers()
@@ -25,7 +25,7 @@ class Forgetful(StockCluster):
             server.start(wait=False)
         for server in self.controllers.values():
             server.wait_up()
-        self.leading()
+        self.wait_for_leader()
 
     def lose_disks(self) -> None:
         """The controllers die, and come back on empty mount points."""
@@ -45,16 +45,16 @@ class Forgetful(StockCluster):
         clients.create_topic(self.at_brokers, topic, 2, 1)
         clients.produce(self.at_brokers, topic, range(100))
 
-    def tell_held(self) -> None:
+    def say_broker_is_held_back(self) -> None:
         """Waits until the broker is kept out, and says where that can be read."""
-        leader = until("the leader says so", lambda: next((it for it in self.controllers.values() if it.find_in_log(KNOWS_MORE)), None))
+        leader = until("the leader says so", lambda: next((it for it in self.controllers.values() if it.find_in_log(IS_AHEAD)), None))
         note(f"{leader.name} says so")
         unready = [until("it is not ready", lambda id=id: self.unready(id)) for id in self.controllers]
-        say(f"  /readyz of each controller says so: {all(KNOWS_MORE in it for it in unready)}")
-        self.tell_dropped()
+        say(f"  /readyz of each controller says so: {all(IS_AHEAD in it for it in unready)}")
+        self.say_dropped()
 
-    def tell_refused(self) -> None:
-        refused = f"BrokerRegistration of broker 1 .*{KNOWS_MORE}"
+    def say_registration_is_refused(self) -> None:
+        refused = f"BrokerRegistration of broker 1 .*{IS_AHEAD}"
         until("it is not registered", lambda: any(it.find_in_log(refused) for it in self.controllers.values()))
         say("  its registration is refused")
 
@@ -63,20 +63,20 @@ class Forgetful(StockCluster):
             self.http_text(id, "/readyz")
         except urllib.error.HTTPError as refusal:
             text = refusal.read().decode()
-            return text if KNOWS_MORE in text else ""
+            return text if IS_AHEAD in text else ""
         return ""
 
-    def tell_dropped(self) -> None:
+    def say_dropped(self) -> None:
         names = os.listdir(self.disk(1))
         dropped = sorted(re.sub(r"\.[0-9a-f]{32}", "", it) for it in names if it.endswith(("-stray", "-delete")))
         say(f"  what the broker has dropped: {dropped}")
 
-    def tell_well(self, *topics: str) -> None:
+    def say_records(self, *topics: str) -> None:
         self.await_brokers()
         for topic in topics:
             read = clients.read_all(self.at_brokers, topic)
             say(f"  {topic} has {sum(map(len, read.values()))} records")
-        self.tell_dropped()
+        self.say_dropped()
 
     def yakt(self, *words: str) -> str:
         done = run_yakt(*words)
@@ -85,33 +85,33 @@ class Forgetful(StockCluster):
         return said
 
 
-def killed(cluster: Forgetful) -> None:
+def killed(cluster: LostDisksCluster) -> None:
     cluster.brokers[1].kill()
     cluster.lose_disks()
     cluster.brokers[1].start(wait=False)
-    cluster.tell_held()
-    cluster.tell_refused()
+    cluster.say_broker_is_held_back()
+    cluster.say_registration_is_refused()
     cluster.brokers[1].kill()
     cluster.mount_disks()
     say("the disks are back")
     cluster.brokers[1].start(wait=False)
-    cluster.tell_well("kept")
+    cluster.say_records("kept")
 
 
 def main() -> None:
-    with Forgetful("forget-all", 3, 1) as cluster:
+    with LostDisksCluster("forget-all", 3, 1) as cluster:
         cluster.begin()
         say("three controllers and the broker are killed, and the controllers' disks are not mounted")
         killed(cluster)
 
-    with Forgetful("forget-one", 1, 1) as cluster:
+    with LostDisksCluster("forget-one", 1, 1) as cluster:
         cluster.begin()
         say("one controller restarts without its disk while the broker runs")
         cluster.lose_disks()
-        cluster.tell_held()
+        cluster.say_broker_is_held_back()
         cluster.mount_disks()
         say("the disk is back")
-        cluster.tell_well("kept")
+        cluster.say_records("kept")
 
         controller, broker = cluster.controllers[3001], cluster.brokers[1]
         controller.terminate()
@@ -124,8 +124,8 @@ def main() -> None:
         controller.terminate()
         cluster.lose_disks()
         broker.start(wait=False)
-        cluster.tell_held()
-        cluster.tell_refused()
+        cluster.say_broker_is_held_back()
+        cluster.say_registration_is_refused()
         broker.kill()
 
         say("the copy is taken instead")
@@ -135,7 +135,7 @@ def main() -> None:
         cluster.yakt("accept-loss", "-c", os.path.join(cluster.folder, "3001.properties"))
         controller.start()
         broker.start(wait=False)
-        cluster.tell_held()
+        cluster.say_broker_is_held_back()
         let_go = ["let-go", "-c", os.path.join(cluster.folder, "1.properties")]
         say(f"  whoever asks while it runs is told to stop it: {'stop it first' in cluster.yakt(*let_go)}")
         broker.kill()
@@ -145,7 +145,7 @@ def main() -> None:
         cluster.yakt(*let_go, "--confirm", re.search(r"--confirm (\S+)", shown)[1])
         say("somebody agrees")
         broker.start(wait=False)
-        cluster.tell_well("kept")
+        cluster.say_records("kept")
 
         broker.terminate()
         strays = ["strays", "-c", os.path.join(cluster.folder, "1.properties")]
@@ -154,7 +154,7 @@ def main() -> None:
         cluster.yakt(*strays, "--confirm", shown.split()[-1])
         say("what it dropped is brought back")
         broker.start(wait=False)
-        cluster.tell_well("kept", "young")
+        cluster.say_records("kept", "young")
 
 
 main()

@@ -5,8 +5,8 @@ import subprocess
 from harness import clients
 from harness.moves_cluster import MovesCluster, spread
 from harness.node import YAKT
-from harness.progress import PATIENCE_SECONDS, note, say, until
-from harness.stock import dumped
+from harness.progress import TIMEOUT_SECONDS, note, say, until
+from harness.stock import parse_dump
 
 BROKERS = [1, 2, 3]
 WAIT = ("--wait", "4m")
@@ -16,7 +16,7 @@ class DemotionCluster(MovesCluster):
     def yakt(self, command: str, ids: str, *options: str) -> int:
         """The exit status of a command that names nodes."""
         line = [YAKT, command, ids, self.at_controllers, *options]
-        done = subprocess.run(line, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+        done = subprocess.run(line, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
         note(f"yakt {command} {ids} {' '.join(options)}\n{done.stderr}{done.stdout}")
         return done.returncode
 
@@ -36,7 +36,7 @@ def demote(cluster: DemotionCluster) -> None:
 def stay_demoted(cluster: DemotionCluster) -> None:
     cluster.brokers[1].terminate()
     say(f"while it is down, can-stop for 1, 2 and 3: {[cluster.yakt('can-stop', str(id)) for id in BROKERS]}")
-    leader = cluster.leading()
+    leader = cluster.wait_for_leader()
     cluster.controllers[leader].kill()
     cluster.brokers[1].start(wait=False)
     until("another controller leads", lambda: cluster.leader() not in (None, leader))
@@ -71,15 +71,15 @@ def main() -> None:
         cluster.add_controllers(release="4.0", leader_imbalance_check_interval_seconds=1)
         cluster.start_brokers({1: "4.0", 2: None, 3: None})
         clients.create_topic_at(cluster.servers(), "account", spread(BROKERS, 6, 3))
-        account = clients.Account(cluster.servers(), "account")
+        verifier = clients.RecordVerifier(cluster.servers(), "account")
         for step in (demote, stay_demoted, lead_as_the_last_replica):
-            account.goes_on()
+            verifier.wait_for_progress()
             step(cluster)
         status = cluster.yakt("demote", "1", "--cancel", *WAIT)
         preferred = [it["leader"] for it in cluster.partitions() if it["replicas"][0] == 1]
         say(f"--cancel: status {status}; the leaders of its preferred partitions: {set(preferred)}")
-        cluster.check_account(account)
-        changes = [fields for kind, fields in dumped(cluster.dump_log()) if kind == "PARTITION_CHANGE_RECORD"]
+        cluster.check_records(verifier)
+        changes = [fields for kind, fields in parse_dump(cluster.dump_log()) if kind == "PARTITION_CHANGE_RECORD"]
         say(f"unclean elections: {sum(it.get('leaderRecoveryState') == 1 for it in changes)}")
 
 

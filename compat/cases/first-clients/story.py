@@ -4,7 +4,7 @@ import subprocess
 import threading
 
 from harness import clients
-from harness.progress import PATIENCE_SECONDS, say, until
+from harness.progress import TIMEOUT_SECONDS, say, until
 from harness.stock import StockCluster
 
 OFFSETS = "__consumer_offsets"
@@ -17,7 +17,7 @@ UNTOUCHED = {
 
 
 def kcat(servers: str, *arguments: str, text: str = "") -> str:
-    done = subprocess.run(["kcat", "-b", servers, *arguments], input=text, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    done = subprocess.run(["kcat", "-b", servers, *arguments], input=text, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -36,7 +36,7 @@ with StockCluster("first", controllers=1, brokers=3) as cluster:
     early.start()
     cluster.add_broker(1, **UNTOUCHED)
     kcat(at, "-P", "-t", "new", text="".join(f"{i}\n" for i in range(100)))
-    early.join(PATIENCE_SECONDS)
+    early.join(TIMEOUT_SECONDS)
     say(f"kcat produces to a topic that was not there, and a group that was waiting reads {len(set(read))} of 100")
     say(f"a producer of librdkafka does so, too: {clients.produce(at, 'newer', range(100))} of 100")
     say(f"replicas of {OFFSETS}, and in sync: {replicas(cluster)}")

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from harness import clients
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.progress import say
 from harness.stock import older_version
 
@@ -17,7 +17,7 @@ PAUSE_SECONDS = 4
 RECORDS = 400
 
 
-class MixedBrokers(Moving):
+class MixedBrokers(MigrationCluster):
     """Apache's controllers are of 3.9. Broker 1 has controller.quorum.voters, the others have bootstrap servers."""
 
     version = VERSIONS[1]
@@ -43,7 +43,7 @@ class MixedBrokers(Moving):
         path = Path(self.folder, f"{id}.properties")
         lines = [line for line in path.read_text().splitlines() if not line.startswith("controller.quorum.")]
         path.write_text("\n".join([*lines, f"controller.quorum.bootstrap.servers={self.at_controllers}\n"]))
-        self.exchange_broker(id, VERSIONS[id])
+        self.replace_broker(id, VERSIONS[id])
 
 
 with MixedBrokers("paused", controllers=1, brokers=len(VERSIONS)) as cluster:
@@ -60,15 +60,15 @@ with MixedBrokers("paused", controllers=1, brokers=len(VERSIONS)) as cluster:
     cluster.pause_and_count("redirected")
     cluster.check_kept(pids)
 
-    cluster.signpost.kill()
-    cluster.signpost.start()
-    cluster.exchange_broker(1, VERSIONS[1])
+    cluster.former_controller.kill()
+    cluster.former_controller.start()
+    cluster.replace_broker(1, VERSIONS[1])
     say("YAKt has restarted, and broker 1 with its old file")
     cluster.pause_and_count("restarted")
 
     for broker_id in VERSIONS:
         cluster.restart_with_new_addresses(broker_id)
-    cluster.signpost.terminate()
+    cluster.former_controller.terminate()
     say("all brokers have the new address, and YAKt has stopped")
     cluster.pause_and_count("alone")
     say(f"records from before the migration: {sum(map(len, clients.read_all(cluster.at_brokers, 'orders').values()))}")

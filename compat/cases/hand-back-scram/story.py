@@ -6,7 +6,7 @@ import subprocess
 from harness import ports
 from harness.node import YAKT
 from harness.progress import note, say, until
-from harness.stock import JAVA, Server, StockCluster, format_apaches, format_it
+from harness.stock import JAVA, Server, StockCluster, format_node, format_with_kafka
 
 SCRAM = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="{0}" password="{0}-secret";'
 PLAIN = (
@@ -44,7 +44,7 @@ class ScramCluster(StockCluster):
         """Returns its properties file."""
         path = self.controller_file(3001, self.at_controllers, {"yakt.http.listeners": "http://127.0.0.1:0"})
         users = [f"--add-scram=SCRAM-SHA-512=[name={user},password={user}-secret]" for user in ("controller", "broker")]
-        format_it(path, self.id, os.environ, "--standalone", *users)
+        format_node(path, self.id, os.environ, "--standalone", *users)
         self.controllers[3001] = self.new_node(3001, path)
         self.controllers[3001].start()
         return path
@@ -57,7 +57,7 @@ class ScramCluster(StockCluster):
         }
         for id, address in addresses.items():
             path = self.controller_file(id, address, keys)
-            format_apaches(path, self.id, "--no-initial-controllers")
+            format_with_kafka(path, self.id, "--no-initial-controllers")
             command = [*JAVA, "-Xmx256m", "kafka.Kafka", path]
             self.controllers[id] = Server(f"{self.name}-{id}", command, "Kafka Server started", os.environ)
             self.controllers[id].start(wait=False)

@@ -9,10 +9,10 @@ import subprocess
 from confluent_kafka import KafkaException
 
 from harness import clients, ports
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.node import YAKT
 from harness.progress import note, say, until
-from harness.stock import JAVA, NEWEST, Server, format_apaches, of_version, older_version
+from harness.stock import JAVA, NEWEST, Server, environment_of, format_with_kafka, older_version
 
 BROKER, CONTROLLER = 1, 3001
 RECORDS_PER_PHASE = 300
@@ -23,7 +23,7 @@ TOPICS = {
 }
 
 
-class FromZooKeeper(Moving):
+class FromZooKeeper(MigrationCluster):
     """One ZooKeeper server, one broker and one controller."""
 
     version = older_version("3.9")
@@ -38,7 +38,7 @@ class FromZooKeeper(Moving):
         properties = {"clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
         path = self.write("zookeeper", properties | {"dataDir": self.disk("zookeeper")})
         command = [*JAVA, "-Xmx128m", "org.apache.zookeeper.server.ZooKeeperServerMain", path]
-        self.zookeeper = Server(f"{self.name}-server", command, "binding to port", of_version(self.version))
+        self.zookeeper = Server(f"{self.name}-server", command, "binding to port", environment_of(self.version))
 
     def __exit__(self, *error: object) -> None:
         self.zookeeper.ensure_stopped()
@@ -57,7 +57,7 @@ class FromZooKeeper(Moving):
         }
         command = [*JAVA, "-Xmx320m", "kafka.Kafka", self.write(str(BROKER), own | properties)]
         up = r"KafkaServer id=1\] started|Kafka Server started"
-        self.brokers[BROKER] = Server(f"{self.name}-{BROKER}", command, up, of_version(self.version))
+        self.brokers[BROKER] = Server(f"{self.name}-{BROKER}", command, up, environment_of(self.version))
         self.brokers[BROKER].start()
 
     def restart_controller(self, properties: dict) -> None:
@@ -66,10 +66,10 @@ class FromZooKeeper(Moving):
         if CONTROLLER in self.controllers:
             self.controllers[CONTROLLER].terminate()
         else:
-            format_apaches(path, self.id, version=self.version)
-        self.controllers[CONTROLLER] = self.apaches_controller("apache", path)
+            format_with_kafka(path, self.id, version=self.version)
+        self.controllers[CONTROLLER] = self.apache_controller("apache", path)
         self.controllers[CONTROLLER].start()
-        self.standing()
+        self.epoch_and_high_watermark()
 
     def count_records(self, phase: str) -> None:
         values = range(self.written, self.written + RECORDS_PER_PHASE)
@@ -131,7 +131,7 @@ def upgrade(cluster: FromZooKeeper) -> None:
     cluster.alter("small-segments", "retention.ms", "86400000")
     cluster.alter("small-segments", "segment.bytes", None)
     cluster.say_problems()
-    cluster.exchange_broker(BROKER)
+    cluster.replace_broker(BROKER)
     cluster.count_records(f"the broker runs {NEWEST}")
     cluster.alter("small-segments", "segment.bytes", "100000")
     cluster.alter("old-keys", "retention.ms", "86400000")
@@ -139,7 +139,7 @@ def upgrade(cluster: FromZooKeeper) -> None:
     note(cluster.tools(f"{features} upgrade --release-version {NEWEST}"))
     cluster.settle()
     level = re.search(r"Feature: metadata.version\s.*FinalizedVersionLevel: (\S+)", cluster.tools(f"{features} describe"))
-    cluster.exchange_broker(BROKER)
+    cluster.replace_broker(BROKER)
     cluster.count_records(f"after a restart at metadata.version {level[1]}")
 
 

@@ -7,7 +7,7 @@ from confluent_kafka import KafkaException
 
 from harness import clients, frames
 from harness.progress import say
-from harness.stock import StockCluster, of_version, older_version
+from harness.stock import StockCluster, environment_of, older_version
 
 VERSION = older_version("3.9")
 AUTHORIZER = {
@@ -77,7 +77,7 @@ def alter_configurations(broker: str) -> None:
             say(f"{setting}: {failure.args[0].name()}, {failure.args[0].str()}")
 
 
-os.environ.update(of_version(VERSION))
+os.environ.update(environment_of(VERSION))
 with StockCluster("kafka-3-9", controllers=1, brokers=1) as cluster:
     cluster.add_controllers(release="3.9", **AUTHORIZER)
     cluster.add_broker(1, version=VERSION, **AUTHORIZER)

@@ -15,9 +15,9 @@ from types import ModuleType
 from harness import ports
 from harness.certificates import Authority
 from harness.node import YAKT
-from harness.progress import PATIENCE_SECONDS, note, say, until
+from harness.progress import TIMEOUT_SECONDS, note, say, until
 from harness.secured_cluster import AUTHORIZER, SCRAM
-from harness.stock import COMPAT, JAVA, RUN, Server, StockCluster, directory_id, format_apaches
+from harness.stock import COMPAT, JAVA, RUN, Server, StockCluster, directory_id, format_with_kafka
 from manual import blocks
 
 Keys = dict[str, str]
@@ -135,7 +135,7 @@ class KerberosCluster(StockCluster):
     def start_node(self, id: int, keys: Keys, format_options: list[str]) -> Server:
         self.keys[id] = keys | {"node.id": str(id), "log.dirs": self.disk(id)}
         path = self.write(str(id), self.keys[id])
-        format_apaches(path, self.id, *format_options)
+        format_with_kafka(path, self.id, *format_options)
         server = Server(
             f"{self.name}-{id}", [*JAVA, "-Xmx320m", "kafka.Kafka", path], "Kafka Server started", os.environ
         )
@@ -151,7 +151,7 @@ class KerberosCluster(StockCluster):
             "sasl.jaas.config": kerberos_login(user),
             # VerifiableProducer's default is 0.
             "retries": 2**31 - 1,
-            "delivery.timeout.ms": PATIENCE_SECONDS * 1000,
+            "delivery.timeout.ms": TIMEOUT_SECONDS * 1000,
         }
         return f"--bootstrap-server {self.at_brokers} --command-config {self.write(user, keys)}"
 
@@ -282,8 +282,8 @@ class KerberosCluster(StockCluster):
         command.wait_line(f"Stop controller {leader} now")
         self.controllers[leader].kill()
         for server in followers:
-            server.process.wait(PATIENCE_SECONDS)
-        assert command.process.wait(PATIENCE_SECONDS) == 0, Path(command.log).read_text()
+            server.process.wait(TIMEOUT_SECONDS)
+        assert command.process.wait(TIMEOUT_SECONDS) == 0, Path(command.log).read_text()
 
     def is_ready(self, id: int) -> bool:
         context = ssl.create_default_context(cafile=self.authority.file)
@@ -327,7 +327,7 @@ class KerberosCluster(StockCluster):
             f"{self.client('alice')} --topic orders --group shop --from-beginning --max-messages {len(acknowledged)}"
         )
         command = [*JAVA, "org.apache.kafka.tools.consumer.ConsoleConsumer", *options.split()]
-        output = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=True).stdout
+        output = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=True).stdout
         read = sorted(map(int, re.findall(r"(?m)^\d+$", output)))
         note(f"{len(acknowledged)} records are acknowledged, {len(read)} are read")
         say(f"alice reads every record once: {read == acknowledged}")
@@ -339,7 +339,7 @@ def controller_keys() -> Keys:
 
 
 def yakt(*arguments: str) -> str:
-    done = subprocess.run([YAKT, *arguments], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+    done = subprocess.run([YAKT, *arguments], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
     note(done.stdout + done.stderr)
     return done.stdout
 

@@ -51,7 +51,7 @@ def log_in_with(cluster: MovesCluster, authority: Authority, password: str) -> N
     cluster.write("client", properties)
     cluster.controllers[3001].terminate()
     cluster.controllers[3001].start()
-    cluster.leading()
+    cluster.wait_for_leader()
 
 
 def is_within_limit(path: str) -> bool:

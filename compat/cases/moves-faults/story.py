@@ -21,7 +21,7 @@ def controllers_die(cluster: MovesCluster) -> None:
     cluster.command("decommission", "5", "--throttle", "100kB", "--yes")
     for _ in range(3):
         running = moving(cluster)
-        leader = cluster.controllers[cluster.leading()]
+        leader = cluster.controllers[cluster.wait_for_leader()]
         leader.kill()
         until("other moves run", lambda: check_limits(cluster) and moving(cluster) - running)  # noqa: B023
         leader.start()
@@ -67,10 +67,10 @@ def main() -> None:
         cluster.start_brokers({1: "4.0", 2: "4.1", 3: "4.2", 4: "4.3", 5: None})
         cluster.fill("large", spread([1, 2, 3, 4, 5], 90, 3), MB)
         clients.create_topic_at(cluster.servers(), "account", spread([1, 2, 3, 4, 5], 5, 3))
-        account = clients.Account(cluster.servers(), "account")
+        verifier = clients.RecordVerifier(cluster.servers(), "account")
         controllers_die(cluster)
         brokers_restart(cluster)
-        cluster.check_account(account)
+        cluster.check_records(verifier)
         brokers_die(cluster)
         cluster.check_brokers()
 

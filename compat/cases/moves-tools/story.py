@@ -7,12 +7,12 @@ import threading
 from confluent_kafka import Producer
 
 from harness import clients
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.moves_cluster import MB, MovesCluster, spread
 from harness.progress import say, until
 
 
-class ToolsCluster(MovesCluster, Moving):
+class ToolsCluster(MovesCluster, MigrationCluster):
     is_static = False
 
     def reassign(self, words: str, topic: str, partition: int, replicas: list[int]) -> str:
@@ -113,11 +113,11 @@ def main() -> None:
         cluster.fill("large", spread([1, 3], 8, 2), 3 * MB)
         cluster.fill("other", [[1]], MB // 10)
         clients.create_topic_at(cluster.servers(), "account", spread([1, 2], 2, 2))
-        account = clients.Account(cluster.servers(), "account")
+        verifier = clients.RecordVerifier(cluster.servers(), "account")
         kafkas_tool(cluster)
         backup_and_deletion(cluster)
         migration(cluster)
-        cluster.check_account(account)
+        cluster.check_records(verifier)
 
 
 main()

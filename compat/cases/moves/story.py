@@ -81,7 +81,7 @@ def replication_factor(cluster: MovesCluster) -> None:
     cluster.command("replication-factor", "3", "--topic", "single,account", "--throttle", "1kB", "--yes")
     cluster.await_copies()
     say(f"replication factors go up to 3: {cluster.command('status').splitlines()[-2].split(':')[0]}")
-    leader = cluster.controllers[cluster.leading()]
+    leader = cluster.controllers[cluster.wait_for_leader()]
     leader.kill()
     leader.start()
     last = cluster.report("moves", "--throttle", "50MB", "--wait")["last"]
@@ -102,11 +102,11 @@ def main() -> None:
         cluster.fill("large", spread([1, 2, 3], 12, 2), MB // 2)
         cluster.fill("single", spread([1, 2, 3], 3, 1), MB // 2)
         clients.create_topic_at(cluster.servers(), "account", spread([1, 2, 3], 3, 2))
-        account = clients.Account(cluster.servers(), "account")
+        verifier = clients.RecordVerifier(cluster.servers(), "account")
         decommission(cluster)
         rebalance(cluster)
         replication_factor(cluster)
-        cluster.check_account(account)
+        cluster.check_records(verifier)
 
 
 main()

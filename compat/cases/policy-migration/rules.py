@@ -6,7 +6,7 @@ import shutil
 import subprocess
 
 from harness import clients
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.node import YAKT
 from harness.progress import say
 from harness.stock import older_version
@@ -14,7 +14,7 @@ from harness.stock import older_version
 WARNING = "do not enforce them"
 
 
-class RecordedCommands(Moving):
+class RecordedCommands(MigrationCluster):
     """Keeps the output of YAKt's commands."""
 
     output = ""
@@ -59,7 +59,7 @@ def migrate(version: str | None) -> None:
         cluster.yakt("take-over", "-c", path, "--from", exported)
         cluster.controllers[controller] = cluster.new_node("again", path)
         cluster.controllers[controller].start()
-        cluster.leading()
+        cluster.wait_for_leader()
         cluster.settle()
         say(f"YAKt again: {cluster.outcome('--create --topic third')}")
         say(f"YAKt again: {cluster.outcome('--delete --topic orders')}")

@@ -28,21 +28,21 @@ def was_caught_up(cluster, id):
     return re.search(rf"(?m)^{id}\s.*\s[1-9]\d*\s+Observer\s*$", describe(cluster, "--replication")) is not None
 
 
-def add(cluster, id, door, ids):
+def add(cluster, id, entry_point, ids):
     # Apache lets in only whom its leader knows as an observer (`LeaderState.isReplicaCaughtUp`, 4.3.1). A YAKt
     # controller that was formatted without voters follows nobody until it is added.
     if not ON_YAKT:
         until(f"{id} was caught up", lambda: was_caught_up(cluster, id))
     config = os.path.join(cluster.folder, f"{id}.properties")
-    say(cluster.tools(f"kafka-metadata-quorum {door} --command-config {config} add-controller").strip())
+    say(cluster.tools(f"kafka-metadata-quorum {entry_point} --command-config {config} add-controller").strip())
     await_voters(cluster, ids)
     say(f"voters: {ids}")
 
 
-def remove(cluster, id, door):
+def remove(cluster, id, entry_point):
     now = until("all three are voters", lambda: len(it := voters(cluster)) == 3 and it)
     words = f"remove-controller --controller-id {id} --controller-directory-id {now[id]}"
-    said = cluster.tools(f"kafka-metadata-quorum {door} {words}").strip()
+    said = cluster.tools(f"kafka-metadata-quorum {entry_point} {words}").strip()
     say(re.sub(rf"\b{id}\b", "LEADER", said))
     await_voters(cluster, sorted(now.keys() - {id}))
 
@@ -60,12 +60,12 @@ with StockCluster("quorum", controllers=3, brokers=1) as cluster:
     add(cluster, 3003, controller, [3001, 3002, 3003])
 
     cluster.controllers[3001].kill()
-    note(f"{cluster.leading()} leads")
+    note(f"{cluster.wait_for_leader()} leads")
     clients.create_topic(cluster.at_brokers, "without-the-first", 1)
     say("kill -9 of the first voter: one that joined leads, a topic is created")
     cluster.controllers[3001].start()
 
-    leader = cluster.leading()
+    leader = cluster.wait_for_leader()
     remove(cluster, leader, broker)
     until("another leads", lambda: cluster.leader() not in (None, leader))
     cluster.controllers[leader].terminate()

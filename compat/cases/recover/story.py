@@ -12,12 +12,12 @@ from harness.stock import StockCluster
 SURVIVOR, LOST = 3003, (3001, 3002)
 
 
-class Bereft(StockCluster):
+class RecoveryCluster(StockCluster):
     def begin(self) -> None:
         self.declare_controllers()
         for server in self.controllers.values():
             server.start(wait=False)
-        self.leading()
+        self.wait_for_leader()
         for id in self.broker_addresses:
             self.add_broker(id, wait=False)
         self.await_brokers()
@@ -31,7 +31,7 @@ class Bereft(StockCluster):
         note(done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def tell_well(self, *topics: str) -> None:
+    def say_records(self, *topics: str) -> None:
         self.settle()
         for topic in topics:
             read = clients.read_all(self.at_brokers, topic)
@@ -44,11 +44,11 @@ class Bereft(StockCluster):
 
 
 def main() -> None:
-    with Bereft("recover", 3, 2) as cluster:
+    with RecoveryCluster("recover", 3, 2) as cluster:
         cluster.begin()
         cluster.fill("kept")
         cluster.controllers[SURVIVOR].kill()
-        cluster.leading()
+        cluster.wait_for_leader()
         cluster.fill("young")
         say("one controller misses the newest topic, and the two others lose their disks")
         for id in LOST:
@@ -64,21 +64,21 @@ def main() -> None:
         done = cluster.recover(*copies, "--confirm", plan.split()[-1])
         say(done.split(".")[0])
         cluster.controllers[SURVIVOR].start()
-        cluster.leading()
-        cluster.tell_well("kept", "young")
+        cluster.wait_for_leader()
+        cluster.say_records("kept", "young")
 
         for id in LOST:
             cluster.controllers[id].start()
         until("the others are back", lambda: len(voters(cluster)) == 3)
         say("the others have joined again, on empty directories")
         cluster.fill("new")
-        cluster.exchange_broker(1)
+        cluster.replace_broker(1)
         say("a broker restarts")
-        cluster.tell_well("kept", "young", "new")
+        cluster.say_records("kept", "young", "new")
         cluster.check_brokers()
 
 
-def voters(cluster: Bereft) -> list:
+def voters(cluster: RecoveryCluster) -> list:
     return cluster.http_json(SURVIVOR, "/v1/quorum", seconds=10)["voters"]
 
 

@@ -11,7 +11,7 @@ import time
 
 from harness import frames, observer, slow_controller, topic_requests
 from harness.progress import say, until
-from harness.restore_cluster import Restoring
+from harness.restore_cluster import RestoreCluster
 
 TOPICS = ("by-log", "by-snapshot", "restored-first", "cut-off")
 BATCHES_BEHIND = 300
@@ -21,7 +21,7 @@ SNAPSHOT_BYTES = 1_000_000
 READY_FOR_METADATA = "Waiting for the controller to acknowledge that we are caught up"
 
 
-class FarBehind(Restoring):
+class FarBehindCluster(RestoreCluster):
     def start(self) -> None:
         self.is_slow = threading.Event()
         self.numbers = itertools.count(1)
@@ -61,13 +61,13 @@ class FarBehind(Restoring):
         self.is_slow.clear()
         self.await_brokers()
 
-    def tell_directories(self, topic: str) -> None:
+    def say_directories(self, topic: str) -> None:
         deleted, stray = (len(glob.glob(f"{self.disk(1)}/{topic}-*-{end}")) for end in ("delete", "stray"))
         say(f"  {topic}: {deleted} deleted, {stray} stray")
 
 
 def main() -> None:
-    with FarBehind("far-behind", controllers=1, brokers=1) as cluster:
+    with FarBehindCluster("far-behind", controllers=1, brokers=1) as cluster:
         cluster.start()
         broker = cluster.brokers[1]
         for topic in TOPICS:
@@ -78,7 +78,7 @@ def main() -> None:
         broker.terminate()
         cluster.delete_late("by-log")
         cluster.start_slowly()
-        cluster.tell_directories("by-log")
+        cluster.say_directories("by-log")
 
         say("the broker starts, and needs a snapshot; the newest is older than the deletion")
         broker.terminate()
@@ -86,7 +86,7 @@ def main() -> None:
         cluster.await_snapshot()
         cluster.delete_late("by-snapshot")
         cluster.start_slowly()
-        cluster.tell_directories("by-snapshot")
+        cluster.say_directories("by-snapshot")
 
         say("the topics are restored, and the broker starts")
         broker.terminate()
@@ -94,7 +94,7 @@ def main() -> None:
         cluster.restore("--topics")
         cluster.strays(1)
         cluster.start_slowly()
-        cluster.tell("by-log", "by-snapshot", "restored-first")
+        cluster.say_records("by-log", "by-snapshot", "restored-first")
 
         say("the topic is restored while the broker runs and is cut off")
         broker.pause()
@@ -103,7 +103,7 @@ def main() -> None:
         cluster.restore("--topics")
         broker.resume()
         cluster.settle()
-        cluster.tell("cut-off")
+        cluster.say_records("cut-off")
         cluster.check_brokers()
 
 

@@ -6,13 +6,13 @@ import re
 
 from harness import clients
 from harness.progress import say, until
-from harness.restore_cluster import PARTITIONS, RECORDS, Restoring
+from harness.restore_cluster import PARTITIONS, RECORDS, RestoreCluster
 
 DELAY = "log.segment.delete.delay.ms"
 HOUR_MS = "3600000"
 
 
-class Orders(Restoring):
+class StartOrderCluster(RestoreCluster):
     def start(self) -> None:
         self.add_controllers()
         disks = ",".join(os.path.join(self.folder, name) for name in ("2", "2-more"))
@@ -22,12 +22,12 @@ class Orders(Restoring):
         for id in (2, 3):
             clients.alter(self.broker_addresses[id], "BROKER", str(id), DELAY, HOUR_MS)
 
-    def tell_restore(self, topic: str, *options: str) -> None:
+    def say_restore(self, topic: str, *options: str) -> None:
         shown = self.yakt("restore", self.at_controllers, "--topic", topic, "--yes", *options)
         is_refused = "nothing was restored" in shown and f"yakt strays -c server.properties --topic {topic}" in shown
         say(f"  restore {topic}: {'names the next step' if is_refused else shown.splitlines()[-1]}")
 
-    def tell_strays(self, id: int, topic: str, *options: str) -> str:
+    def say_strays(self, id: int, topic: str, *options: str) -> str:
         shown = self.strays(id, "--topic", topic, *options)
         states = set(re.findall(r"(?m)^  \S+  id .* UTC \d+: ([^;,\n]*)", shown))
         states |= set(re.findall(r"no stray replicas|still lacks \d partitions|fewer replicas", shown))
@@ -35,7 +35,7 @@ class Orders(Restoring):
         return shown
 
 
-def empty_broker_starts_first(cluster: Orders) -> None:
+def empty_broker_starts_first(cluster: StartOrderCluster) -> None:
     say("broker 1 has removed its files, broker 3 is killed, and both start before broker 2")
     cluster.fill("three")
     cluster.fill("unclean")
@@ -43,31 +43,31 @@ def empty_broker_starts_first(cluster: Orders) -> None:
     cluster.fill("emptied", [[2, 3]] * PARTITIONS)
     clients.alter(cluster.at_brokers, "TOPIC", "unclean", "unclean.leader.election.enable", "true")
     cluster.delete("three", "unclean", "spread", "emptied")
-    cluster.tell_restore("three")
-    cluster.tell_restore("emptied", "--empty")
-    cluster.tell("emptied")
+    cluster.say_restore("three")
+    cluster.say_restore("emptied", "--empty")
+    cluster.say_records("emptied")
     until("broker 1 has removed them", lambda: not glob.glob(f"{cluster.disk(1)}/*-delete"))
     cluster.brokers[2].terminate()
     cluster.brokers[1].terminate()
     cluster.brokers[3].kill()
-    cluster.tell_restore("three")
+    cluster.say_restore("three")
     for id in (1, 3, 2, 3):
-        cluster.tell_strays(id, "three")
-    cluster.tell_strays(2, "unclean")
-    cluster.tell_strays(2, "spread")
-    cluster.tell_strays(3, "spread")
-    cluster.tell_strays(2, "emptied", "--separate")
-    cluster.tell_restore("three")
+        cluster.say_strays(id, "three")
+    cluster.say_strays(2, "unclean")
+    cluster.say_strays(2, "spread")
+    cluster.say_strays(3, "spread")
+    cluster.say_strays(2, "emptied", "--separate")
+    cluster.say_restore("three")
     cluster.brokers[1].start(wait=False)
     cluster.start_broker(3)
     client = clients.admin(cluster.broker_addresses[1])
     say(f"  leaders without broker 2: {clients.leaders(client, 'three') | clients.leaders(client, 'unclean')}")
     cluster.start_broker(2)
-    cluster.tell("three", "unclean", "spread", "emptied-stray-2")
-    cluster.tell_replicas("three")
+    cluster.say_records("three", "unclean", "spread", "emptied-stray-2")
+    cluster.say_replicas("three")
 
 
-def shorter_log_starts_first(cluster: Orders) -> None:
+def shorter_log_starts_first(cluster: StartOrderCluster) -> None:
     say("broker 3 has a shorter log and starts first, and broker 2 is killed")
     for topic in ("short", "forced"):
         cluster.fill(topic)
@@ -77,43 +77,43 @@ def shorter_log_starts_first(cluster: Orders) -> None:
     for topic in ("short", "forced"):
         assert clients.produce(cluster.at_brokers, topic, range(RECORDS)) == RECORDS
     cluster.delete("short", "forced", "away", "returned")
-    cluster.tell_restore("away")
-    cluster.tell_restore("short")
-    cluster.tell_strays(3, "short")
+    cluster.say_restore("away")
+    cluster.say_restore("short")
+    cluster.say_strays(3, "short")
     cluster.start_broker(3)
-    cluster.tell("away")
-    cluster.tell_restore("returned")
+    cluster.say_records("away")
+    cluster.say_restore("returned")
     cluster.brokers[2].kill()
     for topic in ("short", "forced"):
-        ends = re.findall(r"its end offset is (\d+)", cluster.tell_strays(2, topic))
+        ends = re.findall(r"its end offset is (\d+)", cluster.say_strays(2, topic))
         say(f"    the end offsets add up to {sum(map(int, ends))}")
-    cluster.tell_strays(2, "short", "--unclean")
+    cluster.say_strays(2, "short", "--unclean")
     cluster.start_broker(2)
-    cluster.tell("short")
-    cluster.tell_replicas("short")
+    cluster.say_records("short")
+    cluster.say_replicas("short")
 
 
-def restarted_brokers(cluster: Orders) -> None:
+def restarted_brokers(cluster: StartOrderCluster) -> None:
     say("the brokers were started without yakt strays, and a client has created the topic again")
     cluster.fill("reused", [[2, 3]] * PARTITIONS)
     cluster.delete("reused")
     clients.create_topic_at(cluster.at_brokers, "reused", [[2, 3]] * PARTITIONS)
     cluster.brokers[3].terminate()
     cluster.brokers[2].terminate()
-    cluster.tell_strays(2, "reused")
+    cluster.say_strays(2, "reused")
     cluster.delete("reused")
-    cluster.tell_strays(2, "reused", "--unclean")
-    cluster.tell_strays(2, "forced", "--unclean")
-    cluster.tell_strays(3, "returned")
+    cluster.say_strays(2, "reused", "--unclean")
+    cluster.say_strays(2, "forced", "--unclean")
+    cluster.say_strays(3, "returned")
     cluster.brokers[3].start(wait=False)
     cluster.start_broker(2)
-    cluster.tell("reused", "forced", "returned")
+    cluster.say_records("reused", "forced", "returned")
     assert clients.produce(cluster.at_brokers, "forced", range(RECORDS)) == RECORDS
-    cluster.tell("forced")
+    cluster.say_records("forced")
 
 
 def main() -> None:
-    with Orders("restored", controllers=1, brokers=3) as cluster:
+    with StartOrderCluster("restored", controllers=1, brokers=3) as cluster:
         cluster.start()
         empty_broker_starts_first(cluster)
         shorter_log_starts_first(cluster)

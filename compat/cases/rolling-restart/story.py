@@ -13,8 +13,8 @@ from confluent_kafka import KafkaError, Message
 from harness import clients
 from harness.moves_cluster import spread
 from harness.node import YAKT
-from harness.progress import PATIENCE_SECONDS, note, say, until
-from harness.stock import COMPAT, ON_YAKT, StockCluster, dumped
+from harness.progress import TIMEOUT_SECONDS, note, say, until
+from harness.stock import COMPAT, ON_YAKT, StockCluster, parse_dump
 
 BROKERS = [1, 2, 3]
 PARTITIONS = 12
@@ -32,7 +32,7 @@ sys.exit(connection.recv(1) != b"0")
 """
 
 
-class TimedAccount(clients.Account):
+class TimedVerifier(clients.RecordVerifier):
     """Keeps the longest time from the send of a record to its acknowledgement."""
 
     longest = 0.0
@@ -43,23 +43,23 @@ class TimedAccount(clients.Account):
 
     def take_longest_ms(self) -> int:
         """The longest wait since the last call, including that of the records that are sent now."""
-        self.goes_on(50)
+        self.wait_for_progress(50)
         longest, self.longest = self.longest, 0.0
         return round(longest * 1000)
 
 
 class RollingRestart:
-    def __init__(self, cluster: StockCluster, account: TimedAccount) -> None:
-        self.cluster, self.account = cluster, account
+    def __init__(self, cluster: StockCluster, verifier: TimedVerifier) -> None:
+        self.cluster, self.verifier = cluster, verifier
         self.admin = clients.admin(cluster.at_brokers)
         self.stop_waits: list[int] = []
         self.other_waits: list[int] = []
 
     def restart(self, id: int) -> None:
         """As `systemctl restart`: it returns when the new process exists."""
-        self.other_waits.append(self.account.take_longest_ms())
+        self.other_waits.append(self.verifier.take_longest_ms())
         self.cluster.brokers[id].terminate()
-        self.stop_waits.append(self.account.take_longest_ms())
+        self.stop_waits.append(self.verifier.take_longest_ms())
         self.cluster.brokers[id].start(wait=False)
 
     def run_loop_of_the_manual(self) -> None:
@@ -70,7 +70,7 @@ class RollingRestart:
         programs.mkdir()
         (programs / "yakt").symlink_to(os.path.abspath(YAKT))
         with socket.create_server(("127.0.0.1", 0)) as server:
-            server.settimeout(PATIENCE_SECONDS)
+            server.settimeout(TIMEOUT_SECONDS)
             (programs / "ssh").write_text(SSH.format(python=os.environ["PYTHON"], port=server.getsockname()[1]))
             (programs / "ssh").chmod(0o755)
             environment = {"PATH": f"{programs}:{os.environ['PATH']}", "CONTROLLERS": self.cluster.at_controllers}
@@ -83,7 +83,7 @@ class RollingRestart:
                         until(f"broker {id} leads nothing", lambda id=id: id not in self.leaders().values(), 30)
                         self.restart(id)
                         connection.sendall(b"0")
-                assert shell.wait(PATIENCE_SECONDS) == 0
+                assert shell.wait(TIMEOUT_SECONDS) == 0
             finally:
                 shell.kill()
 
@@ -111,11 +111,11 @@ def main() -> None:
             cluster.add_broker(id, wait=False, log_index_size_max_bytes=65_536)
         cluster.await_brokers()
         clients.create_topic_at(cluster.at_brokers, TOPIC, spread(BROKERS, PARTITIONS, 3))
-        account = TimedAccount(cluster.at_brokers, TOPIC)
-        rolling = RollingRestart(cluster, account)
+        verifier = TimedVerifier(cluster.at_brokers, TOPIC)
+        rolling = RollingRestart(cluster, verifier)
         for _ in range(WARM_UP_ROUNDS_MAX):
-            account.goes_on(400)
-            before = account.take_longest_ms()
+            verifier.wait_for_progress(400)
+            before = verifier.take_longest_ms()
             if before < WARM_MS:
                 break
         if ON_YAKT:
@@ -123,13 +123,13 @@ def main() -> None:
         else:
             rolling.run_with_sigterm_alone()
         cluster.await_brokers()
-        rolling.other_waits.append(account.take_longest_ms())
+        rolling.other_waits.append(verifier.take_longest_ms())
         longest = max(rolling.stop_waits + rolling.other_waits)
         note(f"longest wait of the producer: {longest} ms; without a restart: {before} ms")
         note(f"  while each broker stops: {rolling.stop_waits}; before, between and after that: {rolling.other_waits}")
         say(f"leaders of each broker: {sorted(collections.Counter(rolling.leaders().values()).items())}")
-        say(f"records lost, repeated or out of order: {account.close()}")
-        records = dumped(cluster.dump_log())
+        say(f"records lost, repeated or out of order: {verifier.close()}")
+        records = parse_dump(cluster.dump_log())
         say(f"registrations of brokers: {sum(kind == 'REGISTER_BROKER_RECORD' for kind, _ in records)}")
         changes = [fields for kind, fields in records if kind == "PARTITION_CHANGE_RECORD"]
         say(f"smallest ISR in the metadata log: {min(len(it['isr']) for it in changes if 'isr' in it)} of at least {MIN_ISR}")

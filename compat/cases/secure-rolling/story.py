@@ -2,20 +2,20 @@
 
 from harness import clients, ports
 from harness.progress import say
-from harness.secured_cluster import SCRAM, Secured
+from harness.secured_cluster import SCRAM, SecuredCluster
 
 OLD, NEW = "CONTROLLER", "LOCKED"
 MAP = f"{OLD}:PLAINTEXT,{NEW}:SASL_SSL,PLAINTEXT:PLAINTEXT"
 LOGIN = f'{SCRAM} username="node" password="node-secret";'
 
 
-class Rolling(Secured):
+class ListenerChangeCluster(SecuredCluster):
     """All nodes log in as the same user, who is there from the start: passwords can be made long before they count."""
 
     def __init__(self) -> None:
         super().__init__("rolling", controllers=3, brokers=1)
-        self.doors = {NEW: {id: ports.take() for id in self.controller_addresses}}
-        self.at_new = ",".join(f"127.0.0.1:{port}" for port in self.doors[NEW].values())
+        self.listener_ports = {NEW: {id: ports.take() for id in self.controller_addresses}}
+        self.at_new = ",".join(f"127.0.0.1:{port}" for port in self.listener_ports[NEW].values())
 
     def keys(self) -> dict[str, str]:
         """What the new listener needs, on both sides of it."""
@@ -38,7 +38,7 @@ class Rolling(Secured):
     def roll(self, names: list[str], servers: str) -> None:
         """One controller after another starts with these listeners, the first of which others are reached by."""
         for id, controller in self.controllers.items():
-            at = {OLD: self.controller_addresses[id], NEW: f"127.0.0.1:{self.doors[NEW][id]}"}
+            at = {OLD: self.controller_addresses[id], NEW: f"127.0.0.1:{self.listener_ports[NEW][id]}"}
             keys = {
                 "controller.listener.names": ",".join(names),
                 "listeners": ",".join(f"{name}://{at[name]}" for name in names),
@@ -47,19 +47,19 @@ class Rolling(Secured):
             self.change(str(id), **(self.keys() | keys))
             controller.terminate()
             controller.start()
-            self.leading()
+            self.wait_for_leader()
 
 
 def main() -> None:
-    with Rolling() as cluster:
+    with ListenerChangeCluster() as cluster:
         cluster.add_controllers(users={"node": "node-secret"})
         cluster.add_broker(1)
         clients.create_topic(cluster.at_brokers, "orders", 3)
-        account = clients.Account(cluster.at_brokers, "orders")
+        verifier = clients.RecordVerifier(cluster.at_brokers, "orders")
         cluster.roll([OLD, NEW], cluster.at_controllers)
         say("a second listener, with TLS and logins: there")
         cluster.roll([NEW, OLD], cluster.at_new)
-        account.goes_on()
+        verifier.wait_for_progress()
         say("controllers reach each other by the new one: led")
         keys = cluster.keys() | {"controller.listener.names": NEW, "controller.quorum.bootstrap.servers": cluster.at_new}
         cluster.change("1", **keys)
@@ -67,11 +67,11 @@ def main() -> None:
         cluster.brokers[1].start()
         say("the broker comes by it: up")
         cluster.roll([NEW], cluster.at_new)
-        account.goes_on()
+        verifier.wait_for_progress()
         say("the old listener is gone: led")
         clients.create_topic(cluster.at_brokers, "after", 3)
         cluster.check_brokers()
-        say(f"an account of every record: {account.close() or 'complete'}")
+        say(f"an account of every record: {verifier.close() or 'complete'}")
 
 
 main()

@@ -10,16 +10,16 @@ from confluent_kafka.admin import AdminClient
 
 from harness import clients
 from harness.progress import say, until
-from harness.secured_cluster import PLAIN, SCRAM, Secured
+from harness.secured_cluster import PLAIN, SCRAM, SecuredCluster
 
 
-def create(cluster: Secured, topic: str) -> str:
+def create(cluster: SecuredCluster, topic: str) -> str:
     said = cluster.tools(f"kafka-topics --bootstrap-server {cluster.at_brokers} --create --topic {topic} --partitions 3")
     return "refused" if re.search("Authorization failed", said, re.IGNORECASE) else "made" if "Created topic" in said else said
 
 
 def main() -> None:
-    with Secured("secured", controllers=3, brokers=3) as cluster:
+    with SecuredCluster("secured", controllers=3, brokers=3) as cluster:
         cluster.start_controllers()
         say("three controllers that log in to each other by SCRAM alone: led")
         login = f'{SCRAM} username="broker" password="broker-secret";'
@@ -53,7 +53,7 @@ def main() -> None:
             controller.kill()
         for controller in cluster.controllers.values():
             controller.start()
-        cluster.leading()
+        cluster.wait_for_leader()
         say(f"after all controllers were killed: a topic is {until('it is made', lambda: made(cluster, 'second'))}")
 
         before = cluster.serial(3001)
@@ -69,9 +69,9 @@ def main() -> None:
         say("all brokers are there")
 
 
-def topics_of_clients(cluster: Secured) -> Iterator[tuple[str, str]]:
+def topics_of_clients(cluster: SecuredCluster) -> Iterator[tuple[str, str]]:
     """The topics that clients see who log in to a controller; they follow nobody to the brokers for that."""
-    by_scram, by_plain = cluster.controller_addresses[3001], f"127.0.0.1:{cluster.doors['WORDS'][3001]}"
+    by_scram, by_plain = cluster.controller_addresses[3001], f"127.0.0.1:{cluster.listener_ports['WORDS'][3001]}"
     login = {
         "bootstrap.servers": by_scram,
         "security.protocol": "SASL_SSL",
@@ -95,7 +95,7 @@ def output(*command: str) -> str:
     return done.stdout or done.stderr
 
 
-def made(cluster: Secured, topic: str) -> str | None:
+def made(cluster: SecuredCluster, topic: str) -> str | None:
     """None while it is refused, or nobody leads."""
     return "made" if create(cluster, topic) == "made" else None
 

@@ -5,14 +5,14 @@ import re
 
 from harness.identity_provider import AUDIENCE, ISSUER, Issuer
 from harness.progress import say, until
-from harness.secured_cluster import AUTHORIZER, MODULE, Secured
+from harness.secured_cluster import AUTHORIZER, MODULE, SecuredCluster
 
 OAUTH = f"{MODULE}.oauthbearer"
 # Two renewals and more fit into a case.
 LIFETIME_SECONDS = 10
 
 
-def counted(cluster: Secured, metric: str) -> int:
+def counted(cluster: SecuredCluster, metric: str) -> int:
     """A counter of all controllers together."""
     total = 0
     for id in cluster.http:
@@ -23,7 +23,7 @@ def counted(cluster: Secured, metric: str) -> int:
 
 
 def main() -> None:
-    with Secured("signed-tokens", controllers=3, brokers=1) as cluster:
+    with SecuredCluster("signed-tokens", controllers=3, brokers=1) as cluster:
         issuer = Issuer(os.path.join(cluster.folder, "issuer"), LIFETIME_SECONDS)
         # Kafka's client requests tokens only from these addresses.
         os.environ["JAVA_TOOL_OPTIONS"] = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer.address}/token"
@@ -63,7 +63,7 @@ def main() -> None:
         say("connections outlive their tokens" if ended * 4 < logins else f"{ended} connections ended, {logins} logins")
 
         issuer.take_new_key()
-        leader = cluster.leading()
+        leader = cluster.wait_for_leader()
         cluster.controllers[leader].kill()
         until("another controller leads", lambda: cluster.leader() not in (None, leader))
         cluster.controllers[leader].start()

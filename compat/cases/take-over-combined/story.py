@@ -8,15 +8,15 @@ from pathlib import Path
 
 from harness import clients, observer, ports
 from harness.node import YAKT, run_yakt
-from harness.progress import PATIENCE_SECONDS, note, say, until
-from harness.stock import JAVA, NEWEST, Server, StockCluster, directory_id, format_apaches, of_version
+from harness.progress import TIMEOUT_SECONDS, note, say, until
+from harness.stock import JAVA, NEWEST, Server, StockCluster, directory_id, environment_of, format_with_kafka
 
 RECORDS = [str(number) for number in range(2_000)]
 # What Kafka's log says when it is started on the directory of a YAKt node.
 REFUSED = "belongs to a YAKt controller"
 
 
-class Combined(StockCluster):
+class CombinedCluster(StockCluster):
     """Each server has a broker and a controller under one id."""
 
     def __init__(self, name: str, servers: int, version: str | None, is_static: bool) -> None:
@@ -44,7 +44,7 @@ class Combined(StockCluster):
                 properties |= {"controller.quorum.bootstrap.servers": None, "controller.quorum.voters": self.voters}
             path = self.write(f"server-{id}", properties)
             whom = [] if self.is_static else ["--initial-controllers", initial]
-            format_apaches(path, self.id, *whom, version=self.version)
+            format_with_kafka(path, self.id, *whom, version=self.version)
             self.brokers[id] = self.kafka(f"combined-{id}", path)
             self.brokers[id].start(wait=False)
         for server in self.brokers.values():
@@ -55,11 +55,11 @@ class Combined(StockCluster):
 
     @staticmethod
     def count_brokers(at: str) -> int:
-        return len(clients.admin(at).list_topics(timeout=PATIENCE_SECONDS).brokers)
+        return len(clients.admin(at).list_topics(timeout=TIMEOUT_SECONDS).brokers)
 
     def kafka(self, name: str, path: str) -> Server:
         command = [*JAVA, "-Xmx320m", "kafka.Kafka", path]
-        return Server(f"{self.name}-{name}", command, r"Kafka Server started", of_version(self.version))
+        return Server(f"{self.name}-{name}", command, r"Kafka Server started", environment_of(self.version))
 
     def yakt(self, *words: str, fails: bool = False) -> str:
         done = run_yakt(*words)
@@ -84,7 +84,7 @@ class Combined(StockCluster):
             options = ["--cluster-id", self.id, "--override", f"yakt.http.listeners=http://{self.http[1000 + id]}"]
             self.controllers[1000 + id] = self.new_node(f"yakt-{id}", self.path(id, "-controller"), *options)
             self.controllers[1000 + id].start()
-            self.leading()
+            self.wait_for_leader()
 
     def follow(self, path: str) -> None:
         words = ["take-over", "-c", path, "--follow", self.at_controllers]
@@ -99,7 +99,7 @@ class Combined(StockCluster):
                 server.kill()
         follower.wait_line(f"Stop controller {leader} now")
         self.brokers[leader].kill()
-        assert follower.process.wait(PATIENCE_SECONDS) == 0
+        assert follower.process.wait(TIMEOUT_SECONDS) == 0
 
     def leader_of(self, addresses) -> int | None:
         told = [observer.describe_quorum(it) for it in addresses]
@@ -150,7 +150,7 @@ class Combined(StockCluster):
         kafka = self.kafka("by-mistake", self.write("by-mistake", old))
         before = listing(directory)
         kafka.start(wait=False)
-        status = kafka.process.wait(PATIENCE_SECONDS)
+        status = kafka.process.wait(TIMEOUT_SECONDS)
         said = REFUSED in Path(kafka.log).read_text(errors="replace")
         say(f"Kafka on YAKt's directory ends by itself: {status != 0}, and says why: {said}")
         assert [it for it in listing(directory) if ".lock" not in it] == [it for it in before if ".lock" not in it]
@@ -162,7 +162,7 @@ class Combined(StockCluster):
         self.controllers[id].start()
         moved = self.controllers[id].find_in_log("began an empty metadata log there")
         say(f"without the guard it begins an empty log, which YAKt sets aside: {bool(moved)}")
-        self.leading()
+        self.wait_for_leader()
         self.settle()
 
 
@@ -174,7 +174,7 @@ def listing(folder: str) -> list[str]:
 
 def move(servers: int, version: str | None = None, is_static: bool = False, is_short: bool = False) -> None:
     kind = "static" if is_static else "dynamic"
-    with Combined(f"combined-{servers}-{version}-{kind}", servers, version, is_static) as cluster:
+    with CombinedCluster(f"combined-{servers}-{version}-{kind}", servers, version, is_static) as cluster:
         cluster.start_combined()
         at = cluster.at_brokers
         clients.create_topic(at, "orders", 6)

@@ -3,20 +3,20 @@
 import sys
 
 from harness import clients
-from harness.migration_cluster import Moving
+from harness.migration_cluster import MigrationCluster
 from harness.progress import note, say
 
 
 def move(controllers: int, version: str | None = None, is_static: bool = True) -> None:
-    with Moving(f"move-{controllers}-{version}-{is_static}", controllers, brokers=3) as cluster:
+    with MigrationCluster(f"move-{controllers}-{version}-{is_static}", controllers, brokers=3) as cluster:
         (cluster.version, cluster.is_static) = (version, is_static)
         cluster.begin()
         at = cluster.at_brokers
         clients.create_topic(at, "orders", 6, retention_ms=86_400_000)
         alice = f"kafka-configs --bootstrap-server {at} --alter --entity-type users --entity-name alice --add-config"
         note(cluster.tools(f"{alice} SCRAM-SHA-256=[password=secret]", f"{alice} producer_byte_rate=1000000"))
-        account = clients.Account(at, "orders")
-        account.goes_on()
+        verifier = clients.RecordVerifier(at, "orders")
+        verifier.wait_for_progress()
         pids = {id: it.process.pid for id, it in cluster.brokers.items()}
         moves = [("YAKt", cluster.to_yakt)]
         if controllers == 1:
@@ -26,7 +26,7 @@ def move(controllers: int, version: str | None = None, is_static: bool = True) -
             before = cluster.described()
             go()
             cluster.settle()
-            account.goes_on()
+            verifier.wait_for_progress()
             after = cluster.described()
             assert "alice" in before and before == after, f"{before}\nis now\n{after}"
             clients.create_topic(at, "made-by-" + where[:4], 3)
@@ -34,11 +34,11 @@ def move(controllers: int, version: str | None = None, is_static: bool = True) -
             say(f"with {where}: topics, configurations, users and features as they were; no broker has noticed")
             if where == "YAKt" and controllers == 1 and not version:
                 cluster.lose_controller()
-        cluster.exchange_broker(1, version)
-        account.goes_on()
+        cluster.replace_broker(1, version)
+        verifier.wait_for_progress()
         cluster.check_kept({})
         say("a broker restarts on what it has")
-        problems = account.close()
+        problems = verifier.close()
         say("every acknowledged record was read once, in order: " + (", ".join(problems) or "yes"))
         cluster.check_brokers()
 

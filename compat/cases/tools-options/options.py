@@ -11,7 +11,7 @@ with open(sys.argv[1]) as commands:
     for line in commands:
         words = re.sub(r"^[a-z,]+: ", "", line).removeprefix("quietly ").split()
         if words and words[0].startswith("kafka-"):
-            # The door is the one option or the other; which options go with SASL does not matter here.
+            # The entry point is the one option or the other; which options go with SASL does not matter here.
             used.setdefault(words[0], {"--bootstrap-server", "--bootstrap-controller"}).update(words[1:])
 
 offered = {}

@@ -1,7 +1,7 @@
-# Kafka's command line tools, every action of them, by every door. The actions are in commands.txt.
+# Kafka's command line tools, every action of them, at every entry point. The actions are in commands.txt.
 # subjects: kafka mixed
 # stages: pair
-# doors: broker controller yakt
+# entry-points: broker controller yakt
 # rows: command
 # seconds: 900
 . "$COMPAT/tools.sh"
@@ -31,11 +31,11 @@ END
 # A throttled follower still fetches a megabyte now and then, and a move must last until it is called off.
 head -c 20000000 /dev/zero | tr '\0' 'x' | fold -w 1000 >"$files/megabytes"
 
-# Only the rows of this door, and only its lines.
-awk -v door="$DOOR" '
-  /^# doors: / { here = ($0 " ") ~ (" " door " "); next }
+# Only the rows of this entry point, and only its lines.
+awk -v entry_point="$ENTRY_POINT" '
+  /^# entry-points: / { here = ($0 " ") ~ (" " entry_point " "); next }
   /^#( |$)/ || !here { next }
-  /^(broker|controller|yakt)[a-z,]*: / { if (("," $1) !~ ("," door "[,:]")) next; sub(/^[a-z,]+: /, "") }
+  /^(broker|controller|yakt)[a-z,]*: / { if (("," $1) !~ ("," entry_point "[,:]")) next; sub(/^[a-z,]+: /, "") }
   { print }
 ' "$case_folder/commands.txt" | sed \
   -e "s|\bAT\b|$AT|" -e "s|SERVER|$BROKER|" -e "s|RUN/|$files/|" -e "s|CONFIG|$CONFIG|" \

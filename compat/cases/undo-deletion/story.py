@@ -5,7 +5,7 @@ import re
 
 from harness import clients
 from harness.progress import say
-from harness.restore_cluster import PARTITIONS, Restoring
+from harness.restore_cluster import PARTITIONS, RestoreCluster
 from harness.stock import COMPAT
 
 with open(os.path.join(COMPAT, "..", "docs", "recover.md")) as page:
@@ -15,7 +15,7 @@ DELAY = dict(re.findall(r"(?m)^    (log\.segment\S+)=(\d+)$", SECTION))
 TOPICS = ("orders", "single")
 
 
-def run(cluster: Restoring, command: str, topic: str, broker: int = 0, code: str = "") -> str:
+def run(cluster: RestoreCluster, command: str, topic: str, broker: int = 0, code: str = "") -> str:
     words = {
         "/etc/yakt/controller.properties": "3001.properties",
         "server.properties": f"{broker}.properties",
@@ -26,7 +26,7 @@ def run(cluster: Restoring, command: str, topic: str, broker: int = 0, code: str
 
 
 def main() -> None:
-    with Restoring("undo", controllers=1, brokers=3) as cluster:
+    with RestoreCluster("undo", controllers=1, brokers=3) as cluster:
         cluster.add_controllers()
         for id in cluster.broker_addresses:
             cluster.add_broker(id, wait=False, **DELAY)
@@ -51,8 +51,8 @@ def main() -> None:
         cluster.start_broker(broker)
 
         for topic in TOPICS:
-            cluster.tell(topic)
-            cluster.tell_replicas(topic)
+            cluster.say_records(topic)
+            cluster.say_replicas(topic)
         described = cluster.tools(f"kafka-topics --bootstrap-server {cluster.at_brokers} --describe")
         say(f"  orders has its configuration: {'max.message.bytes=12345' in described}")
         say(f"  unwanted is restored: {'unwanted' in described}")

@@ -13,7 +13,7 @@ from typing import Self
 
 from harness.frames import TAGS, Connection, Reader, array, text, varint
 
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36
 CLUSTER, TOPIC, LITERAL, ALL, ALLOW, ANY = 2, 2, 3, 2, 3, 1
 CLUSTER_NAME = "kafka-cluster"
@@ -32,7 +32,7 @@ class Session(Connection):
     """One connection to a port of 127.0.0.1."""
 
     def __init__(self, port: int, tls: ssl.SSLContext | None) -> None:
-        super().__init__(f"127.0.0.1:{port}", PATIENCE_SECONDS)
+        super().__init__(f"127.0.0.1:{port}", TIMEOUT_SECONDS)
         if tls:
             self.socket = tls.wrap_socket(self.socket)
 

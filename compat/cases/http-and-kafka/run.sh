@@ -1,4 +1,4 @@
-# One truth behind two doors: what comes in by one is seen by the other.
+# Changes over HTTP are visible over the Kafka protocol, and the reverse.
 # subjects: yakt
 # stages: placed live
 . "$COMPAT/tools.sh"
