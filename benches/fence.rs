@@ -28,18 +28,18 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PARTITIONS: u32 = 100_000;
 const ROUNDS: usize = 5;
 /// Heartbeat interval of the other brokers: with a longer one the controller assumes that it was paused.
-const BEAT_MS: i64 = 250;
+const HEARTBEAT_INTERVAL_MS: i64 = 250;
 
 fn main() {
     for topics in [100, PARTITIONS] {
-        let image = image(topics);
+        let image = build_image(topics);
         for _ in 0..ROUNDS {
-            let mut leader = Leader::of(image.clone());
-            leader.wait_for_the_end_of_the_session();
-            let Spent { records, steps, all, slowest } = leader.fence();
+            let mut leader = Leader::new(image.clone());
+            leader.advance_to_session_expiry();
+            let FenceStats { records, steps, total, slowest } = leader.fence();
             println!(
                 "{topics} topics: {records} records in {steps} steps and {} us, slowest step {} us",
-                all.as_micros(),
+                total.as_micros(),
                 slowest.as_micros()
             );
         }
@@ -48,99 +48,99 @@ fn main() {
 
 /// A leader whose proposals are committed at once.
 struct Leader {
-    core: QuorumController,
+    controller: QuorumController,
     now: StepTime,
     session_ms: i64,
     /// All brokers except the one that stops its heartbeats.
-    others: Vec<(BrokerId, i64)>,
+    other_brokers: Vec<(BrokerId, i64)>,
     /// As the outside sees it: what it shares with `ahead` is copied before it is changed.
     published: Image,
 }
 
 /// What the fencing took.
-struct Spent {
+struct FenceStats {
     records: usize,
     steps: usize,
-    all: Duration,
+    total: Duration,
     slowest: Duration,
 }
 
 impl Leader {
-    fn of(image: Image) -> Self {
+    fn new(image: Image) -> Self {
         let settings = Arc::new(Settings::default());
-        let others = [2, 3].map(BrokerId).map(|id| {
+        let other_brokers = [2, 3].map(BrokerId).map(|id| {
             let broker = image.broker(id).expect("registered");
             (id, broker.epoch)
         });
         let mut leader = Self {
             session_ms: settings.broker_session_timeout_ms,
-            core: QuorumController::new(settings, Vec::new(), RandomSource::seeded(1)),
+            controller: QuorumController::new(settings, Vec::new(), RandomSource::seeded(1)),
             now: StepTime { millis: 0, ticks: Ticks(0) },
-            others: others.to_vec(),
+            other_brokers: other_brokers.to_vec(),
             published: image.clone(),
         };
         leader.step(ControllerEvent::Quorum(QuorumEvent::Leading { epoch: 1, image }));
         leader
     }
 
-    fn wait_for_the_end_of_the_session(&mut self) {
-        while self.now.millis + BEAT_MS < self.session_ms {
-            self.pass(BEAT_MS);
-            let touches = self.others.iter().map(|(broker, epoch)| SeenHeartbeat {
+    fn advance_to_session_expiry(&mut self) {
+        while self.now.millis + HEARTBEAT_INTERVAL_MS < self.session_ms {
+            self.advance_clock(HEARTBEAT_INTERVAL_MS);
+            let heartbeats = self.other_brokers.iter().map(|(broker, epoch)| SeenHeartbeat {
                 broker: *broker,
                 epoch: *epoch,
                 at: self.now.ticks,
             });
-            let touches = touches.collect();
-            self.step(ControllerEvent::Heartbeats(touches));
+            let heartbeats = heartbeats.collect();
+            self.step(ControllerEvent::Heartbeats(heartbeats));
             self.step(ControllerEvent::Tick);
         }
         // Up to and including its last moment.
-        self.pass(self.session_ms - self.now.millis + 1);
+        self.advance_clock(self.session_ms - self.now.millis + 1);
     }
 
-    fn fence(&mut self) -> Spent {
-        let mut spent =
-            Spent { records: 0, steps: 0, all: Duration::ZERO, slowest: Duration::ZERO };
+    fn fence(&mut self) -> FenceStats {
+        let mut stats =
+            FenceStats { records: 0, steps: 0, total: Duration::ZERO, slowest: Duration::ZERO };
         loop {
-            let began = Instant::now();
+            let start = Instant::now();
             let proposals = self.step(ControllerEvent::Tick);
             for proposal in &proposals {
                 proposal.batch.verify().expect("as the proposer does");
-                spent.records += proposal.batch.record_count() as usize;
+                stats.records += proposal.batch.record_count() as usize;
             }
-            let took = began.elapsed();
-            spent.steps += 1;
-            spent.all += took;
-            spent.slowest = spent.slowest.max(took);
+            let elapsed = start.elapsed();
+            stats.steps += 1;
+            stats.total += elapsed;
+            stats.slowest = stats.slowest.max(elapsed);
             if let Some(proposal) = proposals.into_iter().last() {
                 self.published = proposal.after;
             }
-            if !self.core.busy() {
-                assert!(spent.records > PARTITIONS as usize, "nobody was fenced");
-                return spent;
+            if !self.controller.busy() {
+                assert!(stats.records > PARTITIONS as usize, "nobody was fenced");
+                return stats;
             }
         }
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance_clock(&mut self, ms: i64) {
         self.now.millis += ms;
         self.now.ticks = self.now.ticks.plus_ms(ms);
     }
 
     fn step(&mut self, event: ControllerEvent) -> Vec<Proposal> {
-        let proposals = self.core.step(event, self.now).proposals;
+        let proposals = self.controller.step(event, self.now).proposals;
         for proposal in &proposals {
             let outcome =
                 QuorumEvent::Outcome { ticket: proposal.ticket, outcome: ProposalOutcome::Applied };
-            self.core.step(ControllerEvent::Quorum(outcome), self.now);
+            self.controller.step(ControllerEvent::Quorum(outcome), self.now);
         }
         proposals
     }
 }
 
 /// Every partition on brokers 1, 2 and 3, led by 1.
-fn image(topics: u32) -> Image {
+fn build_image(topics: u32) -> Image {
     let brokers = [1, 2, 3].map(BrokerId);
     let directory = |broker: &BrokerId| Uuid::from_u128(100 + broker.0 as u128);
     let mut records: Vec<Record> =

@@ -15,26 +15,29 @@ use yakt::ids::{BrokerId, Offset};
 use yakt::image::{Image, ObjectKinds, PartitionCursor};
 use yakt::records::Record;
 
-use self::shape::{BROKERS, Built, REPLICAS, SHAPES, SLICE, Shape, brokers, change, id, stamp};
+use self::shape::{
+    BROKERS, BuiltImage, RECORDS_PER_SLICE, REPLICAS, SHAPES, Shape, brokers, change_record, stamp,
+    topic_uuid,
+};
 
 fn main() {
     let shape = std::env::args().skip(1).find_map(|arg| arg.parse::<usize>().ok());
     if let Some(shape) = shape {
         return measure(&SHAPES[shape]);
     }
-    let this = std::env::current_exe().expect("a process knows its file");
+    let executable = std::env::current_exe().expect("a process knows its file");
     for shape in 0..SHAPES.len() {
-        let status = Command::new(&this).arg(shape.to_string()).status();
-        assert!(status.is_ok_and(|it| it.success()), "shape {shape} failed");
+        let status = Command::new(&executable).arg(shape.to_string()).status();
+        assert!(status.is_ok_and(|status| status.success()), "shape {shape} failed");
     }
 }
 
 fn measure(shape: &Shape) {
     println!("{} partitions of {REPLICAS} replicas on {BROKERS} brokers", shape.name);
-    let Built { mut image, resident_mb, took, on_cpu } = shape.build();
+    let BuiltImage { mut image, resident_mb, elapsed, on_cpu } = shape.build();
     let partitions = shape.size() as f64;
     let records = partitions + shape.topics as f64;
-    let seconds = took.as_secs_f64();
+    let seconds = elapsed.as_secs_f64();
     println!("  resident         {resident_mb:8.1} MB");
     println!(
         "  built in         {:8.0} ms: {:.2} M records/s, {:.2} M partitions/s",
@@ -43,55 +46,59 @@ fn measure(shape: &Shape) {
         partitions / seconds / 1e6
     );
     println!("  on the processor {:8.0} ms", on_cpu.as_secs_f64() * 1e3);
-    clones(&image);
-    fence(&mut image);
-    scattered(&mut image, shape);
+    measure_clone(&image);
+    measure_fencing(&mut image);
+    measure_scattered_changes(&mut image, shape);
     let start = Instant::now();
     let count = image.records().count();
-    println!("  to records       {:8.0} ms: {count} records", ms(start));
+    println!("  to records       {:8.0} ms: {count} records", elapsed_ms(start));
     let start = Instant::now();
-    let side = image.side_bytes().len();
-    println!("  to side bytes    {:8.0} ms: {:.1} MB", ms(start), side as f64 / 1e6);
+    let side_bytes = image.side_bytes().len();
+    println!("  to side bytes    {:8.0} ms: {:.1} MB", elapsed_ms(start), side_bytes as f64 / 1e6);
     let start = Instant::now();
-    let scanned = image.partitions().filter(|it| it.leader().is_none()).count();
-    println!("  scan all         {:8.1} ms: {scanned} leaderless", ms(start));
+    let leaderless = image.partitions().filter(|partition| partition.leader().is_none()).count();
+    println!("  scan all         {:8.1} ms: {leaderless} leaderless", elapsed_ms(start));
     let start = Instant::now();
     drop(image);
-    println!("  drop             {:8.1} ms", ms(start));
+    println!("  drop             {:8.1} ms", elapsed_ms(start));
 }
 
-fn clones(image: &Image) {
-    const TIMES: u32 = 100_000;
+fn measure_clone(image: &Image) {
+    const ITERATIONS: u32 = 100_000;
     let start = Instant::now();
-    for _ in 0..TIMES {
+    for _ in 0..ITERATIONS {
         std::hint::black_box(image.clone());
     }
-    println!("  clone            {:8.0} ns", start.elapsed().as_nanos() as f64 / f64::from(TIMES));
+    println!(
+        "  clone            {:8.0} ns",
+        start.elapsed().as_nanos() as f64 / f64::from(ITERATIONS)
+    );
 }
 
 /// Fences a broker while an older image is alive: lists what it is in sync for, then takes it out.
-fn fence(image: &mut Image) {
-    let (broker, held, since) = (BrokerId(7), image.clone(), image.end_offset() - 1);
+fn measure_fencing(image: &mut Image) {
+    let (broker, old_image, since) = (BrokerId(7), image.clone(), image.end_offset() - 1);
     let start = Instant::now();
-    let listed: Vec<_> = image
+    let in_sync: Vec<_> = image
         .partitions_on_broker(broker, PartitionCursor::default())
-        .filter(|it| it.is_in_sync(broker))
-        .map(|it| it.next())
+        .filter(|partition| partition.is_in_sync(broker))
+        .map(|partition| partition.next())
         .collect();
-    println!("  list for a fence {:8.1} ms: {} partitions", ms(start), listed.len());
+    println!("  list for a fence {:8.1} ms: {} partitions", elapsed_ms(start), in_sync.len());
     let mut offset = image.end_offset();
-    let mut took = Duration::ZERO;
+    let mut elapsed = Duration::ZERO;
     let mut cursor = PartitionCursor::default();
     loop {
         let views = image.partitions_on_broker(broker, cursor);
-        let views = views.filter(|it| it.is_in_sync(broker)).take(SLICE);
+        let views = views.filter(|partition| partition.is_in_sync(broker)).take(RECORDS_PER_SLICE);
         let mut last = cursor;
         let records: Vec<Record> = views
             .map(|view| {
                 last = view.next();
-                let isr: Vec<_> = view.isr().iter().copied().filter(|it| *it != broker).collect();
+                let isr: Vec<_> =
+                    view.isr().iter().copied().filter(|replica| *replica != broker).collect();
                 let leader = if view.leader() == Some(broker) { isr[0].0 } else { -2 };
-                change(view.topic_id(), view.index(), isr, leader).into()
+                change_record(view.topic_id(), view.index(), isr, leader).into()
             })
             .collect();
         if records.is_empty() {
@@ -102,44 +109,47 @@ fn fence(image: &mut Image) {
             image.apply(record, stamp(offset)).expect("the record fits");
             offset += 1;
         }
-        took += start.elapsed();
+        elapsed += start.elapsed();
         cursor = last;
     }
-    let each = took.as_nanos() as f64 / listed.len() as f64;
-    println!("  edit for it      {:8.1} ms: {each:.0} ns each", took.as_secs_f64() * 1e3);
+    let ns_per_record = elapsed.as_nanos() as f64 / in_sync.len() as f64;
+    println!(
+        "  edit for it      {:8.1} ms: {ns_per_record:.0} ns each",
+        elapsed.as_secs_f64() * 1e3
+    );
     let start = Instant::now();
-    let found = image.changed_since(since, ObjectKinds::ALL).count();
-    println!("  changed since    {:8.1} ms: {found} found", ms(start));
+    let changed_count = image.changed_since(since, ObjectKinds::ALL).count();
+    println!("  changed since    {:8.1} ms: {changed_count} found", elapsed_ms(start));
     let start = Instant::now();
-    let found = image.changed_since(image.end_offset() - 101, ObjectKinds::ALL).count();
-    println!("  the last of them {:8.3} ms: {found} found", ms(start));
-    drop(held);
+    let changed_count = image.changed_since(image.end_offset() - 101, ObjectKinds::ALL).count();
+    println!("  the last of them {:8.3} ms: {changed_count} found", elapsed_ms(start));
+    drop(old_image);
 }
 
 /// Changes partitions all over the place, with a clone kept from every hundredth change on.
-fn scattered(image: &mut Image, shape: &Shape) {
+fn measure_scattered_changes(image: &mut Image, shape: &Shape) {
     const CHANGES: usize = 100_000;
-    let all = shape.size();
+    let partition_count = shape.size();
     let first: Offset = image.end_offset();
-    let mut took = Duration::ZERO;
-    let mut held = image.clone();
+    let mut elapsed = Duration::ZERO;
+    let mut old_image = image.clone();
     for (offset, n) in (first..).zip(0..CHANGES) {
-        let at = n * 7_368_787 % all;
-        let (topic, index) = (at / shape.partitions, at % shape.partitions);
+        let position = n * 7_368_787 % partition_count;
+        let (topic, index) = (position / shape.partitions, position % shape.partitions);
         let leader = brokers(topic, index)[1];
         let isr = brokers(topic, index)[1..].to_vec();
-        let record = change(id(topic), index as i32, isr, leader.0).into();
+        let record = change_record(topic_uuid(topic), index as i32, isr, leader.0).into();
         let start = Instant::now();
         image.apply(&record, stamp(offset)).expect("the record fits");
         if n % 100 == 99 {
-            held = image.clone();
+            old_image = image.clone();
         }
-        took += start.elapsed();
+        elapsed += start.elapsed();
     }
-    drop(held);
-    println!("  scattered change {:8.0} ns", took.as_nanos() as f64 / CHANGES as f64);
+    drop(old_image);
+    println!("  scattered change {:8.0} ns", elapsed.as_nanos() as f64 / CHANGES as f64);
 }
 
-fn ms(start: Instant) -> f64 {
+fn elapsed_ms(start: Instant) -> f64 {
     start.elapsed().as_secs_f64() * 1e3
 }

@@ -49,28 +49,31 @@ fn main() -> ExitCode {
         return measure(partitions, CASES[case]);
     }
     println!("{BROKERS} brokers in {RACKS} racks, {partitions} partitions with 3 replicas");
-    let this = std::env::current_exe().expect("a process knows its file");
+    let executable = std::env::current_exe().expect("a process knows its file");
     let run = |case: usize| {
-        Command::new(&this).args([partitions, case].map(|it| it.to_string())).status()
+        Command::new(&executable).args([partitions, case].map(|number| number.to_string())).status()
     };
-    let failed = (0..CASES.len()).filter(|case| !run(*case).is_ok_and(|it| it.success())).count();
+    let failed =
+        (0..CASES.len()).filter(|case| !run(*case).is_ok_and(|status| status.success())).count();
     ExitCode::from(failed as u8)
 }
 
 fn measure(
     partitions: usize,
-    (name, empty, leaving, topics): (&str, usize, i32, usize),
+    (name, empty_brokers, decommissioned, topics): (&str, usize, i32, usize),
 ) -> ExitCode {
-    let mut image = cluster(partitions, BROKERS - empty);
-    let to_four = |topic_id| FactorChange { topic_id, factor: 4, allows_fewer_racks: false };
+    let mut image = build_image(partitions, BROKERS - empty_brokers);
+    let factor_change = |topic_id| FactorChange { topic_id, factor: 4, allows_fewer_racks: false };
     let intent = MoveIntent {
         factors: image
             .topics()
             .take(topics)
-            .map(|it| (it.name().to_owned(), to_four(it.id())))
+            .map(|topic| (topic.name().to_owned(), factor_change(topic.id())))
             .collect(),
-        decommissions: (0..leaving).map(|id| (BrokerId(id), Decommission::default())).collect(),
-        rebalance: (leaving == 0 && topics == 0).then(BTreeSet::new),
+        decommissions: (0..decommissioned)
+            .map(|id| (BrokerId(id), Decommission::default()))
+            .collect(),
+        rebalance: (decommissioned == 0 && topics == 0).then(BTreeSet::new),
         ..MoveIntent::default()
     };
     intent.records(&image).into_iter().for_each(|record| apply(&mut image, record));
@@ -126,8 +129,8 @@ fn measure(
     ))
 }
 
-/// Each partition has one replica in each rack, on random brokers among the first `used`.
-fn cluster(partitions: usize, used: usize) -> Image {
+/// Each partition has one replica in each rack, on random brokers among the first `used_brokers`.
+fn build_image(partitions: usize, used_brokers: usize) -> Image {
     let (mut image, random) = (Image::default(), RandomSource::seeded(1));
     for id in 0..BROKERS {
         let (broker_id, incarnation_id) = (BrokerId(id as i32), Uuid::from_u128(1 + id as u128));
@@ -150,8 +153,10 @@ fn cluster(partitions: usize, used: usize) -> Image {
         if index == 0 {
             apply(&mut image, TopicRecord { name: format!("topic-{topic}"), topic_id }.into());
         }
-        let broker = |place| {
-            BrokerId((random.below(used / RACKS) * RACKS + (number + place) % RACKS) as i32)
+        let broker = |position| {
+            BrokerId(
+                (random.below(used_brokers / RACKS) * RACKS + (number + position) % RACKS) as i32,
+            )
         };
         let replicas: Vec<_> = (0..RACKS).map(broker).collect();
         let (partition_id, isr, leader) = (index as i32, replicas.clone(), replicas[0]);
@@ -172,10 +177,12 @@ fn apply(image: &mut Image, record: Record) {
 fn sizes(image: &Image) -> ReplicaSizes {
     let mut sizes = ReplicaSizes::new(0);
     for broker in image.brokers() {
-        let topics = image.partitions_on_broker(broker.id, Default::default()).map(|it| {
-            let replica = DescribeLogDirsPartition::default().with_partition_index(it.index());
-            let replica = replica.with_partition_size(1_000_000 << (it.topic_id().as_u128() % 15));
-            let name = TopicName(it.topic_name().to_owned().into());
+        let topics = image.partitions_on_broker(broker.id, Default::default()).map(|partition| {
+            let replica =
+                DescribeLogDirsPartition::default().with_partition_index(partition.index());
+            let replica =
+                replica.with_partition_size(1_000_000 << (partition.topic_id().as_u128() % 15));
+            let name = TopicName(partition.topic_name().to_owned().into());
             DescribeLogDirsTopic::default().with_name(name).with_partitions(vec![replica])
         });
         let dir =

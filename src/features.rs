@@ -179,7 +179,7 @@ impl Feature {
 
 /// The level of `metadata.version` with this number, if known.
 pub fn metadata_version(level: i16) -> Option<&'static MetadataVersion> {
-    METADATA_VERSIONS.iter().find(|known| known.level == level)
+    METADATA_VERSIONS.iter().find(|version| version.level == level)
 }
 
 /// Parses a metadata.version: `3.7-IV2` exactly, or a release (`4.0`, `4.0.1`), which means its newest level
@@ -188,16 +188,16 @@ pub fn metadata_version_named(text: &str) -> Option<&'static MetadataVersion> {
     let mut parts = text.splitn(3, '.');
     let (major, minor) = (parts.next()?, parts.next()?);
     if let Some((minor, iv)) = minor.split_once("-IV") {
-        let is_wanted = |known: &&MetadataVersion| {
-            known.iv.to_string() == iv && is_release(known, major, minor)
+        let is_match = |version: &&MetadataVersion| {
+            version.iv.to_string() == iv && is_release(version, major, minor)
         };
-        return METADATA_VERSIONS.iter().find(is_wanted);
+        return METADATA_VERSIONS.iter().find(is_match);
     }
-    METADATA_VERSIONS.iter().rev().find(|known| is_release(known, major, minor))
+    METADATA_VERSIONS.iter().rev().find(|version| is_release(version, major, minor))
 }
 
-fn is_release(known: &MetadataVersion, major: &str, minor: &str) -> bool {
-    known.release.split_once('.') == Some((major, minor))
+fn is_release(version: &MetadataVersion, major: &str, minor: &str) -> bool {
+    version.release.split_once('.') == Some((major, minor))
 }
 
 /// Whether metadata.version may be lowered from one level to another: never across a level that changed the
@@ -205,8 +205,8 @@ fn is_release(known: &MetadataVersion, major: &str, minor: &str) -> bool {
 pub fn downgrade_keeps_records(from: i16, to: i16) -> bool {
     METADATA_VERSIONS
         .iter()
-        .filter(|known| known.level > to && known.level <= from)
-        .all(|known| !known.changes_records)
+        .filter(|version| version.level > to && version.level <= from)
+        .all(|version| !version.changes_records)
 }
 
 impl std::fmt::Display for MetadataVersion {
@@ -237,15 +237,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_dense() {
-        let levels: Vec<i16> = METADATA_VERSIONS.iter().map(|known| known.level).collect();
+    fn metadata_version_levels_have_no_gaps() {
+        let levels: Vec<i16> = METADATA_VERSIONS.iter().map(|version| version.level).collect();
         assert_eq!(levels, (METADATA_VERSION_MIN..=METADATA_VERSION_MAX).collect::<Vec<_>>());
     }
 
     #[test]
-    fn names_of_metadata_versions() {
+    fn metadata_version_names_are_parsed() {
         let check = |text: &str, level: Option<i16>| {
-            assert_eq!(metadata_version_named(text).map(|known| known.level), level, "{text}");
+            assert_eq!(metadata_version_named(text).map(|version| version.level), level, "{text}");
         };
         // The release aliases that Kafka's tools accept.
         for (text, level) in [
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_stops_at_a_change_of_records() {
+    fn downgrade_cannot_cross_record_format_change() {
         for (from, to, allowed) in [
             (29, 23, true),
             (30, 29, false),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_of_a_new_cluster() {
+    fn default_levels_follow_metadata_version() {
         let levels = |metadata_version: i16| -> Vec<i16> {
             FEATURES.iter().map(|feature| feature.default_level(metadata_version)).collect()
         };
@@ -305,13 +305,13 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_those_of_4_4_0() {
-        let shown: Vec<String> = FEATURES
+    fn feature_ranges_match_kafka_4_4_0() {
+        let ranges: Vec<String> = FEATURES
             .iter()
             .map(|feature| format!("{} {}-{}", feature.name, feature.min, feature.max))
             .collect();
         assert_eq!(
-            shown,
+            ranges,
             [
                 "metadata.version 7-33",
                 "kraft.version 0-1",

@@ -288,22 +288,22 @@ impl ConfigResource {
 
 /// Shows a uuid as Kafka does: 22 characters of URL-safe base64.
 pub fn base64(id: Uuid) -> impl fmt::Display {
-    struct Shown(Uuid);
-    impl fmt::Display for Shown {
+    struct Base64Uuid(Uuid);
+    impl fmt::Display for Base64Uuid {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             const DIGITS: &[u8; 64] =
                 b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
             let bits = self.0.as_u128();
             // 21 digits of six bits; the last digit has two bits and four zeros as padding.
-            for place in 0..22 {
-                let six = if place < 21 { bits >> (122 - 6 * place) } else { bits << 4 };
-                let digit = DIGITS[(six & 0x3f) as usize];
+            for index in 0..22 {
+                let sextet = if index < 21 { bits >> (122 - 6 * index) } else { bits << 4 };
+                let digit = DIGITS[(sextet & 0x3f) as usize];
                 fmt::Write::write_char(f, digit as char)?;
             }
             Ok(())
         }
     }
-    Shown(id)
+    Base64Uuid(id)
 }
 
 /// Reads a uuid from Kafka's base64 form. `None` if it is not one.
@@ -313,8 +313,8 @@ pub fn parse_base64(text: &str) -> Option<Uuid> {
         return None;
     }
     let mut bits: u128 = 0;
-    for (place, byte) in text.bytes().enumerate() {
-        let six = match byte {
+    for (index, byte) in text.bytes().enumerate() {
+        let sextet = match byte {
             b'A'..=b'Z' => byte - b'A',
             b'a'..=b'z' => byte - b'a' + 26,
             b'0'..=b'9' => byte - b'0' + 52,
@@ -323,8 +323,11 @@ pub fn parse_base64(text: &str) -> Option<Uuid> {
             _ => return None,
         };
         // The last digit carries only two bits; Java's decoder ignores the others, and so does this one.
-        bits =
-            if place < 21 { bits << 6 | u128::from(six) } else { bits << 2 | u128::from(six >> 4) };
+        bits = if index < 21 {
+            bits << 6 | u128::from(sextet)
+        } else {
+            bits << 2 | u128::from(sextet >> 4)
+        };
     }
     Some(Uuid::from_u128(bits))
 }
@@ -334,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_is_kafkas() {
+    fn base64_encoding_matches_kafka() {
         assert_eq!(base64(METADATA_TOPIC_ID).to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         for bits in [0, 1, u128::MAX, 0x0102_0304_0506_0708_1112_1314_1516_1718] {
             let id = Uuid::from_u128(bits);

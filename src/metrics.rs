@@ -122,36 +122,36 @@ impl Metrics {
         &self.apis.0[usize::try_from(key).unwrap_or(last).min(last)]
     }
     /// Counts a closed Kafka connection.
-    pub fn connection_closed(&self, why: CloseReason) {
+    pub fn connection_closed(&self, reason: CloseReason) {
         self.connections.add(-1);
-        self.connections_closed[why as usize].inc();
-        match why {
+        self.connections_closed[reason as usize].inc();
+        match reason {
             CloseReason::Evicted => self.connections_refused.inc(),
-            _ if why.is_fault() => self.connections_faulted.inc(),
+            _ if reason.is_fault() => self.connections_faulted.inc(),
             _ => {}
         }
     }
     /// Number of Kafka connections closed for this reason.
-    pub fn connections_closed(&self, why: CloseReason) -> u64 {
-        self.connections_closed[why as usize].get()
+    pub fn connections_closed(&self, reason: CloseReason) -> u64 {
+        self.connections_closed[reason as usize].get()
     }
     /// Counts a failed authentication.
-    pub fn login_failed(&self, why: LoginFailure) {
-        self.logins_failed[why as usize].inc();
+    pub fn login_failed(&self, reason: LoginFailure) {
+        self.logins_failed[reason as usize].inc();
     }
     /// Number of failed authentications for this reason.
-    pub fn logins_failed(&self, why: LoginFailure) -> u64 {
-        self.logins_failed[why as usize].get()
+    pub fn logins_failed(&self, reason: LoginFailure) -> u64 {
+        self.logins_failed[reason as usize].get()
     }
     /// Stores the time of a registered broker's heartbeat.
-    pub fn note_heartbeat(&self, broker: BrokerId, at: Ticks) {
-        self.lock_heartbeats().insert(broker, at);
+    pub fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
+        self.lock_heartbeats().insert(broker, time);
     }
     /// Removes unregistered brokers, if more brokers are stored than registered.
     pub fn remove_unregistered(&self, registered: usize, is_registered: impl Fn(BrokerId) -> bool) {
-        let mut heard = self.lock_heartbeats();
-        if heard.len() > registered {
-            heard.retain(|broker, _| is_registered(*broker));
+        let mut heartbeats = self.lock_heartbeats();
+        if heartbeats.len() > registered {
+            heartbeats.retain(|broker, _| is_registered(*broker));
         }
     }
     /// The time of each broker's last heartbeat to this node.
@@ -161,9 +161,9 @@ impl Metrics {
     /// Stores that the registration of a broker was refused.
     pub fn registration_refused(&self, broker: BrokerId, reason: &str, now: Ticks) {
         let mut refused = lock(&self.refused_brokers);
-        refused.retain(|_, it| now.ms_since(it.last) <= REFUSED_MS_MAX);
+        refused.retain(|_, refusal| now.ms_since(refusal.last) <= REFUSED_MS_MAX);
         if refused.len() < REFUSED_MAX || refused.contains_key(&broker) {
-            let first = refused.get(&broker).map_or(now, |it| it.first);
+            let first = refused.get(&broker).map_or(now, |refusal| refusal.first);
             let reason = reason.to_owned();
             refused.insert(broker, RefusedRegistration { first, last: now, reason });
         }
@@ -175,10 +175,11 @@ impl Metrics {
     /// The brokers that have been refused for a while, with the last reason.
     pub fn refused_brokers(&self, now: Ticks) -> Vec<(BrokerId, String)> {
         let refused = lock(&self.refused_brokers);
-        let lasting = refused.iter().filter(|(_, it)| {
-            now.ms_since(it.first) >= REFUSED_MS_MIN && now.ms_since(it.last) <= REFUSED_MS_MAX
+        let persistent = refused.iter().filter(|(_, refusal)| {
+            now.ms_since(refusal.first) >= REFUSED_MS_MIN
+                && now.ms_since(refusal.last) <= REFUSED_MS_MAX
         });
-        lasting.map(|(broker, it)| (*broker, it.reason.clone())).collect()
+        persistent.map(|(broker, refusal)| (*broker, refusal.reason.clone())).collect()
     }
     /// Counts violations of a rule for topics.
     pub fn add_policy_violations(&self, rule: &Arc<str>, mode: &'static str, count: u64) {
@@ -414,16 +415,16 @@ impl Timer {
     pub fn max_ms(&self) -> f64 {
         self.max_us.load(Ordering::Relaxed) as f64 / 1000.0
     }
-    /// The quantile `share` (0 to 1) in milliseconds.
-    pub fn quantile_ms(&self, share: f64) -> f64 {
+    /// This quantile (0 to 1) in milliseconds.
+    pub fn quantile_ms(&self, quantile: f64) -> f64 {
         let Some(buckets) = self.buckets.get() else {
             return 0.0;
         };
-        let rank = (share * self.count() as f64).ceil() as u64;
-        let mut seen = 0;
+        let rank = (quantile * self.count() as f64).ceil() as u64;
+        let mut cumulative = 0;
         for (index, bucket) in buckets.iter().enumerate() {
-            seen += bucket.load(Ordering::Relaxed);
-            if seen >= rank && seen > 0 {
+            cumulative += bucket.load(Ordering::Relaxed);
+            if cumulative >= rank && cumulative > 0 {
                 return (bucket_end_us(index) as f64 / 1000.0).min(self.max_ms());
             }
         }
@@ -463,36 +464,36 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_within_a_tenth_or_so() {
+    fn quantile_error_is_bounded() {
         let timer = Timer::default();
         assert_eq!(timer.quantile_ms(0.99), 0.0);
         (1..=1000).for_each(|ms| timer.note_us(ms * 1000));
         assert_eq!((timer.count(), timer.max_ms(), timer.mean_ms()), (1000, 1000.0, 500.5));
-        for share in [0.5, 0.9, 0.99, 1.0] {
-            let error = timer.quantile_ms(share) / (share * 1000.0) - 1.0;
-            assert!((-0.01..0.13).contains(&error), "{share}: off by {error}");
+        for quantile in [0.5, 0.9, 0.99, 1.0] {
+            let error = timer.quantile_ms(quantile) / (quantile * 1000.0) - 1.0;
+            assert!((-0.01..0.13).contains(&error), "{quantile}: off by {error}");
         }
     }
 
     #[test]
-    fn every_reason_has_its_own_place() {
+    fn every_reason_has_its_own_counter() {
         let metrics = Metrics::default();
-        for (place, why) in CloseReason::ALL.into_iter().enumerate() {
-            assert_eq!(why as usize, place);
-            metrics.connection_closed(why);
-            assert_eq!(metrics.connections_closed(why), 1);
+        for (index, reason) in CloseReason::ALL.into_iter().enumerate() {
+            assert_eq!(reason as usize, index);
+            metrics.connection_closed(reason);
+            assert_eq!(metrics.connections_closed(reason), 1);
         }
-        for (place, why) in LoginFailure::ALL.into_iter().enumerate() {
-            assert_eq!(why as usize, place);
-            metrics.login_failed(why);
-            assert_eq!(metrics.logins_failed(why), 1);
+        for (index, reason) in LoginFailure::ALL.into_iter().enumerate() {
+            assert_eq!(reason as usize, index);
+            metrics.login_failed(reason);
+            assert_eq!(metrics.logins_failed(reason), 1);
         }
         assert_eq!(metrics.connections_faulted.get(), 10);
         assert_eq!(metrics.connections_refused.get(), 1);
     }
 
     #[test]
-    fn every_api_number_has_a_place() {
+    fn out_of_range_api_keys_share_one_entry() {
         let metrics = Metrics::default();
         for key in [0, 67, 127, 128, i16::MAX, -1] {
             metrics.api(key).requests.inc();

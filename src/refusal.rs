@@ -153,10 +153,10 @@ pub fn no_registration(broker: BrokerId) -> Refusal {
 }
 
 /// The request comes from a broker or a tool of another cluster.
-pub fn inconsistent_cluster_id(ours: &str, theirs: &str) -> Refusal {
+pub fn inconsistent_cluster_id(expected: &str, actual: &str) -> Refusal {
     Refusal::new(
         ResponseError::InconsistentClusterId,
-        format!("Expected cluster ID {ours}, but got cluster ID {theirs}"),
+        format!("Expected cluster ID {expected}, but got cluster ID {actual}"),
     )
 }
 
@@ -170,23 +170,23 @@ pub fn duplicate_broker_registration() -> Refusal {
 }
 
 /// The registration request is invalid.
-pub fn invalid_registration(why: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ResponseError::InvalidRegistration, why)
+pub fn invalid_registration(reason: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ResponseError::InvalidRegistration, reason)
 }
 
 /// The finalized metadata.version, or the caller's software, is too old or too new for this.
-pub fn unsupported_version(why: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ResponseError::UnsupportedVersion, why)
+pub fn unsupported_version(reason: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ResponseError::UnsupportedVersion, reason)
 }
 
 /// The request contradicts itself or the protocol.
-pub fn invalid_request(why: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ResponseError::InvalidRequest, why)
+pub fn invalid_request(reason: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ResponseError::InvalidRequest, reason)
 }
 
 /// The client request inside a broker's Envelope cannot be read.
-pub fn unreadable_inner_request(why: impl fmt::Display) -> Refusal {
-    unsupported_version(format!("The forwarded request cannot be read: {why}."))
+pub fn unreadable_inner_request(reason: impl fmt::Display) -> Refusal {
+    unsupported_version(format!("The forwarded request cannot be read: {reason}."))
 }
 
 /// The controller is still changing this broker's partitions in several batches; the client may retry soon.
@@ -233,8 +233,8 @@ pub fn duplicate_topic_name() -> Refusal {
 }
 
 /// A configuration key is unknown, or its value is invalid.
-pub fn invalid_config(why: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ResponseError::InvalidConfig, why)
+pub fn invalid_config(reason: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ResponseError::InvalidConfig, reason)
 }
 
 /// No current or ended registration of a broker has this incarnation id.
@@ -279,9 +279,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_sentence_keeps_its_beginning_and_its_end() {
-        let fits = "é".repeat(250);
-        assert_eq!(invalid_request(fits.clone()).text, fits);
+    fn long_message_is_shortened_in_the_middle() {
+        let longest_allowed = "é".repeat(250);
+        assert_eq!(invalid_request(longest_allowed.clone()).text, longest_allowed);
         for name in ["x".repeat(32_767), "é".repeat(16_000), format!("x{}", "é".repeat(16_000))] {
             let text = invalid_request(format!("The name {name} is too long.")).text;
             assert!(text.starts_with("The name ") && text.ends_with(" is too long."), "{text}");

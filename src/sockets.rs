@@ -17,9 +17,9 @@ pub use stream::ConnectionStream;
 /// when thousands of clients connect at once.
 const BACKLOG: u32 = 4096;
 /// The kernel probes a connection after this time without traffic.
-const PROBE_AFTER: Duration = Duration::from_secs(30);
+const KEEPALIVE_IDLE_TIME: Duration = Duration::from_secs(30);
 /// The time between two probes.
-const PROBE_EVERY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The connection is closed after this many unanswered probes.
 const PROBES_MAX: u32 = 3;
 
@@ -30,7 +30,7 @@ const PROBES_MAX: u32 = 3;
 pub const UNREAD_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// All interfaces: through IPv6, which also accepts IPv4, or IPv4 alone if the kernel has no IPv6.
-const EVERYWHERE: [IpAddr; 2] =
+const WILDCARD_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
 
 /// A bound port. Connections are refused until it listens, so a node can reserve its ports before it can
@@ -44,29 +44,31 @@ impl BoundPort {
     /// Binds the port on the first address of the host that is available, or on all interfaces if the host is
     /// empty or `0.0.0.0`, which includes IPv6 in a JVM. `name` is what errors call the listener.
     pub async fn take(name: String, host: &str, port: u16) -> anyhow::Result<Self> {
-        let taken = async {
+        let bind_any = async {
             let addresses: Vec<SocketAddr> = match host {
-                "" | "0.0.0.0" => EVERYWHERE.map(|address| SocketAddr::new(address, port)).into(),
+                "" | "0.0.0.0" => {
+                    WILDCARD_ADDRESSES.map(|address| SocketAddr::new(address, port)).into()
+                }
                 _ => lookup_host((host, port)).await?.collect(),
             };
-            let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
+            let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
             for address in addresses {
                 match bind(address) {
                     Ok(socket) => return Ok(socket),
-                    Err(error) => failed = error,
+                    Err(error) => last_error = error,
                 }
             }
-            Err(failed)
+            Err(last_error)
         };
-        match taken.await {
+        match bind_any.await {
             Ok(socket) => Ok(Self { name, socket }),
-            Err(error) => Err(refused(&name, error)),
+            Err(error) => Err(listen_error(&name, error)),
         }
     }
 
     /// Accepts connections from now on, in the current async runtime.
     pub fn listen(self) -> anyhow::Result<TcpListener> {
-        self.socket.listen(BACKLOG).map_err(|error| refused(&self.name, error))
+        self.socket.listen(BACKLOG).map_err(|error| listen_error(&self.name, error))
     }
 }
 
@@ -81,7 +83,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-fn refused(name: &str, error: io::Error) -> anyhow::Error {
+fn listen_error(name: &str, error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::AddrInUse {
         return anyhow::anyhow!("cannot listen on {name}: another process listens there");
     }
@@ -93,8 +95,8 @@ fn refused(name: &str, error: io::Error) -> anyhow::Error {
 pub fn set_socket_options(socket: impl AsFd) -> io::Result<()> {
     let socket = socket.as_fd();
     sockopt::set_tcp_nodelay(socket, true)?;
-    sockopt::set_tcp_keepidle(socket, PROBE_AFTER)?;
-    sockopt::set_tcp_keepintvl(socket, PROBE_EVERY)?;
+    sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE_TIME)?;
+    sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(socket, PROBES_MAX)?;
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_user_timeout(socket, UNREAD_WAIT_MAX.as_millis() as u32)?;
@@ -122,9 +124,9 @@ pub fn host_name() -> &'static str {
 /// Whether the host is certainly this machine: one of its addresses or its own name. Other names may resolve
 /// to this machine now and to another one later.
 pub fn is_this_machine(host: &str) -> bool {
-    let is_ours =
+    let is_local =
         |address: IpAddr| !address.is_unspecified() && UdpSocket::bind((address, 0)).is_ok();
-    host == LOCALHOST || host == host_name() || host.parse().is_ok_and(is_ours)
+    host == LOCALHOST || host == host_name() || host.parse().is_ok_and(is_local)
 }
 
 #[cfg(test)]
@@ -134,7 +136,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_port_is_taken_before_it_listens() {
+    async fn bound_port_refuses_connections_until_listening() {
         let port = BoundPort::take("X".to_owned(), "127.0.0.1", 0).await.unwrap();
         let address = port.socket.local_addr().unwrap();
         TcpStream::connect(address).unwrap_err();
@@ -160,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_addresses_are_here() {
+    fn only_local_addresses_are_this_machine() {
         for host in [LOCALHOST, host_name(), "127.0.0.1"] {
             assert!(is_this_machine(host), "{host}");
         }
@@ -170,16 +172,16 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_is_prepared() {
+    fn socket_options_are_set() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         set_socket_options(&stream).unwrap();
         assert!(stream.nodelay().unwrap());
         assert!(sockopt::socket_keepalive(&stream).unwrap());
-        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), PROBE_AFTER);
-        assert_eq!(sockopt::tcp_keepintvl(&stream).unwrap(), PROBE_EVERY);
+        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), KEEPALIVE_IDLE_TIME);
+        assert_eq!(sockopt::tcp_keepintvl(&stream).unwrap(), KEEPALIVE_INTERVAL);
         assert_eq!(sockopt::tcp_keepcnt(&stream).unwrap(), PROBES_MAX);
-        let all_probes = PROBE_AFTER + PROBE_EVERY * PROBES_MAX;
+        let all_probes = KEEPALIVE_IDLE_TIME + KEEPALIVE_INTERVAL * PROBES_MAX;
         assert!(sockopt::tcp_user_timeout(&stream).unwrap() >= all_probes.as_millis() as u32);
     }
 }

@@ -16,32 +16,32 @@ pub fn escape_lines(text: &str) -> Cow<'_, str> {
     escape(text, &['\n', '\t'])
 }
 
-fn escape<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
-    let is_escaped = |letter: char| is_unsafe(letter) && !kept.contains(&letter);
+fn escape<'a>(text: &'a str, exempt: &[char]) -> Cow<'a, str> {
+    let is_escaped = |c: char| is_unsafe(c) && !exempt.contains(&c);
     if !text.contains(is_escaped) {
         return text.into();
     }
     let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            _ if !is_escaped(letter) => escaped.push(letter),
-            '\n' | '\r' | '\t' => escaped.extend(letter.escape_default()),
-            _ => write!(escaped, "\\u{:04x}", u32::from(letter)).expect("a string takes any text"),
+    for c in text.chars() {
+        match c {
+            _ if !is_escaped(c) => escaped.push(c),
+            '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
+            _ => write!(escaped, "\\u{:04x}", u32::from(c)).expect("a string takes any text"),
         }
     }
     escaped.into()
 }
 
 /// Control characters, Unicode's line and paragraph separators, and its bidirectional controls.
-fn is_unsafe(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn is_unsafe(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// One argument of a command line that is printed for copying, quoted if a shell would change or split it.
 pub fn shell_word(word: impl Display) -> String {
     let word = word.to_string();
-    let is_plain = |letter: char| letter.is_alphanumeric() || "%+,-./:=@_".contains(letter);
+    let is_plain = |c: char| c.is_alphanumeric() || "%+,-./:=@_".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word;
     }
@@ -68,7 +68,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn json_keeps_its_value(text in "[\\x00-\\xff\u{2028}\u{202e}😀]{0,20}") {
+        fn escaping_preserves_json_value(text in "[\\x00-\\xff\u{2028}\u{202e}😀]{0,20}") {
             let json = serde_json::to_string(&text).unwrap();
             let escaped = escape_line(&json);
             prop_assert!(!escaped.contains(is_unsafe));
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_reads_quoted_words_unchanged() {
+    fn shell_reads_quoted_arguments_unchanged() {
         let words =
             ["/etc/a.properties", "", "a b", "it's", "$(id) `id` \\ ~ * ;", "a\n'\"\x1b1ü\u{9b}"];
         let line = words.map(shell_word).join(" ");

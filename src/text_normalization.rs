@@ -3,7 +3,7 @@
 //! with these functions, so that they accept the same input.
 
 /// The byte order mark of UTF-8.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// A text without its byte order mark.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub fn read(bytes: &[u8]) -> Result<Text<'_>, InvalidText> {
         [0xff, 0xfe, ..] | [1..=255, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=255, ..] => u16::from_be_bytes,
         _ if bytes.contains(&0) => return Err(InvalidText),
-        _ => return Ok(Text::Bytes(bytes.strip_prefix(MARK).unwrap_or(bytes))),
+        _ => return Ok(Text::Bytes(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes))),
     };
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
-    let letters = String::from_utf16(&units).map_err(|_| InvalidText)?;
-    if !rest.is_empty() || letters.contains('\0') {
+    let text = String::from_utf16(&units).map_err(|_| InvalidText)?;
+    if !rest.is_empty() || text.contains('\0') {
         return Err(InvalidText);
     }
-    Ok(Text::Letters(letters.trim_start_matches('\u{feff}').to_owned()))
+    Ok(Text::Letters(text.trim_start_matches('\u{feff}').to_owned()))
 }
 
 /// The entries of a comma-separated list, trimmed; empty entries are skipped.
@@ -44,12 +44,12 @@ pub fn list(text: &str) -> impl Iterator<Item = &str> {
 
 /// Removes whitespace, control characters and byte order marks from both ends.
 pub fn trim(text: &str) -> &str {
-    let is_unseen = |letter: char| {
-        letter.is_whitespace()
-            || letter.is_control()
-            || matches!(letter, '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}')
+    let is_invisible = |c: char| {
+        c.is_whitespace()
+            || c.is_control()
+            || matches!(c, '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}')
     };
-    text.trim_matches(is_unseen)
+    text.trim_matches(is_invisible)
 }
 
 /// Whether two texts are equal apart from invisible characters at their ends. Some cluster ids were formatted
@@ -74,11 +74,11 @@ pub fn camel_case(name: &str) -> String {
 /// `TOPIC_RECORD` for `TopicRecord`: how Kafka's tools write the names of its classes.
 pub fn capitals(name: &str) -> String {
     let mut out = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !out.is_empty() {
+    for c in name.chars() {
+        if c.is_ascii_uppercase() && !out.is_empty() {
             out.push('_');
         }
-        out.push(letter.to_ascii_uppercase());
+        out.push(c.to_ascii_uppercase());
     }
     out
 }
@@ -95,12 +95,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_text_is_the_same_however_it_is_saved(text in "[ -~][ -~\n\rä€😀]{0,40}") {
-            let marked = format!("\u{feff}{text}");
+        fn all_encodings_decode_to_same_text(text in "[ -~][ -~\n\rä€😀]{0,40}") {
+            let with_bom = format!("\u{feff}{text}");
             prop_assert_eq!(read(text.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
-            prop_assert_eq!(read(marked.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
+            prop_assert_eq!(read(with_bom.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
             for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                for saved in [&text, &marked] {
+                for saved in [&text, &with_bom] {
                     let saved = utf_16(saved, to_bytes);
                     prop_assert_eq!(read(&saved), Ok(Text::Letters(text.clone())));
                 }
@@ -108,15 +108,15 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_text_or_none(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
-            if let Ok(Text::Letters(letters)) = read(&bytes) {
-                prop_assert!(!letters.contains('\0'));
+        fn decoded_utf16_never_contains_nul(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
+            if let Ok(Text::Letters(text)) = read(&bytes) {
+                prop_assert!(!text.contains('\0'));
             }
         }
     }
 
     #[test]
-    fn what_is_no_text_is_refused() {
+    fn binary_input_is_rejected() {
         for bytes in [&b"a\0b"[..], b"ab\0", b"\0\0a\0", b"\xff\xfe\0\0a\0\0\0", b"\xff\xfe\0\xd8"]
         {
             assert_eq!(read(bytes), Err(InvalidText), "{bytes:?}");
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_unseen_stays_around_a_text() {
+    fn trim_removes_invisible_characters() {
         for text in ["a b", " a b\r\n", "\u{feff}a b\u{a0}\u{200b}", "\ta b\0"] {
             assert_eq!(trim(text), "a b", "{text:?}");
             assert!(is_same(text, "a b") && !is_same(text, "ab"), "{text:?}");

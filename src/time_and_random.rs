@@ -60,7 +60,9 @@ impl Default for SystemClock {
 impl Clock for SystemClock {
     #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     fn now(&self) -> Millis {
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |past| past.as_millis() as Millis)
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |elapsed| elapsed.as_millis() as Millis)
     }
     fn ticks(&self) -> Ticks {
         Ticks(self.origin.elapsed().as_micros() as i64)
@@ -134,9 +136,9 @@ impl RandomSource {
 }
 
 /// A time in UTC in the given format; as plain milliseconds if the calendar has no such year.
-pub fn format_time(time: Millis, form: &(impl Formattable + ?Sized)) -> String {
-    let at = OffsetDateTime::from_unix_timestamp(time.div_euclid(1_000)).ok();
-    at.and_then(|at| at.format(form).ok()).unwrap_or_else(|| time.to_string())
+pub fn format_time(time: Millis, format: &(impl Formattable + ?Sized)) -> String {
+    let datetime = OffsetDateTime::from_unix_timestamp(time.div_euclid(1_000)).ok();
+    datetime.and_then(|datetime| datetime.format(format).ok()).unwrap_or_else(|| time.to_string())
 }
 
 /// A time in UTC as in RFC 3339: `2026-11-24T08:10:00Z`.

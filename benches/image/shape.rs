@@ -15,7 +15,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 pub(crate) const BROKERS: usize = 100;
 pub(crate) const REPLICAS: usize = 3;
 /// Records made at a time: few enough to be still in the caches, as after decoding.
-pub(crate) const SLICE: usize = 1_000;
+pub(crate) const RECORDS_PER_SLICE: usize = 1_000;
 
 /// So many topics of so many partitions each.
 pub(crate) struct Shape {
@@ -34,12 +34,12 @@ pub(crate) const SHAPES: &[Shape] = &[
 ];
 
 /// An image, and what it took.
-pub(crate) struct Built {
+pub(crate) struct BuiltImage {
     pub(crate) image: Image,
     /// Memory that it keeps resident, in MB of a million bytes.
     pub(crate) resident_mb: f64,
     /// For applying all its records, decoded before.
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
     /// The part of it that this thread was on a processor.
     pub(crate) on_cpu: Duration,
 }
@@ -51,18 +51,18 @@ impl Shape {
     }
 
     /// Builds the image, a slice of records at a time.
-    pub(crate) fn build(&self) -> Built {
+    pub(crate) fn build(&self) -> BuiltImage {
         let before_mb = resident_mb();
         let mut image = Image::default();
-        let (mut took, mut on_cpu, mut offset) = (Duration::ZERO, 0, 0);
-        let mut slice = Vec::with_capacity(SLICE + 1);
+        let (mut elapsed, mut on_cpu, mut offset) = (Duration::ZERO, 0, 0);
+        let mut slice = Vec::with_capacity(RECORDS_PER_SLICE + 1);
         let mut flush = |slice: &mut Vec<Record>| {
             let (start, start_cpu) = (Instant::now(), on_cpu_ns());
             for record in slice.iter() {
                 image.apply(record, stamp(offset)).expect("the record fits");
                 offset += 1;
             }
-            took += start.elapsed();
+            elapsed += start.elapsed();
             on_cpu += on_cpu_ns() - start_cpu;
             slice.clear();
         };
@@ -72,16 +72,16 @@ impl Shape {
             slice.push(topic_record(number).into());
             for index in 0..self.partitions {
                 slice.push(partition(number, index).into());
-                if slice.len() >= SLICE {
+                if slice.len() >= RECORDS_PER_SLICE {
                     flush(&mut slice);
                 }
             }
         }
         flush(&mut slice);
-        Built {
+        BuiltImage {
             image,
             resident_mb: resident_mb() - before_mb,
-            took,
+            elapsed,
             on_cpu: Duration::from_nanos(on_cpu),
         }
     }
@@ -91,36 +91,39 @@ pub(crate) fn stamp(offset: Offset) -> Stamp {
     Stamp { offset, time: 1_700_000_000_000 + offset / 1000 }
 }
 
-pub(crate) fn id(topic: usize) -> Uuid {
+pub(crate) fn topic_uuid(topic: usize) -> Uuid {
     let mixed = (topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
     Uuid::from_u128(mixed)
 }
 
 pub(crate) fn brokers(topic: usize, index: usize) -> [BrokerId; REPLICAS] {
     let start = topic * 31 + index;
-    std::array::from_fn(|at| BrokerId(((start + at * 7) % BROKERS) as i32))
+    std::array::from_fn(|replica| BrokerId(((start + replica * 7) % BROKERS) as i32))
 }
 
 fn topic_record(topic: usize) -> TopicRecord {
-    TopicRecord { name: format!("some-topic-of-ours-{topic:07}"), topic_id: id(topic) }
+    TopicRecord { name: format!("some-topic-of-ours-{topic:07}"), topic_id: topic_uuid(topic) }
 }
 
 fn partition(topic: usize, index: usize) -> PartitionRecord {
     let replicas = brokers(topic, index).to_vec();
     PartitionRecord {
         partition_id: index as i32,
-        topic_id: id(topic),
+        topic_id: topic_uuid(topic),
         leader: replicas[0],
         isr: replicas.clone(),
         leader_epoch: 0,
         partition_epoch: 0,
-        directories: replicas.iter().map(|it| Uuid::from_u128(1000 + it.0 as u128)).collect(),
+        directories: replicas
+            .iter()
+            .map(|broker| Uuid::from_u128(1000 + broker.0 as u128))
+            .collect(),
         replicas,
         ..PartitionRecord::default()
     }
 }
 
-pub(crate) fn change(
+pub(crate) fn change_record(
     topic_id: Uuid,
     partition_id: i32,
     isr: Vec<BrokerId>,

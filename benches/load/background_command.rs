@@ -8,63 +8,63 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 /// None may take longer.
-const PATIENCE: Duration = Duration::from_secs(120);
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// One that has begun. Dropping it ends its process.
-pub(crate) struct Tool {
+pub(crate) struct BackgroundCommand {
     process: Child,
     /// What it prints.
     log: PathBuf,
-    began: Instant,
+    started_at: Instant,
 }
 
-impl Tool {
+impl BackgroundCommand {
     /// Starts it; what it prints goes to this file.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let output = File::create(log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        Ok(Self { process: command.spawn()?, log: log.to_owned(), began: Instant::now() })
+        Ok(Self { process: command.spawn()?, log: log.to_owned(), started_at: Instant::now() })
     }
 
     /// Waits for these words.
-    pub(crate) async fn until_said(&mut self, words: &str) -> Result<()> {
-        while !self.said()?.contains(words) {
-            if self.is_over()? {
-                bail!("it ended with: {}", self.said()?);
+    pub(crate) async fn wait_for_output(&mut self, expected: &str) -> Result<()> {
+        while !self.output()?.contains(expected) {
+            if self.has_exited()? {
+                bail!("it ended with: {}", self.output()?);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Waits for its end: how long it worked.
-    pub(crate) async fn until_done(mut self) -> Result<Duration> {
-        while !self.is_over()? {
-            tokio::time::sleep(LOOK_AGAIN).await;
+    pub(crate) async fn wait_for_exit(mut self) -> Result<Duration> {
+        while !self.has_exited()? {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let took = self.began.elapsed();
+        let elapsed = self.started_at.elapsed();
         if !self.process.wait()?.success() {
-            bail!("it failed: {}", self.said()?);
+            bail!("it failed: {}", self.output()?);
         }
-        Ok(took)
+        Ok(elapsed)
     }
 
     /// Whether its process has ended.
-    pub(crate) fn is_over(&mut self) -> Result<bool> {
-        if self.began.elapsed() > PATIENCE {
-            bail!("it does not come to an end; so far: {}", self.said()?);
+    pub(crate) fn has_exited(&mut self) -> Result<bool> {
+        if self.started_at.elapsed() > TIMEOUT {
+            bail!("it does not come to an end; so far: {}", self.output()?);
         }
         Ok(self.process.try_wait()?.is_some())
     }
 
     /// What it has printed so far.
-    pub(crate) fn said(&self) -> Result<String> {
+    pub(crate) fn output(&self) -> Result<String> {
         Ok(std::fs::read_to_string(&self.log)?)
     }
 }
 
-impl Drop for Tool {
+impl Drop for BackgroundCommand {
     fn drop(&mut self) {
         // It may have ended by itself.
         drop(self.process.kill());

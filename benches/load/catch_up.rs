@@ -10,7 +10,7 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 use kafka_protocol::messages::{BrokerId, FetchSnapshotRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::client::ok;
+use crate::client::check_error_code;
 use crate::observer::{Observer, next_batch};
 
 /// Its id among the replicas; no other observer has it.
@@ -18,51 +18,55 @@ const REPLICA: i32 = 500;
 
 /// What a cold observer was given, and how fast.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Caught {
-    pub(crate) snapshot: Part,
-    pub(crate) log: Part,
+pub(crate) struct CatchUpStats {
+    pub(crate) snapshot: Transfer,
+    pub(crate) log: Transfer,
 }
 
 /// One of the two ways.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct Transfer {
     pub(crate) bytes: usize,
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
 }
 
-impl Part {
+impl Transfer {
     /// Megabytes of a million bytes in a second.
     pub(crate) fn mb_per_second(&self) -> f64 {
-        self.bytes as f64 / 1e6 / self.took.as_secs_f64()
+        self.bytes as f64 / 1e6 / self.elapsed.as_secs_f64()
     }
 }
 
 /// Reads until the end of the log, with answers of at most so many bytes.
-pub(crate) async fn catch_up(address: &str, cluster_id: &str, bytes_max: i32) -> Result<Caught> {
-    let mut observer = Observer::cold(address, cluster_id, REPLICA, bytes_max).await?;
-    let mut caught = Caught::default();
-    let mut began = Instant::now();
+pub(crate) async fn catch_up(
+    address: &str,
+    cluster_id: &str,
+    bytes_max: i32,
+) -> Result<CatchUpStats> {
+    let mut observer = Observer::connect(address, cluster_id, REPLICA, bytes_max).await?;
+    let mut stats = CatchUpStats::default();
+    let mut start = Instant::now();
     loop {
-        observer.ask().await?;
-        let mut partition = observer.answer().await?;
+        observer.send_fetch().await?;
+        let mut partition = observer.receive_response().await?;
         if partition.snapshot_id.epoch >= 0 {
             let id = std::mem::take(&mut partition.snapshot_id);
-            began = Instant::now();
-            caught.snapshot.bytes = download(&mut observer, &id).await?;
-            caught.snapshot.took = began.elapsed();
-            (observer.next, observer.last_epoch) = (id.end_offset, id.epoch);
-            began = Instant::now();
+            start = Instant::now();
+            stats.snapshot.bytes = download(&mut observer, &id).await?;
+            stats.snapshot.elapsed = start.elapsed();
+            (observer.fetch_offset, observer.last_epoch) = (id.end_offset, id.epoch);
+            start = Instant::now();
             continue;
         }
         let mut records = partition.records.unwrap_or_default();
         while let Some((batch, end)) = next_batch(&mut records) {
-            caught.log.bytes += batch.len();
-            (observer.next, observer.last_epoch) = (end, super::observer::epoch_of(&batch));
+            stats.log.bytes += batch.len();
+            (observer.fetch_offset, observer.last_epoch) = (end, super::observer::epoch_of(&batch));
         }
         observer.high_watermark = partition.high_watermark;
-        if observer.next >= partition.high_watermark {
-            caught.log.took = began.elapsed();
-            return Ok(caught);
+        if observer.fetch_offset >= partition.high_watermark {
+            stats.log.elapsed = start.elapsed();
+            return Ok(stats);
         }
     }
 }
@@ -71,10 +75,10 @@ pub(crate) async fn catch_up(address: &str, cluster_id: &str, bytes_max: i32) ->
 async fn download(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
     let mut position = 0;
     loop {
-        let wanted = WantedId::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
+        let snapshot_id = WantedId::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
         let partition = PartitionSnapshot::default()
             .with_current_leader_epoch(observer.epoch)
-            .with_snapshot_id(wanted)
+            .with_snapshot_id(snapshot_id)
             .with_position(position);
         let topic = TopicSnapshot::default()
             .with_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
@@ -84,18 +88,18 @@ async fn download(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
             .with_replica_id(BrokerId(REPLICA))
             .with_max_bytes(observer.bytes_max)
             .with_topics(vec![topic]);
-        let answer = observer.client.call(&request).await?;
-        ok(answer.error_code)?;
-        let topic = answer.topics.into_iter().next();
-        let piece = topic.and_then(|it| it.partitions.into_iter().next());
-        let piece = piece.context("an empty answer to FetchSnapshot")?;
-        ok(piece.error_code)?;
+        let response = observer.client.call(&request).await?;
+        check_error_code(response.error_code)?;
+        let topic = response.topics.into_iter().next();
+        let chunk = topic.and_then(|topic| topic.partitions.into_iter().next());
+        let chunk = chunk.context("an empty answer to FetchSnapshot")?;
+        check_error_code(chunk.error_code)?;
         ensure!(
-            piece.position == position && !piece.unaligned_records.is_empty(),
+            chunk.position == position && !chunk.unaligned_records.is_empty(),
             "a piece of a snapshot that was not asked for"
         );
-        position += piece.unaligned_records.len() as i64;
-        if position >= piece.size {
+        position += chunk.unaligned_records.len() as i64;
+        if position >= chunk.size {
             return Ok(position as usize);
         }
     }

@@ -9,20 +9,20 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Request};
 
-use crate::client::{Client, PATIENCE, Versions};
+use crate::client::{Client, REQUEST_TIMEOUT, Versions};
 use crate::stats::Samples;
 
 /// Concurrency and duration of a load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pressure {
+pub(crate) struct LoadConfig {
     pub(crate) connections: usize,
     pub(crate) depth: usize,
-    pub(crate) time: Duration,
+    pub(crate) duration: Duration,
     pub(crate) requests_max: u64,
 }
 
 /// What came of it.
-pub(crate) struct Felt {
+pub(crate) struct LoadResult {
     pub(crate) per_second: f64,
     pub(crate) latencies: Samples,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Felt {
 pub(crate) trait Job: Copy + Send + Sync + 'static {
     type Request: Request + Send + Sync;
     fn request(self, number: u64) -> Self::Request;
-    fn check(self, answer: &<Self::Request as Request>::Response) -> Result<()>;
+    fn check(self, response: &<Self::Request as Request>::Response) -> Result<()>;
     /// The same before the answer is decoded, for those who know where to look: whatever the
     /// generator does is taken from the cores that it shares with the controller.
     fn check_body(self, mut body: Bytes, version: i16) -> Result<()> {
@@ -40,72 +40,72 @@ pub(crate) trait Job: Copy + Send + Sync + 'static {
 }
 
 /// Runs the load against one controller. The first failed request ends it with an error.
-pub(crate) async fn press<J>(
+pub(crate) async fn run_load<J>(
     address: &str,
     versions: &Arc<Versions>,
-    pressure: Pressure,
+    config: LoadConfig,
     job: J,
-    numbers: &Arc<AtomicU64>,
-) -> Result<Felt>
+    sequence: &Arc<AtomicU64>,
+) -> Result<LoadResult>
 where
     J: Job,
     <J::Request as Request>::Response: Send,
 {
     let mut clients = Vec::new();
-    for _ in 0..pressure.connections {
-        clients.push(Client::connect_as(address, versions).await?);
+    for _ in 0..config.connections {
+        clients.push(Client::connect_with_versions(address, versions).await?);
     }
-    let until = numbers.load(Ordering::Relaxed) + pressure.requests_max;
-    let began = Instant::now();
-    let end = began + pressure.time;
+    let sequence_end = sequence.load(Ordering::Relaxed) + config.requests_max;
+    let start = Instant::now();
+    let deadline = start + config.duration;
     let mut workers = tokio::task::JoinSet::new();
     for client in clients {
-        let numbers = Arc::clone(numbers);
-        workers.spawn(work(client, pressure.depth, end, until, job, numbers));
+        let sequence = Arc::clone(sequence);
+        workers.spawn(run_worker(client, config.depth, deadline, sequence_end, job, sequence));
     }
     let mut latencies = Samples::default();
-    let all = async {
-        while let Some(done) = workers.join_next().await {
-            latencies.append(done??);
+    let join_workers = async {
+        while let Some(result) = workers.join_next().await {
+            latencies.append(result??);
         }
         anyhow::Ok(())
     };
-    let bounded = tokio::time::timeout(pressure.time + PATIENCE, all).await;
-    bounded.context("answers stay out")??;
-    let per_second = latencies.len() as f64 / began.elapsed().as_secs_f64();
-    Ok(Felt { per_second, latencies })
+    let result = tokio::time::timeout(config.duration + REQUEST_TIMEOUT, join_workers).await;
+    result.context("answers stay out")??;
+    let per_second = latencies.len() as f64 / start.elapsed().as_secs_f64();
+    Ok(LoadResult { per_second, latencies })
 }
 
-async fn work<J: Job>(
+async fn run_worker<J: Job>(
     mut client: Client,
     depth: usize,
-    end: Instant,
-    until: u64,
+    deadline: Instant,
+    sequence_end: u64,
     job: J,
-    numbers: Arc<AtomicU64>,
+    sequence: Arc<AtomicU64>,
 ) -> Result<Samples> {
     let mut latencies = Samples::default();
-    let mut under_way = VecDeque::with_capacity(depth);
+    let mut in_flight = VecDeque::with_capacity(depth);
     loop {
         let now = Instant::now();
-        while under_way.len() < depth && now < end {
-            let number = numbers.fetch_add(1, Ordering::Relaxed);
-            if number >= until {
+        while in_flight.len() < depth && now < deadline {
+            let number = sequence.fetch_add(1, Ordering::Relaxed);
+            if number >= sequence_end {
                 break;
             }
-            client.begin(&job.request(number))?;
-            under_way.push_back(now);
+            client.enqueue(&job.request(number))?;
+            in_flight.push_back(now);
         }
         client.send().await?;
-        if under_way.is_empty() {
+        if in_flight.is_empty() {
             return Ok(latencies);
         }
         // Everything that has arrived is taken before more is sent, as a pipelining client would.
-        while let Some(sent) = under_way.pop_front() {
-            let (body, version) = client.answer_body::<J::Request>().await?;
-            latencies.push(sent.elapsed());
+        while let Some(sent_at) = in_flight.pop_front() {
+            let (body, version) = client.receive_body::<J::Request>().await?;
+            latencies.push(sent_at.elapsed());
             job.check_body(body, version)?;
-            if !client.has_answer() {
+            if !client.has_response() {
                 break;
             }
         }

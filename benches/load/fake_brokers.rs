@@ -15,27 +15,27 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::client::{Client, ok};
-use crate::subject::{Cluster, Site, Subject};
+use crate::client::{Client, check_error_code};
+use crate::subject::{Cluster, Environment, Subject};
 
 /// Between two heartbeats of a broker; the default of both.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(2);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// Connections over which brokers are registered.
-const AT_ONCE: usize = 10;
+const REGISTRATION_CONNECTIONS: usize = 10;
 /// Requests until a broker must be registered, and unfenced.
 const ATTEMPTS_MAX: usize = 1_000;
 /// Between two of them.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Brokers 1, 2, … Dropping the fleet stops their heartbeats.
-pub(crate) struct Fleet {
+pub(crate) struct FakeBrokers {
     brokers: Vec<Broker>,
     /// Those that send no heartbeat any more.
-    silent: Silent,
-    beating: JoinHandle<()>,
+    stopped: StoppedBrokers,
+    heartbeat_task: JoinHandle<()>,
 }
 
-type Silent = Arc<Mutex<BTreeSet<BrokerId>>>;
+type StoppedBrokers = Arc<Mutex<BTreeSet<BrokerId>>>;
 
 /// A broker as its controller knows it.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct Broker {
 
 impl Broker {
     /// A request of this broker's for a block of producer ids.
-    pub(crate) fn allocation(self) -> AllocateProducerIdsRequest {
+    pub(crate) fn producer_ids_request(self) -> AllocateProducerIdsRequest {
         AllocateProducerIdsRequest::default().with_broker_id(self.id).with_broker_epoch(self.epoch)
     }
 
@@ -62,20 +62,20 @@ impl Broker {
 
 impl<'a> Cluster<'a> {
     /// As [`Cluster::start`], with so many brokers that are registered, unfenced and send heartbeats.
-    pub(crate) async fn with_fleet(
-        site: &'a Site,
+    pub(crate) async fn with_brokers(
+        env: &'a Environment,
         subject: Subject,
         nodes: usize,
         extra: &str,
         brokers: i32,
-    ) -> Result<(Self, Fleet)> {
-        let mut cluster = Self::start(site, subject, nodes, extra).await?;
-        let fleet = Fleet::register(&mut cluster, 1..=brokers).await?;
-        Ok((cluster, fleet))
+    ) -> Result<(Self, FakeBrokers)> {
+        let mut cluster = Self::start(env, subject, nodes, extra).await?;
+        let fake_brokers = FakeBrokers::register(&mut cluster, 1..=brokers).await?;
+        Ok((cluster, fake_brokers))
     }
 }
 
-impl Fleet {
+impl FakeBrokers {
     /// Registers brokers of these ids, and returns when all are unfenced. Several at a time: the
     /// first session must not be over before the last begins.
     pub(crate) async fn register(
@@ -84,25 +84,27 @@ impl Fleet {
     ) -> Result<Self> {
         let leader = cluster.leader().await?;
         let address = &cluster.nodes[leader].address;
-        let groups = (0..AT_ONCE).map(|first| ids.clone().skip(first).step_by(AT_ONCE));
-        let registered = groups.map(|group| register_group(address, &cluster.id, group));
-        let mut brokers: Vec<Broker> = try_join_all(registered).await?.concat();
+        let groups = (0..REGISTRATION_CONNECTIONS)
+            .map(|first| ids.clone().skip(first).step_by(REGISTRATION_CONNECTIONS));
+        let registrations = groups.map(|group| register_group(address, &cluster.id, group));
+        let mut brokers: Vec<Broker> = try_join_all(registrations).await?.concat();
         brokers.sort_unstable_by_key(|broker| broker.id);
-        let addresses = cluster.nodes.iter().map(|it| it.address.clone()).collect();
-        let silent = Silent::default();
-        let beating = tokio::spawn(beat(addresses, brokers.clone(), Arc::clone(&silent)));
-        Ok(Self { brokers, silent, beating })
+        let addresses = cluster.nodes.iter().map(|node| node.address.clone()).collect();
+        let stopped = StoppedBrokers::default();
+        let heartbeat_task =
+            tokio::spawn(send_heartbeats(addresses, brokers.clone(), Arc::clone(&stopped)));
+        Ok(Self { brokers, stopped, heartbeat_task })
     }
 
     /// Sends a broker's last heartbeat now, and returns when it was sent.
-    pub(crate) async fn silence(&self, broker: Broker, address: &str) -> Result<Instant> {
-        lock(&self.silent).insert(broker.id);
+    pub(crate) async fn stop_heartbeats(&self, broker: Broker, address: &str) -> Result<Instant> {
+        lock(&self.stopped).insert(broker.id);
         let mut client = Client::connect(address).await?;
         // A heartbeat that was in flight when the broker stopped is ordered before this one.
-        tokio::time::sleep(ASK_AGAIN).await;
-        let sent = Instant::now();
-        ok(client.call(&broker.heartbeat()).await?.error_code)?;
-        Ok(sent)
+        tokio::time::sleep(RETRY_DELAY).await;
+        let sent_at = Instant::now();
+        check_error_code(client.call(&broker.heartbeat()).await?.error_code)?;
+        Ok(sent_at)
     }
 
     /// All of them, in the order of their ids.
@@ -111,14 +113,14 @@ impl Fleet {
     }
 
     /// One of the brokers.
-    pub(crate) fn broker(&self, at: usize) -> Broker {
-        self.brokers[at % self.brokers.len()]
+    pub(crate) fn broker(&self, index: usize) -> Broker {
+        self.brokers[index % self.brokers.len()]
     }
 }
 
-impl Drop for Fleet {
+impl Drop for FakeBrokers {
     fn drop(&mut self) {
-        self.beating.abort();
+        self.heartbeat_task.abort();
     }
 }
 
@@ -145,11 +147,11 @@ fn registration(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistratio
         .with_name(StrBytes::from_static_str("PLAINTEXT"))
         .with_host(StrBytes::from_static_str("127.0.0.1"))
         .with_port(30_000 + id as u16);
-    let features = client.versions().features().map(|(name, least, most)| {
+    let features = client.versions().features().map(|(name, min, max)| {
         Feature::default()
             .with_name(name)
-            .with_min_supported_version(least)
-            .with_max_supported_version(most)
+            .with_min_supported_version(min)
+            .with_max_supported_version(max)
     });
     BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(id))
@@ -165,57 +167,57 @@ fn registration(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistratio
 async fn register(client: &mut Client, request: &BrokerRegistrationRequest) -> Result<Broker> {
     let mut error_code = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let answer = client.call(request).await?;
-        if answer.error_code == 0 {
-            return Ok(Broker { id: request.broker_id, epoch: answer.broker_epoch });
+        let response = client.call(request).await?;
+        if response.error_code == 0 {
+            return Ok(Broker { id: request.broker_id, epoch: response.broker_epoch });
         }
-        error_code = answer.error_code;
-        tokio::time::sleep(ASK_AGAIN).await;
+        error_code = response.error_code;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
-    ok(error_code)?;
+    check_error_code(error_code)?;
     bail!("broker {} is not registered", request.broker_id.0)
 }
 
 async fn unfence(client: &mut Client, broker: Broker) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        let answer = client.call(&broker.heartbeat()).await?;
-        ok(answer.error_code)?;
-        if !answer.is_fenced {
+        let response = client.call(&broker.heartbeat()).await?;
+        check_error_code(response.error_code)?;
+        if !response.is_fenced {
             return Ok(());
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     bail!("broker {} stays fenced", broker.id.0)
 }
 
 /// Keeps every session alive at whichever controller leads. Where none does, the sessions run.
-async fn beat(addresses: Vec<String>, brokers: Vec<Broker>, silent: Silent) {
+async fn send_heartbeats(addresses: Vec<String>, brokers: Vec<Broker>, stopped: StoppedBrokers) {
     let mut client = None;
     loop {
-        tokio::time::sleep(HEARTBEAT / brokers.len() as u32).await;
+        tokio::time::sleep(HEARTBEAT_INTERVAL / brokers.len() as u32).await;
         for broker in &brokers {
-            if lock(&silent).contains(&broker.id) {
+            if lock(&stopped).contains(&broker.id) {
                 continue;
             }
             if client.is_none() {
-                client = leader(&addresses).await;
+                client = connect_to_leader(&addresses).await;
             }
-            let Some(known) = &mut client else { break };
-            let answer = known.call(&broker.heartbeat()).await;
-            if !answer.is_ok_and(|answer| answer.error_code == 0) {
+            let Some(connection) = &mut client else { break };
+            let response = connection.call(&broker.heartbeat()).await;
+            if !response.is_ok_and(|response| response.error_code == 0) {
                 client = None;
                 break;
             }
-            tokio::time::sleep(HEARTBEAT / brokers.len() as u32).await;
+            tokio::time::sleep(HEARTBEAT_INTERVAL / brokers.len() as u32).await;
         }
     }
 }
 
-fn lock(silent: &Silent) -> MutexGuard<'_, BTreeSet<BrokerId>> {
-    silent.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(stopped: &StoppedBrokers) -> MutexGuard<'_, BTreeSet<BrokerId>> {
+    stopped.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn leader(addresses: &[String]) -> Option<Client> {
+async fn connect_to_leader(addresses: &[String]) -> Option<Client> {
     for address in addresses {
         if crate::subject::quorum_state(address).await.is_ok() {
             return Client::connect(address).await.ok();

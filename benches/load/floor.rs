@@ -17,14 +17,14 @@ const WRITE_BYTES: usize = 200;
 
 /// Appends and syncs so many times, each time after such a rest, in the directory where the subjects keep
 /// their data.
-pub(crate) fn measure(directory: &Path, times: usize, rest: Duration) -> Result<Samples> {
+pub(crate) fn measure(directory: &Path, count: usize, pause: Duration) -> Result<Samples> {
     let mut log = Log::create(directory, 0)?;
     let mut samples = Samples::default();
-    for _ in 0..times {
-        thread::sleep(rest);
-        let began = Instant::now();
+    for _ in 0..count {
+        thread::sleep(pause);
+        let start = Instant::now();
         log.append(&[7; WRITE_BYTES])?;
-        samples.push(began.elapsed());
+        samples.push(start.elapsed());
     }
     Ok(samples)
 }
@@ -33,46 +33,46 @@ pub(crate) fn measure(directory: &Path, times: usize, rest: Duration) -> Result<
 /// after the other and each after such a rest, to a thread that has another one append and sync, and answers
 /// then. With `followers` it also waits for one of so many, who get the entry over TCP, append and sync.
 /// Nothing is decided, and nothing encoded.
-pub(crate) fn measure_way(
+pub(crate) fn measure_round_trip(
     directory: &Path,
-    times: usize,
-    rest: Duration,
+    count: usize,
+    pause: Duration,
     followers: usize,
 ) -> Result<Samples> {
-    let (mut client, mut server) = connected()?;
+    let (mut client, mut server) = socket_pair()?;
     let mut threads = Vec::new();
     let mut links = Vec::new();
     for follower in 1..=followers {
-        let (link, mut end) = connected()?;
+        let (link, mut follower_stream) = socket_pair()?;
         links.push(link);
         let mut log = Log::create(directory, follower)?;
         threads.push(thread::spawn(move || -> Result<()> {
             let mut entry = [0; WRITE_BYTES];
-            for _ in 0..times {
-                end.read_exact(&mut entry)?;
+            for _ in 0..count {
+                follower_stream.read_exact(&mut entry)?;
                 log.append(&entry)?;
-                end.write_all(&[1])?;
+                follower_stream.write_all(&[1])?;
             }
             Ok(())
         }));
     }
     let mut log = Log::create(directory, 0)?;
-    let (to_log, entries) = mpsc::channel::<[u8; WRITE_BYTES]>();
-    let (synced, outcomes) = mpsc::channel();
+    let (log_sender, entries) = mpsc::channel::<[u8; WRITE_BYTES]>();
+    let (sync_sender, sync_receiver) = mpsc::channel();
     threads.push(thread::spawn(move || -> Result<()> {
         for entry in entries {
             log.append(&entry)?;
-            synced.send(())?;
+            sync_sender.send(())?;
         }
         Ok(())
     }));
     threads.push(thread::spawn(move || -> Result<()> {
         let mut entry = [0; WRITE_BYTES];
-        for _ in 0..times {
+        for _ in 0..count {
             server.read_exact(&mut entry)?;
-            to_log.send(entry)?;
+            log_sender.send(entry)?;
             links.iter_mut().try_for_each(|link| link.write_all(&entry))?;
-            outcomes.recv()?;
+            sync_receiver.recv()?;
             // With one of two followers it is on a majority.
             if let Some(link) = links.first_mut() {
                 link.read_exact(&mut [0])?;
@@ -81,18 +81,18 @@ pub(crate) fn measure_way(
         }
         // What the other one said meanwhile.
         for link in links.iter_mut().skip(1) {
-            link.read_exact(&mut vec![0; times])?;
+            link.read_exact(&mut vec![0; count])?;
         }
         Ok(())
     }));
     let mut entry = [7; WRITE_BYTES];
     let mut samples = Samples::default();
-    for _ in 0..times {
-        thread::sleep(rest);
-        let began = Instant::now();
+    for _ in 0..count {
+        thread::sleep(pause);
+        let start = Instant::now();
         client.write_all(&entry)?;
         client.read_exact(&mut entry)?;
-        samples.push(began.elapsed());
+        samples.push(start.elapsed());
     }
     for thread in threads {
         thread.join().map_err(|_| anyhow!("a thread of the floor panicked"))??;
@@ -101,7 +101,7 @@ pub(crate) fn measure_way(
 }
 
 /// Both ends of a connection.
-fn connected() -> Result<(TcpStream, TcpStream)> {
+fn socket_pair() -> Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let client = TcpStream::connect(listener.local_addr()?)?;
     let (server, _) = listener.accept()?;

@@ -10,7 +10,7 @@ pub(crate) fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         tokio::select! {
-            done = work => done,
+            result = work => result,
             _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
         }
     })

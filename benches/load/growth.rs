@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::chart::{COLOURS, escaped};
-use crate::report::Sheet;
+use crate::chart::{COLOURS, escape_xml};
+use crate::report::Results;
 use crate::subject::Subject;
 
 /// One figure at several sizes.
@@ -63,34 +63,34 @@ pub(crate) static GROWTHS: &[Growth] = &[
 
 impl Growth {
     /// The sizes at which each subject was measured, and the medians.
-    fn lines(&self, sheet: &Sheet) -> Vec<(Subject, Vec<(u32, f64)>)> {
+    fn lines(&self, results: &Results) -> Vec<(Subject, Vec<(u32, f64)>)> {
         let line = |subject: &Subject| {
             let points = self.points.iter();
-            let medians = points.map(|(size, key)| (*size, sheet.median(*subject, key)));
+            let medians = points.map(|(size, key)| (*size, results.median(*subject, key)));
             let measured: Vec<_> = medians.filter(|(_, value)| value.is_finite()).collect();
             (!measured.is_empty()).then_some((*subject, measured))
         };
-        sheet.subjects().iter().filter_map(line).collect()
+        results.subjects().iter().filter_map(line).collect()
     }
 }
 
 /// A table of growth for each kind of size.
-pub(crate) fn tables(text: &mut String, sheet: &Sheet, charts: &str) {
-    let any = GROWTHS.iter().any(|growth| !growth.lines(sheet).is_empty());
-    if any {
+pub(crate) fn tables(text: &mut String, results: &Results, charts: &str) {
+    let has_data = GROWTHS.iter().any(|growth| !growth.lines(results).is_empty());
+    if has_data {
         text.push_str("\nHow cost grows, in medians:\n");
     }
-    for family in GROWTHS.chunk_by(|one, next| one.of == next.of) {
-        let measured = |growth: &&Growth| !growth.lines(sheet).is_empty();
-        let Some(widest) = family.iter().find(measured) else {
+    for family in GROWTHS.chunk_by(|previous, next| previous.of == next.of) {
+        let measured = |growth: &&Growth| !growth.lines(results).is_empty();
+        let Some(first_measured) = family.iter().find(measured) else {
             continue;
         };
-        let sizes: Vec<u32> = widest.points.iter().map(|(size, _)| *size).collect();
-        let heads: Vec<String> = sizes.iter().map(|size| grouped(*size)).collect();
-        let _ = writeln!(text, "\n| {} | | {} |", widest.of, heads.join(" | "));
-        let _ = writeln!(text, "|{}", " --- |".repeat(heads.len() + 2));
+        let sizes: Vec<u32> = first_measured.points.iter().map(|(size, _)| *size).collect();
+        let headers: Vec<String> = sizes.iter().map(|size| format_thousands(*size)).collect();
+        let _ = writeln!(text, "\n| {} | | {} |", first_measured.of, headers.join(" | "));
+        let _ = writeln!(text, "|{}", " --- |".repeat(headers.len() + 2));
         for growth in family {
-            for (subject, points) in growth.lines(sheet) {
+            for (subject, points) in growth.lines(results) {
                 let cell = |size: &u32| {
                     let point = points.iter().find(|point| point.0 == *size);
                     let digits = growth.digits;
@@ -119,23 +119,23 @@ const BOTTOM: f64 = 270.0;
 
 /// A line for each subject; both ways are logarithmic, so that what grows in proportion is straight.
 /// `None` where nothing was measured.
-pub(crate) fn draw(growth: &Growth, sheet: &Sheet) -> Option<String> {
-    let lines = growth.lines(sheet);
-    let all = || lines.iter().flat_map(|(_, points)| points);
-    let x = Axis::over(all().map(|(size, _)| f64::from(*size)), LEFT, RIGHT)?;
-    let y = Axis::over(all().map(|(_, value)| *value), BOTTOM, TOP)?;
+pub(crate) fn draw(growth: &Growth, results: &Results) -> Option<String> {
+    let lines = growth.lines(results);
+    let all_points = || lines.iter().flat_map(|(_, points)| points);
+    let x = Axis::from_values(all_points().map(|(size, _)| f64::from(*size)), LEFT, RIGHT)?;
+    let y = Axis::from_values(all_points().map(|(_, value)| *value), BOTTOM, TOP)?;
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" \
          font-family=\"sans-serif\" font-size=\"13\" fill=\"#808080\">\n\
          <text x=\"8\" y=\"22\" font-size=\"15\">{}</text>\n\
          <path d=\"M{LEFT} {BOTTOM}H{RIGHT}\" stroke=\"#808080\"/>\n",
-        escaped(growth.about)
+        escape_xml(growth.about)
     );
     for (size, _) in growth.points {
-        let (at, label) = (x.place(f64::from(*size)), grouped(*size));
+        let (position, label) = (x.position(f64::from(*size)), format_thousands(*size));
         let _ = writeln!(
             svg,
-            "<text x=\"{at:.1}\" y=\"{}\" text-anchor=\"middle\">{label}</text>",
+            "<text x=\"{position:.1}\" y=\"{}\" text-anchor=\"middle\">{label}</text>",
             BOTTOM + 18.0
         );
     }
@@ -146,13 +146,21 @@ pub(crate) fn draw(growth: &Growth, sheet: &Sheet) -> Option<String> {
         BOTTOM + 40.0,
         growth.of
     );
-    for (nth, (subject, points)) in lines.iter().enumerate() {
-        line(&mut svg, COLOURS[nth % COLOURS.len()], *subject, growth.digits, &x, &y, points);
+    for (index, (subject, points)) in lines.iter().enumerate() {
+        draw_line(
+            &mut svg,
+            COLOURS[index % COLOURS.len()],
+            *subject,
+            growth.digits,
+            &x,
+            &y,
+            points,
+        );
     }
     Some(svg + "</svg>\n")
 }
 
-fn line(
+fn draw_line(
     svg: &mut String,
     colour: &str,
     subject: Subject,
@@ -161,16 +169,18 @@ fn line(
     y: &Axis,
     points: &[(u32, f64)],
 ) {
-    let places =
-        points.iter().map(|(size, value)| (x.place(f64::from(*size)), y.place(*value), *value));
-    let places: Vec<_> = places.collect();
-    let corners: Vec<String> = places.iter().map(|(x, y, _)| format!("{x:.1},{y:.1}")).collect();
+    let positions = points
+        .iter()
+        .map(|(size, value)| (x.position(f64::from(*size)), y.position(*value), *value));
+    let positions: Vec<_> = positions.collect();
+    let vertices: Vec<String> =
+        positions.iter().map(|(x, y, _)| format!("{x:.1},{y:.1}")).collect();
     let _ = writeln!(
         svg,
         "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>",
-        corners.join(" ")
+        vertices.join(" ")
     );
-    for (x, y, value) in &places {
+    for (x, y, value) in &positions {
         let _ = writeln!(
             svg,
             "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\" fill=\"{colour}\"/>\n\
@@ -178,46 +188,46 @@ fn line(
             y - 8.0
         );
     }
-    if let Some((x, y, _)) = places.last() {
+    if let Some((x, y, _)) = positions.last() {
         let _ = writeln!(
             svg,
             "<text x=\"{:.1}\" y=\"{:.1}\" fill=\"{colour}\">{}</text>",
             x + 30.0,
             y + 4.0,
-            escaped(subject.name())
+            escape_xml(subject.name())
         );
     }
 }
 
 /// From a value to its place, by its logarithm.
 struct Axis {
-    least: f64,
-    most: f64,
+    min: f64,
+    max: f64,
     from: f64,
     to: f64,
 }
 
 impl Axis {
-    fn over(values: impl Iterator<Item = f64>, from: f64, to: f64) -> Option<Self> {
+    fn from_values(values: impl Iterator<Item = f64>, from: f64, to: f64) -> Option<Self> {
         let positive: Vec<f64> = values.filter(|value| *value > 0.0).collect();
-        let least = positive.iter().copied().reduce(f64::min)?;
-        let most = positive.iter().copied().reduce(f64::max)?;
-        Some(Self { least, most: most.max(least * 1.1), from, to })
+        let min = positive.iter().copied().reduce(f64::min)?;
+        let max = positive.iter().copied().reduce(f64::max)?;
+        Some(Self { min, max: max.max(min * 1.1), from, to })
     }
 
-    fn place(&self, value: f64) -> f64 {
-        let value = value.max(self.least);
-        let share = (value / self.least).ln() / (self.most / self.least).ln();
-        self.from + share * (self.to - self.from)
+    fn position(&self, value: f64) -> f64 {
+        let value = value.max(self.min);
+        let fraction = (value / self.min).ln() / (self.max / self.min).ln();
+        self.from + fraction * (self.to - self.from)
     }
 }
 
 /// A number with commas between thousands.
-fn grouped(number: u32) -> String {
+fn format_thousands(number: u32) -> String {
     let digits = number.to_string();
     let mut text = String::new();
-    for (at, digit) in digits.char_indices() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (position, digit) in digits.char_indices() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);

@@ -19,61 +19,61 @@ const PAUSE: Duration = Duration::from_secs(1);
 const GARBAGE_BYTES: usize = 1_000;
 /// Requests whose answers nobody reads: together more than the kernel and the controller keep for one
 /// connection.
-const UNREAD: usize = 64;
+const UNREAD_RESPONSES: usize = 64;
 
 /// A connection that announces a big frame and has sent nothing of it yet.
-pub(crate) async fn announce(address: &str) -> Result<TcpStream> {
+pub(crate) async fn announce_large_frame(address: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(&ANNOUNCED_BYTES.to_be_bytes()).await?;
     Ok(stream)
 }
 
 /// Clients that have asked once, as all do, and say nothing more.
-pub(crate) async fn idle(address: &str, count: usize) -> Result<Vec<Client>> {
-    let mut idle = Vec::new();
+pub(crate) async fn connect_idle_clients(address: &str, count: usize) -> Result<Vec<Client>> {
+    let mut clients = Vec::new();
     for _ in 0..count {
-        idle.push(Client::connect(address).await?);
+        clients.push(Client::connect(address).await?);
     }
-    Ok(idle)
+    Ok(clients)
 }
 
 /// Hostile clients of four kinds, assigned in rotation. They run until this is dropped.
-pub(crate) struct Hostile(JoinSet<Result<()>>);
+pub(crate) struct HostileClients(JoinSet<Result<()>>);
 
-impl Hostile {
-    pub(crate) fn gather(address: &str, cluster_id: &str, count: u32) -> Self {
-        let mut all = JoinSet::new();
-        for nth in 0..count {
+impl HostileClients {
+    pub(crate) fn spawn(address: &str, cluster_id: &str, count: u32) -> Self {
+        let mut tasks = JoinSet::new();
+        for index in 0..count {
             let (address, cluster_id) = (address.to_owned(), cluster_id.to_owned());
-            all.spawn(async move {
+            tasks.spawn(async move {
                 // Evenly spread, because they share a thread with the measured client.
-                tokio::time::sleep(PAUSE * nth / count).await;
-                match nth % 4 {
-                    0 => hold(announce(&address).await?).await,
-                    1 => drip(announce(&address).await?).await,
-                    2 => send_garbage(&address, nth).await,
-                    _ => read_nothing(&address, &cluster_id).await,
+                tokio::time::sleep(PAUSE * index / count).await;
+                match index % 4 {
+                    0 => hold_open(announce_large_frame(&address).await?).await,
+                    1 => send_slowly(announce_large_frame(&address).await?).await,
+                    2 => send_garbage(&address, index).await,
+                    _ => fetch_without_reading(&address, &cluster_id).await,
                 }
             });
         }
-        Self(all)
+        Self(tasks)
     }
 
     /// An error if one of them has given up.
-    pub(crate) fn go_on(&mut self) -> Result<()> {
-        let ended = self.0.try_join_next();
-        ensure!(ended.is_none(), "somebody who means harm gave up: {ended:?}");
+    pub(crate) fn ensure_running(&mut self) -> Result<()> {
+        let finished = self.0.try_join_next();
+        ensure!(finished.is_none(), "somebody who means harm gave up: {finished:?}");
         Ok(())
     }
 }
 
 /// Keeps a connection, and does nothing with it.
-async fn hold<T>(_connection: T) -> Result<()> {
+async fn hold_open<T>(_connection: T) -> Result<()> {
     std::future::pending().await
 }
 
 /// Sends one byte at intervals, so the connection is never idle and never completes a request.
-async fn drip(mut stream: TcpStream) -> Result<()> {
+async fn send_slowly(mut stream: TcpStream) -> Result<()> {
     loop {
         tokio::time::sleep(PAUSE).await;
         stream.write_all(&[0]).await?;
@@ -94,10 +94,10 @@ async fn send_garbage(address: &str, seed: u32) -> Result<()> {
 }
 
 /// Asks for the metadata log from its beginning, again and again, and leaves the answers where they are.
-async fn read_nothing(address: &str, cluster_id: &str) -> Result<()> {
-    let mut observer = Observer::cold(address, cluster_id, -1, MAX_BYTES).await?;
-    for _ in 0..UNREAD {
-        observer.ask().await?;
+async fn fetch_without_reading(address: &str, cluster_id: &str) -> Result<()> {
+    let mut observer = Observer::connect(address, cluster_id, -1, MAX_BYTES).await?;
+    for _ in 0..UNREAD_RESPONSES {
+        observer.send_fetch().await?;
     }
-    hold(observer).await
+    hold_open(observer).await
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::client::{Client, ok};
+use crate::client::{Client, check_error_code};
 use crate::subject::quorum_state;
 
 /// How long a Fetch may be parked; a broker's value.
@@ -25,7 +25,7 @@ const FETCHES_MAX: usize = 40;
 /// The header of a record batch.
 const BATCH_HEADER_BYTES: usize = 61;
 
-/// An observer. It is asked by [`Self::ask`], and answers in its own time.
+/// An observer. It is asked by [`Self::send_fetch`], and answers in its own time.
 pub(crate) struct Observer {
     pub(crate) client: Client,
     replica: i32,
@@ -34,7 +34,7 @@ pub(crate) struct Observer {
     pub(crate) epoch: i32,
     /// The term of the last batch it has.
     pub(crate) last_epoch: i32,
-    pub(crate) next: i64,
+    pub(crate) fetch_offset: i64,
     pub(crate) high_watermark: i64,
     pub(crate) bytes_max: i32,
     /// Batches that arrived before they were committed, with their end offsets.
@@ -44,16 +44,17 @@ pub(crate) struct Observer {
 impl Observer {
     /// Follows the log from its end on. One Fetch is under way when this returns.
     pub(crate) async fn follow(address: &str, cluster_id: &str, replica: i32) -> Result<Self> {
-        let mut observer = Self::cold(address, cluster_id, replica, MAX_BYTES).await?;
+        let mut observer = Self::connect(address, cluster_id, replica, MAX_BYTES).await?;
         let state = quorum_state(address).await?;
-        (observer.next, observer.high_watermark) = (state.high_watermark, state.high_watermark);
+        (observer.fetch_offset, observer.high_watermark) =
+            (state.high_watermark, state.high_watermark);
         observer.last_epoch = state.leader_epoch;
-        observer.ask().await?;
+        observer.send_fetch().await?;
         Ok(observer)
     }
 
     /// Has nothing yet, and has not asked for anything.
-    pub(crate) async fn cold(
+    pub(crate) async fn connect(
         address: &str,
         cluster_id: &str,
         replica: i32,
@@ -66,7 +67,7 @@ impl Observer {
             cluster_id: StrBytes::from_string(cluster_id.to_owned()),
             epoch: state.leader_epoch,
             last_epoch: 0,
-            next: 0,
+            fetch_offset: 0,
             high_watermark: 0,
             bytes_max,
             uncommitted: Vec::new(),
@@ -75,24 +76,25 @@ impl Observer {
 
     /// When a committed record with these bytes arrives. No Fetch is under way then, so that a
     /// crowd of observers does not ask while the last of them still waits.
-    pub(crate) async fn see(&mut self, bytes: &[u8]) -> Result<Instant> {
+    pub(crate) async fn wait_for_record(&mut self, bytes: &[u8]) -> Result<Instant> {
         for _ in 0..FETCHES_MAX {
-            let batches = self.take().await?;
-            let arrived = Instant::now();
-            let has_it = |batch: &Bytes| batch.windows(bytes.len()).any(|it| it == bytes);
-            if batches.iter().any(has_it) {
-                return Ok(arrived);
+            let batches = self.receive_committed().await?;
+            let arrived_at = Instant::now();
+            let contains_bytes =
+                |batch: &Bytes| batch.windows(bytes.len()).any(|window| window == bytes);
+            if batches.iter().any(contains_bytes) {
+                return Ok(arrived_at);
             }
-            self.ask().await?;
+            self.send_fetch().await?;
         }
         bail!("the observer waits in vain")
     }
 
     /// Sends a Fetch from where it stands.
-    pub(crate) async fn ask(&mut self) -> Result<()> {
+    pub(crate) async fn send_fetch(&mut self) -> Result<()> {
         let partition = FetchPartition::default()
             .with_current_leader_epoch(self.epoch)
-            .with_fetch_offset(self.next)
+            .with_fetch_offset(self.fetch_offset)
             .with_last_fetched_epoch(self.last_epoch)
             .with_high_watermark(self.high_watermark)
             .with_partition_max_bytes(self.bytes_max);
@@ -108,14 +110,14 @@ impl Observer {
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_max_bytes(self.bytes_max)
             .with_topics(vec![topic]);
-        self.client.begin(&request)?;
+        self.client.enqueue(&request)?;
         self.client.send().await
     }
 
     /// Takes the answer in, and gives back the batches that are known to be committed by now.
-    pub(crate) async fn take(&mut self) -> Result<Vec<Bytes>> {
-        let partition = self.answer().await?;
-        self.accept(partition);
+    pub(crate) async fn receive_committed(&mut self) -> Result<Vec<Bytes>> {
+        let partition = self.receive_response().await?;
+        self.handle_response(partition);
         let high_watermark = self.high_watermark;
         let (committed, uncommitted) = std::mem::take(&mut self.uncommitted)
             .into_iter()
@@ -125,22 +127,22 @@ impl Observer {
     }
 
     /// The answer to the Fetch under way.
-    pub(crate) async fn answer(&mut self) -> Result<PartitionData> {
-        let answer = self.client.answer::<FetchRequest>().await?;
-        ok(answer.error_code)?;
-        let topic = answer.responses.into_iter().next();
-        let partition = topic.and_then(|it| it.partitions.into_iter().next());
+    pub(crate) async fn receive_response(&mut self) -> Result<PartitionData> {
+        let response = self.client.receive::<FetchRequest>().await?;
+        check_error_code(response.error_code)?;
+        let topic = response.responses.into_iter().next();
+        let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
         let partition = partition.context("an empty answer to Fetch")?;
-        ok(partition.error_code)?;
+        check_error_code(partition.error_code)?;
         Ok(partition)
     }
 
     /// Takes in what an answer to Fetch holds.
-    fn accept(&mut self, partition: PartitionData) {
+    fn handle_response(&mut self, partition: PartitionData) {
         self.high_watermark = partition.high_watermark;
         let mut bytes = partition.records.unwrap_or_default();
         while let Some((batch, end)) = next_batch(&mut bytes) {
-            self.next = end;
+            self.fetch_offset = end;
             self.last_epoch = epoch_of(&batch);
             self.uncommitted.push((end, batch));
         }
@@ -155,8 +157,8 @@ pub(crate) fn next_batch(bytes: &mut Bytes) -> Option<(Bytes, i64)> {
     // Leader epoch, magic, checksum, attributes.
     header.advance(4 + 1 + 4 + 2);
     let last_delta = header.get_i32();
-    let whole = (length <= bytes.len()).then(|| bytes.split_to(length))?;
-    Some((whole, base_offset + i64::from(last_delta) + 1))
+    let batch = (length <= bytes.len()).then(|| bytes.split_to(length))?;
+    Some((batch, base_offset + i64::from(last_delta) + 1))
 }
 
 /// The term in which a batch was written.

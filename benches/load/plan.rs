@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 
 use crate::process::Machine;
-use crate::report::{self, Sheet};
+use crate::report::{self, Results};
 use crate::stages::{self, Stage};
-use crate::subject::{Site, Subject};
+use crate::subject::{Environment, Subject};
 use crate::write_docs;
 
 /// Measures YAKt, and Apache Kafka's controller beside it in the same run: first YAKt, then Apache
@@ -26,8 +26,8 @@ pub(crate) struct Plan {
     #[arg(long, value_enum, value_delimiter = ',', value_name = "STAGE")]
     only: Vec<Stage>,
     /// Who is measured.
-    #[arg(long, value_enum, default_value_t = Who::Both)]
-    subject: Who,
+    #[arg(long, value_enum, default_value_t = SubjectSelection::Both)]
+    subject: SubjectSelection,
     /// How many runs; of each figure the table has the median.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20))]
     runs: Option<u32>,
@@ -53,13 +53,13 @@ pub(crate) struct Plan {
 
 /// The value of `--subject`.
 #[derive(Clone, Copy, ValueEnum)]
-enum Who {
+enum SubjectSelection {
     Yakt,
     Apache,
     Both,
 }
 
-impl Who {
+impl SubjectSelection {
     fn subjects(self) -> &'static [Subject] {
         match self {
             Self::Yakt => &[Subject::Yakt],
@@ -71,67 +71,67 @@ impl Who {
 
 /// How long and how much each stage may.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Size {
+pub(crate) struct Workload {
     /// Before anything is measured under load; a JVM needs it.
     pub(crate) warm_up: Duration,
     /// The stages of single writes warm up until their latency stops falling, but no longer than this.
     pub(crate) warm_up_max: Duration,
     /// Of each closed loop.
-    pub(crate) time: Duration,
+    pub(crate) duration: Duration,
     /// Of each closed loop.
     pub(crate) requests_max: u64,
     /// Until resident memory is read.
-    pub(crate) idle: Duration,
+    pub(crate) idle_duration: Duration,
     pub(crate) restarts: usize,
     pub(crate) propagations: usize,
     /// Partitions that others than YAKt are asked to hold.
-    pub(crate) others_partitions_max: usize,
+    pub(crate) apache_partitions_max: usize,
     /// Partitions of a cluster whose past is looked at.
-    pub(crate) past_partitions: usize,
+    pub(crate) history_partitions: usize,
     /// Partitions that a broker leads when it stops sending heartbeats.
     pub(crate) fenced_max: usize,
     /// Heartbeats are counted for so long.
-    pub(crate) beats: Duration,
-    pub(crate) hostile: Duration,
+    pub(crate) heartbeat_duration: Duration,
+    pub(crate) hostile_duration: Duration,
     pub(crate) failovers: usize,
     /// Load before the fail-overs of a LAN.
-    pub(crate) steady: Duration,
+    pub(crate) steady_duration: Duration,
     pub(crate) syncs: usize,
 }
 
-const FULL: Size = Size {
+const FULL: Workload = Workload {
     warm_up: Duration::from_secs(6),
     warm_up_max: Duration::from_secs(150),
-    time: Duration::from_secs(4),
+    duration: Duration::from_secs(4),
     requests_max: 200_000,
-    idle: Duration::from_secs(60),
+    idle_duration: Duration::from_secs(60),
     restarts: 3,
     propagations: 200,
-    others_partitions_max: 1_000_000,
-    past_partitions: 100_000,
+    apache_partitions_max: 1_000_000,
+    history_partitions: 100_000,
     fenced_max: 100_000,
-    beats: Duration::from_secs(6),
-    hostile: Duration::from_secs(5),
+    heartbeat_duration: Duration::from_secs(6),
+    hostile_duration: Duration::from_secs(5),
     failovers: 10,
-    steady: Duration::from_secs(20),
+    steady_duration: Duration::from_secs(20),
     syncs: 1_000,
 };
 
-const QUICK: Size = Size {
+const QUICK: Workload = Workload {
     warm_up: Duration::from_secs(1),
     warm_up_max: Duration::from_secs(1),
-    time: Duration::from_millis(1_500),
+    duration: Duration::from_millis(1_500),
     requests_max: 50_000,
-    idle: Duration::from_secs(3),
+    idle_duration: Duration::from_secs(3),
     restarts: 2,
     propagations: 50,
-    others_partitions_max: 100_000,
-    past_partitions: 10_000,
+    apache_partitions_max: 100_000,
+    history_partitions: 10_000,
     fenced_max: 100_000,
-    beats: Duration::from_secs(4),
-    hostile: Duration::from_secs(2),
+    heartbeat_duration: Duration::from_secs(4),
+    hostile_duration: Duration::from_secs(2),
     failovers: 2,
-    steady: Duration::from_secs(4),
+    steady_duration: Duration::from_secs(4),
     syncs: 300,
 };
 
@@ -149,23 +149,24 @@ impl Plan {
             write_docs::check(stages)?;
         }
         let subjects = self.subject.subjects();
-        let site = Site::new(&self.yakt, &self.kafka_libs)?;
+        let env = Environment::new(&self.yakt, &self.kafka_libs)?;
         ensure!(
-            subjects == [Subject::Yakt] || site.has_apache(),
+            subjects == [Subject::Yakt] || env.has_apache(),
             "Apache Kafka's jars are not in {}: scripts/setup brings them",
             self.kafka_libs.display()
         );
-        let mut size = if self.quick { QUICK } else { FULL };
-        size.steady = self.steady.map_or(size.steady, Duration::from_mins);
+        let mut workload = if self.quick { QUICK } else { FULL };
+        workload.steady_duration =
+            self.steady.map_or(workload.steady_duration, Duration::from_mins);
         let runs = self.runs.unwrap_or(if self.quick { 1 } else { RUNS });
         let mut is_complete = true;
         for (section, stages) in write_docs::by_section(stages) {
-            let (text, sheet) = self.measure(&stages, runs, &site, &size).await?;
-            println!("{text}\n{}", report::targets(&sheet));
+            let (text, results) = self.measure(&stages, runs, &env, &workload).await?;
+            println!("{text}\n{}", report::targets(&results));
             if self.write {
-                write_docs::write(section, &text, &sheet)?;
+                write_docs::write(section, &text, &results)?;
             }
-            is_complete &= sheet.troubles().is_empty();
+            is_complete &= results.failures().is_empty();
         }
         ensure!(is_complete, "not everything could be measured");
         Ok(())
@@ -176,27 +177,27 @@ impl Plan {
         &self,
         stages: &[Stage],
         runs: u32,
-        site: &Site,
-        size: &Size,
-    ) -> Result<(String, Sheet)> {
+        env: &Environment,
+        workload: &Workload,
+    ) -> Result<(String, Results)> {
         let subjects = self.subject.subjects();
-        let (began, mut sheet, mut machine) =
-            (Instant::now(), Sheet::new(subjects), Machine::look(&self.kafka_libs));
+        let (start, mut results, mut machine) =
+            (Instant::now(), Results::new(subjects), Machine::detect(&self.kafka_libs));
         let mut text = String::new();
         for run in 1..=runs {
-            let mut turns = subjects.to_vec();
+            let mut order = subjects.to_vec();
             if run % 2 == 0 {
-                turns.reverse();
+                order.reverse();
             }
             for stage in stages {
-                eprintln!("run {run} of {runs}: {}", stage.about());
-                stages::measure(*stage, run, &turns, site, size, &mut sheet).await;
-                machine.look_again();
-                text = report::markdown(&sheet, &machine, run, began.elapsed());
+                eprintln!("run {run} of {runs}: {}", stage.description());
+                stages::measure(*stage, run, &order, env, workload, &mut results).await;
+                machine.update_load();
+                text = report::markdown(&results, &machine, run, start.elapsed());
                 // Should this program end early, here is what it knew.
-                std::fs::write(site.work().join("table.md"), &text)?;
+                std::fs::write(env.work_dir().join("table.md"), &text)?;
             }
         }
-        Ok((text, sheet))
+        Ok((text, results))
     }
 }

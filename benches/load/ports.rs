@@ -11,27 +11,27 @@ use std::sync::{Mutex, PoisonError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-const FROM: u16 = 10_000;
+const PORT_MIN: u16 = 10_000;
 /// Default start of the ephemeral port range on Linux.
-const FIRST_OF_CLIENTS: u16 = 32_768;
+const EPHEMERAL_PORT_MIN: u16 = 32_768;
 
-static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// A port of 127.0.0.1.
-pub(crate) fn take() -> u16 {
-    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+pub(crate) fn allocate() -> u16 {
+    let mut allocated = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut random = SmallRng::from_os_rng();
     loop {
-        let port = random.random_range(FROM..first_of_clients());
-        if !given.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            given.insert(port);
+        let port = random.random_range(PORT_MIN..first_ephemeral_port());
+        if !allocated.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            allocated.insert(port);
             return port;
         }
     }
 }
 
-fn first_of_clients() -> u16 {
+fn first_ephemeral_port() -> u16 {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
     let first = range.ok().and_then(|range| range.split_whitespace().next()?.parse().ok());
-    first.unwrap_or(FIRST_OF_CLIENTS).max(FROM + 1_000)
+    first.unwrap_or(EPHEMERAL_PORT_MIN).max(PORT_MIN + 1_000)
 }

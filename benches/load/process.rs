@@ -45,7 +45,7 @@ pub(crate) fn written_bytes(pid: u32) -> f64 {
 }
 
 /// Lets this process hold as many descriptors as it may: a thousand brokers are as many sockets.
-pub(crate) fn allow_descriptors() {
+pub(crate) fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     // Where raising is refused, connecting says so.
@@ -76,7 +76,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn look(kafka_libs: &Path) -> Self {
+    pub(crate) fn detect(kafka_libs: &Path) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let cpuinfo = read_to_string("/proc/cpuinfo").unwrap_or_default();
         let model = cpuinfo
@@ -91,7 +91,7 @@ impl Machine {
         }
     }
 
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn update_load(&mut self) {
         let load = load_average();
         self.load = (self.load.0.min(load), self.load.1.max(load));
     }
@@ -119,7 +119,7 @@ fn versions(kafka_libs: &Path) -> String {
 }
 
 fn first_line(command: &mut Command) -> Option<String> {
-    let output = command.output().ok().filter(|it| it.status.success())?;
+    let output = command.output().ok().filter(|output| output.status.success())?;
     let text = String::from_utf8_lossy(&output.stdout);
     text.lines().next().map(ToOwned::to_owned)
 }
@@ -127,5 +127,5 @@ fn first_line(command: &mut Command) -> Option<String> {
 fn load_average() -> f64 {
     let text = read_to_string("/proc/loadavg").unwrap_or_default();
     let first = text.split_whitespace().next();
-    first.and_then(|it| it.parse().ok()).unwrap_or(f64::NAN)
+    first.and_then(|field| field.parse().ok()).unwrap_or(f64::NAN)
 }

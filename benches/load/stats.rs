@@ -7,12 +7,12 @@ use std::time::Duration;
 pub(crate) struct Samples(Vec<Duration>);
 
 impl Samples {
-    pub(crate) fn push(&mut self, took: Duration) {
-        self.0.push(took);
+    pub(crate) fn push(&mut self, duration: Duration) {
+        self.0.push(duration);
     }
 
-    pub(crate) fn append(&mut self, mut more: Self) {
-        self.0.append(&mut more.0);
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.0.append(&mut other.0);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -21,12 +21,12 @@ impl Samples {
 
     /// The smallest value that at least so much of the samples (0 to 1) do not exceed, in
     /// milliseconds; not a number if there is none.
-    pub(crate) fn ms(&self, share: f64) -> f64 {
+    pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
-        let rank = (share * sorted.len() as f64).ceil() as usize;
-        let found = sorted.get(rank.saturating_sub(1));
-        found.map_or(f64::NAN, |took| took.as_secs_f64() * 1e3)
+        let rank = (quantile * sorted.len() as f64).ceil() as usize;
+        let sample = sorted.get(rank.saturating_sub(1));
+        sample.map_or(f64::NAN, |duration| duration.as_secs_f64() * 1e3)
     }
 }
 

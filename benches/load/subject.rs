@@ -14,17 +14,17 @@ use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::client::{Client, ok};
+use crate::client::{Client, check_error_code};
 use crate::{ports, process};
 
 /// The node ids begin here.
 const FIRST_ID: usize = 3000;
 /// A controller that is not up after this is a failure.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at a controller that is not up yet.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After SIGTERM, before SIGKILL.
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// What kafka-server-start.sh gives a controller.
 pub(crate) const JVM: &[&str] = &[
     "-Xmx1G",
@@ -70,21 +70,21 @@ impl Subject {
 }
 
 /// Where the programs are, and where the data goes.
-pub(crate) struct Site {
+pub(crate) struct Environment {
     yakt: PathBuf,
     kafka_libs: PathBuf,
-    work: PathBuf,
+    work_dir: PathBuf,
 }
 
-impl Site {
+impl Environment {
     pub(crate) fn new(yakt: &Path, kafka_libs: &Path) -> Result<Self> {
-        let work = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/bench");
-        std::fs::create_dir_all(&work).with_context(|| work.display().to_string())?;
-        Ok(Self { yakt: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work })
+        let work_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/bench");
+        std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
+        Ok(Self { yakt: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work_dir })
     }
 
-    pub(crate) fn work(&self) -> &Path {
-        &self.work
+    pub(crate) fn work_dir(&self) -> &Path {
+        &self.work_dir
     }
 
     pub(crate) fn has_apache(&self) -> bool {
@@ -109,14 +109,14 @@ impl Site {
 
 /// Controllers that form one quorum. Dropping it ends their processes and removes their data.
 pub(crate) struct Cluster<'a> {
-    site: &'a Site,
+    env: &'a Environment,
     subject: Subject,
     /// Formatted as a quorum of one that is in the log, instead of one in the configuration.
     standalone: bool,
     /// Further arguments of `format`.
     format: String,
     /// Lines of the properties file that only this cluster has.
-    extra: String,
+    extra_properties: String,
     pub(crate) id: String,
     pub(crate) nodes: Vec<Node>,
 }
@@ -127,7 +127,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     directory: PathBuf,
     /// The name of its data directory.
-    data: &'static str,
+    data_dir_name: &'static str,
     process: Option<Child>,
 }
 
@@ -135,50 +135,50 @@ impl<'a> Cluster<'a> {
     /// Formats and starts so many controllers with these further properties, and waits until one of
     /// them leads.
     pub(crate) async fn start(
-        site: &'a Site,
+        env: &'a Environment,
         subject: Subject,
         nodes: usize,
-        extra: &str,
+        extra_properties: &str,
     ) -> Result<Self> {
-        Self::start_with(site, subject, nodes, false, "", extra).await
+        Self::start_with(env, subject, nodes, false, "", extra_properties).await
     }
 
     /// Formats one controller with `--standalone` and these further arguments, and starts it with
     /// these further properties.
     pub(crate) async fn start_standalone(
-        site: &'a Site,
+        env: &'a Environment,
         subject: Subject,
         format: &str,
-        extra: &str,
+        extra_properties: &str,
     ) -> Result<Self> {
-        Self::start_with(site, subject, 1, true, format, extra).await
+        Self::start_with(env, subject, 1, true, format, extra_properties).await
     }
 
     async fn start_with(
-        site: &'a Site,
+        env: &'a Environment,
         subject: Subject,
         nodes: usize,
         standalone: bool,
         format: &str,
-        extra: &str,
+        extra_properties: &str,
     ) -> Result<Self> {
         let addresses = free_addresses(nodes);
         let id = cluster_id();
-        let directory = |node| site.work.join(format!("{id}-{node}"));
+        let directory = |node| env.work_dir.join(format!("{id}-{node}"));
         let nodes = addresses.into_iter().enumerate().map(|(node, address)| Node {
             id: FIRST_ID + node,
             address,
             directory: directory(node),
-            data: "data",
+            data_dir_name: "data",
             process: None,
         });
         let nodes = nodes.collect();
         let mut cluster = Self {
-            site,
+            env,
             subject,
             standalone,
             format: format.to_owned(),
-            extra: extra.to_owned(),
+            extra_properties: extra_properties.to_owned(),
             id,
             nodes,
         };
@@ -202,12 +202,12 @@ impl<'a> Cluster<'a> {
         std::fs::write(&properties, self.properties(node))?;
         let mut command = match self.subject {
             Subject::Yakt => {
-                let mut command = self.site.yakt();
+                let mut command = self.env.yakt();
                 command.arg("format");
                 command
             }
             _ => {
-                let mut java = self.site.java(directory, "kafka.tools.StorageTool", &["-Xmx256m"]);
+                let mut java = self.env.java(directory, "kafka.tools.StorageTool", &["-Xmx256m"]);
                 java.arg("format");
                 java
             }
@@ -221,10 +221,10 @@ impl<'a> Cluster<'a> {
     }
 
     /// Writes YAKt's snapshot of a node that was stopped into a directory, as Kafka's own file.
-    pub(crate) fn export_snapshot(&self, node: usize, into: &Path) -> Result<()> {
-        let mut command = self.site.yakt();
+    pub(crate) fn export_snapshot(&self, node: usize, path: &Path) -> Result<()> {
+        let mut command = self.env.yakt();
         command.args(["export", "--snapshot", "-c"]);
-        command.arg(self.nodes[node].properties()).arg("-o").arg(into);
+        command.arg(self.nodes[node].properties()).arg("-o").arg(path);
         output(&mut command).context("export").map(drop)
     }
 
@@ -233,14 +233,14 @@ impl<'a> Cluster<'a> {
         let directory = file.parent().context("a file without directory")?;
         configure_logging(directory)?;
         let main_class = "org.apache.kafka.tools.DumpLogSegments";
-        let mut java = self.site.java(directory, main_class, &["-Xmx256m"]);
+        let mut java = self.env.java(directory, main_class, &["-Xmx256m"]);
         java.args(["--cluster-metadata-decoder", "--files"]).arg(file);
         output(&mut java).context("kafka-dump-log")
     }
 
     fn properties(&self, node: &Node) -> String {
         let voters: Vec<String> =
-            self.nodes.iter().map(|it| format!("{}@{}", it.id, it.address)).collect();
+            self.nodes.iter().map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
         let quorum = if self.standalone {
             format!("controller.quorum.bootstrap.servers={}", node.address)
         } else {
@@ -256,17 +256,17 @@ impl<'a> Cluster<'a> {
              {}{}",
             node.id,
             node.address,
-            node.directory.join(node.data).display(),
+            node.directory.join(node.data_dir_name).display(),
             self.subject.properties(),
-            self.extra,
+            self.extra_properties,
         )
     }
 
     /// From its next start on each node is YAKt's, with an empty directory and the same address.
-    pub(crate) fn become_yakt(&mut self) -> Result<()> {
+    pub(crate) fn switch_to_yakt(&mut self) -> Result<()> {
         self.subject = Subject::Yakt;
         for node in &mut self.nodes {
-            node.data = "yakt";
+            node.data_dir_name = "yakt";
         }
         for node in &self.nodes {
             std::fs::write(node.properties(), self.properties(node))?;
@@ -279,11 +279,11 @@ impl<'a> Cluster<'a> {
         let node = &mut self.nodes[node];
         let mut command = match self.subject {
             Subject::Yakt => {
-                let mut command = self.site.yakt();
+                let mut command = self.env.yakt();
                 command.arg("run");
                 command
             }
-            _ => self.site.java(&node.directory, "kafka.Kafka", JVM),
+            _ => self.env.java(&node.directory, "kafka.Kafka", JVM),
         };
         let log = File::options().create(true).append(true).open(node.directory.join("log"))?;
         command.arg(node.properties()).stdin(Stdio::null());
@@ -296,20 +296,20 @@ impl<'a> Cluster<'a> {
 
     /// The node that leads, waiting for one if need be.
     pub(crate) async fn leader(&mut self) -> Result<usize> {
-        let began = Instant::now();
-        while began.elapsed() < START_PATIENCE {
-            for at in 0..self.nodes.len() {
-                self.nodes[at].ensure_alive()?;
-                if let Ok(state) = quorum_state(&self.nodes[at].address).await {
+        let start = Instant::now();
+        while start.elapsed() < START_TIMEOUT {
+            for index in 0..self.nodes.len() {
+                self.nodes[index].ensure_alive()?;
+                if let Ok(state) = quorum_state(&self.nodes[index].address).await {
                     let id = state.leader_id.0 as usize;
-                    let found = self.nodes.iter().position(|node| node.id == id);
-                    return found
+                    let leader = self.nodes.iter().position(|node| node.id == id);
+                    return leader
                         .with_context(|| format!("node {id} leads, which is unknown here"));
                 }
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        bail!("nobody leads after {START_PATIENCE:?}")
+        bail!("nobody leads after {START_TIMEOUT:?}")
     }
 
     /// A connection to the leader.
@@ -321,7 +321,7 @@ impl<'a> Cluster<'a> {
 
 impl Node {
     /// Where YAKt's HTTP listens, as it said at its start.
-    pub(crate) fn web(&self) -> Result<String> {
+    pub(crate) fn http_address(&self) -> Result<String> {
         let log = std::fs::read_to_string(self.directory.join("log"))?;
         let mut lines = log.lines().rev();
         let address = lines.find_map(|line| line.trim().strip_prefix("HTTP "));
@@ -334,12 +334,12 @@ impl Node {
 
     /// What its data takes on the disk, in MB of a million bytes: blocks in use, not lengths.
     pub(crate) fn disk_mb(&self) -> f64 {
-        process::disk_mb(&self.directory.join(self.data))
+        process::disk_mb(&self.directory.join(self.data_dir_name))
     }
 
     /// The directory of its metadata log, as Kafka lays it out.
     pub(crate) fn metadata_log(&self) -> PathBuf {
-        self.directory.join(self.data).join("__cluster_metadata-0")
+        self.directory.join(self.data_dir_name).join("__cluster_metadata-0")
     }
 
     pub(crate) fn properties(&self) -> PathBuf {
@@ -354,8 +354,8 @@ impl Node {
             return Ok(());
         };
         let log = std::fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-        let last: Vec<&str> = log.lines().rev().take(3).collect();
-        bail!("a controller ended with {status}: {}", last.join(" / "))
+        let last_lines: Vec<&str> = log.lines().rev().take(3).collect();
+        bail!("a controller ended with {status}: {}", last_lines.join(" / "))
     }
 
     /// Ends the process at once.
@@ -376,8 +376,8 @@ impl Node {
 
     /// Waits until the process has ended after [`Self::terminate`].
     pub(crate) async fn wait(&mut self) {
-        let began = Instant::now();
-        while began.elapsed() < STOP_PATIENCE
+        let start = Instant::now();
+        while start.elapsed() < STOP_TIMEOUT
             && let Some(process) = &mut self.process
             && matches!(process.try_wait(), Ok(None))
         {
@@ -387,15 +387,15 @@ impl Node {
     }
 
     /// Waits until the node answers ApiVersions.
-    pub(crate) async fn first_answer(&mut self) -> Result<Client> {
-        let began = Instant::now();
+    pub(crate) async fn wait_until_serving(&mut self) -> Result<Client> {
+        let start = Instant::now();
         loop {
             match Client::connect(&self.address).await {
                 Ok(client) => return Ok(client),
-                Err(error) if began.elapsed() > START_PATIENCE => return Err(error),
+                Err(error) if start.elapsed() > START_TIMEOUT => return Err(error),
                 Err(_) => self.ensure_alive()?,
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -414,12 +414,12 @@ pub(crate) async fn quorum_state(address: &str) -> Result<QuorumState> {
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let answer = Client::connect(address).await?.call(&request).await?;
-    ok(answer.error_code)?;
-    let topic = answer.topics.into_iter().next();
-    let state = topic.and_then(|it| it.partitions.into_iter().next());
+    let response = Client::connect(address).await?.call(&request).await?;
+    check_error_code(response.error_code)?;
+    let topic = response.topics.into_iter().next();
+    let state = topic.and_then(|topic| topic.partitions.into_iter().next());
     let state = state.context("an empty answer to DescribeQuorum")?;
-    ok(state.error_code)?;
+    check_error_code(state.error_code)?;
     ensure!(state.leader_id.0 >= 0, "nobody leads");
     Ok(state)
 }
@@ -441,13 +441,13 @@ pub(crate) fn configure_logging(directory: &Path) -> Result<()> {
 
 /// What a command prints that is over soon and must succeed.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let done = command.output()?;
-    let printed = String::from_utf8_lossy(&done.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{printed}{errors}");
-    Ok(printed)
+    let output = command.output()?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{stdout}{stderr}");
+    Ok(stdout)
 }
 
 fn free_addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| format!("127.0.0.1:{}", ports::take())).collect()
+    (0..count).map(|_| format!("127.0.0.1:{}", ports::allocate())).collect()
 }

@@ -8,22 +8,22 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::{listener_security, parse_properties};
 
 /// What both sides have in their files.
-pub(crate) struct Locked {
+pub(crate) struct SecuredSetup {
     /// Further lines of a controller's properties.
     pub(crate) properties: String,
     /// How clients connect and authenticate.
-    pub(crate) way: ConnectionSecurity,
+    pub(crate) client_security: ConnectionSecurity,
 }
 
-impl Locked {
+impl SecuredSetup {
     /// Makes a certificate in this directory. It stands in the trust stores itself.
-    pub(crate) fn make(directory: &Path) -> Result<Self> {
+    pub(crate) fn create(directory: &Path) -> Result<Self> {
         let key = KeyPair::generate()?;
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let certificate = CertificateParams::new(names)?.self_signed(&key)?.pem();
-        let (own, trusted) = (directory.join("locked.pem"), directory.join("locked.crt"));
-        std::fs::write(&own, key.serialize_pem() + &certificate)?;
-        std::fs::write(&trusted, certificate)?;
+        let (key_store, trust_store) = (directory.join("locked.pem"), directory.join("locked.crt"));
+        std::fs::write(&key_store, key.serialize_pem() + &certificate)?;
+        std::fs::write(&trust_store, certificate)?;
         let properties = format!(
             "listener.security.protocol.map=CONTROLLER:SASL_SSL\n\
              sasl.enabled.mechanisms=PLAIN\n\
@@ -35,12 +35,13 @@ impl Locked {
              ssl.keystore.location={}\n\
              ssl.truststore.type=PEM\n\
              ssl.truststore.location={}\n",
-            own.display(),
-            trusted.display()
+            key_store.display(),
+            trust_store.display()
         );
-        let given = parse_properties(properties.as_bytes())?;
-        let (listener, keys) = listener_security::of_broker(&given).map_err(anyhow::Error::msg)?;
-        let way = ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
-        Ok(Self { properties, way })
+        let parsed = parse_properties(properties.as_bytes())?;
+        let (listener, keys) = listener_security::of_broker(&parsed).map_err(anyhow::Error::msg)?;
+        let client_security =
+            ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
+        Ok(Self { properties, client_security })
     }
 }

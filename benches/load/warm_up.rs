@@ -1,7 +1,7 @@
 //! Decides when a controller is warm: when the latency of single writes has stopped falling.
 
 /// A latency has fallen if it is below this share of the lowest one so far.
-const FALLEN: f64 = 0.97;
+const IMPROVEMENT_RATIO: f64 = 0.97;
 /// A controller is warm after so many rounds in which no latency has fallen.
 const STEADY_ROUNDS: usize = 4;
 
@@ -14,11 +14,11 @@ pub(crate) struct WarmUp {
 
 impl WarmUp {
     /// Notes the latencies of a round, always in the same order.
-    pub(crate) fn note_round(&mut self, latencies: &[f64]) {
+    pub(crate) fn record_round(&mut self, latencies: &[f64]) {
         self.lowest.resize(latencies.len(), f64::INFINITY);
         self.steady_rounds += 1;
         for (lowest, latency) in self.lowest.iter_mut().zip(latencies) {
-            if *latency < *lowest * FALLEN {
+            if *latency < *lowest * IMPROVEMENT_RATIO {
                 (*lowest, self.steady_rounds) = (*latency, 0);
             }
         }

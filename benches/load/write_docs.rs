@@ -8,16 +8,16 @@ use clap::ValueEnum;
 use crate::chart;
 use crate::figures::{self, Better, TABLE};
 use crate::growth::{self, GROWTHS};
-use crate::report::{self, CHARTS, Sheet};
+use crate::report::{self, CHARTS, Results};
 use crate::stages::Stage;
 use crate::subject::Subject;
 
 const BENCHMARKS: &str = "docs/benchmarks.md";
 const README: &str = "README.md";
-const TABLE_ENDS: &str = "<!-- end of table -->";
+const TABLE_END_MARKER: &str = "<!-- end of table -->";
 
 /// The rows of README, each with the controller that YAKt is compared with: the faster one, where both are measured.
-const IN_README: &[(&str, Subject)] = &[
+const README_ROWS: &[(&str, Subject)] = &[
     ("idle.rss", Subject::Apache),
     ("crash.producer", Subject::Apache),
     ("failover.kill.p90", Subject::Apache),
@@ -52,7 +52,7 @@ impl Section {
         Self::CanStop,
     ];
 
-    fn of(stage: Stage) -> Self {
+    fn from_stage(stage: Stage) -> Self {
         match stage {
             Stage::Load | Stage::Three => Self::Writes,
             Stage::Failover | Stage::BrokerCrash => Self::Crashes,
@@ -76,11 +76,11 @@ impl Section {
 
     /// Those of these stages that belong to this section.
     fn select(self, stages: &[Stage]) -> Vec<Stage> {
-        stages.iter().copied().filter(|stage| Self::of(*stage) == self).collect()
+        stages.iter().copied().filter(|stage| Self::from_stage(*stage) == self).collect()
     }
 
     /// The line of the page after which its table stands.
-    fn mark(self) -> String {
+    fn marker(self) -> String {
         let stages = self.select(Stage::value_variants());
         let names = stages.iter().filter_map(Stage::to_possible_value);
         let names: Vec<_> = names.map(|value| value.get_name().to_owned()).collect();
@@ -90,42 +90,43 @@ impl Section {
 
 /// These stages, grouped by their sections.
 pub(crate) fn by_section(stages: &[Stage]) -> impl Iterator<Item = (Section, Vec<Stage>)> {
-    let all = Section::ALL.into_iter().map(|section| (section, section.select(stages)));
-    all.filter(|(_, stages)| !stages.is_empty())
+    let sections = Section::ALL.into_iter().map(|section| (section, section.select(stages)));
+    sections.filter(|(_, stages)| !stages.is_empty())
 }
 
 /// Fails before anything is measured if [`write`] would fail, or would lose rows.
 pub(crate) fn check(stages: &[Stage]) -> Result<()> {
     for (section, _) in by_section(stages) {
-        let all = section.select(Stage::value_variants());
+        let required = section.select(Stage::value_variants());
         ensure!(
-            all.iter().all(|it| stages.contains(it)),
-            "--write needs all of {all:?}: they share a table"
+            required.iter().all(|stage| stages.contains(stage)),
+            "--write needs all of {required:?}: they share a table"
         );
         with_table(section, "")?;
     }
     let readme = std::fs::read_to_string(path(README))?;
-    for (key, _) in IN_README {
+    for (key, _) in README_ROWS {
         ensure!(readme.contains(&chart_link(key)), "{README} has no row for {key}");
     }
     Ok(())
 }
 
 /// Replaces the table of this section, and the charts and rows of README that were measured.
-pub(crate) fn write(section: Section, text: &str, sheet: &Sheet) -> Result<()> {
+pub(crate) fn write(section: Section, text: &str, results: &Results) -> Result<()> {
     std::fs::write(path(BENCHMARKS), with_table(section, text)?)?;
     let readme = std::fs::read_to_string(path(README))?;
     let lines =
-        readme.lines().map(|line| readme_row(line, sheet).unwrap_or_else(|| line.to_owned()));
+        readme.lines().map(|line| readme_row(line, results).unwrap_or_else(|| line.to_owned()));
     std::fs::write(path(README), lines.map(|line| line + "\n").collect::<String>())?;
-    draw_charts(sheet)
+    draw_charts(results)
 }
 
 /// The new text of this line, if it is the row of a figure that was measured.
-fn readme_row(line: &str, sheet: &Sheet) -> Option<String> {
-    let (key, other) = IN_README.iter().find(|(key, _)| line.contains(&chart_link(key)))?;
-    sheet.of(Subject::Yakt, key).first()?;
-    let cells = report::cells(sheet, figures::find(key), &[Subject::Yakt, *other], &[*other], true);
+fn readme_row(line: &str, results: &Results) -> Option<String> {
+    let (key, other) = README_ROWS.iter().find(|(key, _)| line.contains(&chart_link(key)))?;
+    results.values_of(Subject::Yakt, key).first()?;
+    let cells =
+        report::cells(results, figures::find(key), &[Subject::Yakt, *other], &[*other], true);
     Some(format!("| [{}]{} | {} |", cells[0], chart_link(key), cells[1..4].join(" | ")))
 }
 
@@ -134,12 +135,13 @@ fn chart_link(key: &str) -> String {
 }
 
 /// A chart of each figure that compares.
-fn draw_charts(sheet: &Sheet) -> Result<()> {
+fn draw_charts(results: &Results) -> Result<()> {
     let directory = path("docs").join(CHARTS);
     std::fs::create_dir_all(&directory)?;
-    for figure in TABLE.iter().filter(|it| it.better != Better::Neither) {
-        let values = sheet.subjects().iter();
-        let values = values.map(|subject| (subject.name(), sheet.of(*subject, figure.key)));
+    for figure in TABLE.iter().filter(|figure| figure.better != Better::Neither) {
+        let values = results.subjects().iter();
+        let values =
+            values.map(|subject| (subject.name(), results.values_of(*subject, figure.key)));
         let values: Vec<_> = values.filter(|(_, values)| !values.is_empty()).collect();
         if !values.is_empty() {
             let file = directory.join(format!("{}.svg", figure.key));
@@ -147,8 +149,8 @@ fn draw_charts(sheet: &Sheet) -> Result<()> {
         }
     }
     for growth in GROWTHS {
-        if let Some(picture) = growth::draw(growth, sheet) {
-            std::fs::write(directory.join(format!("{}.svg", growth.key)), picture)?;
+        if let Some(svg) = growth::draw(growth, results) {
+            std::fs::write(directory.join(format!("{}.svg", growth.key)), svg)?;
         }
     }
     Ok(())
@@ -157,13 +159,13 @@ fn draw_charts(sheet: &Sheet) -> Result<()> {
 /// The page with this text as the table of this section.
 fn with_table(section: Section, text: &str) -> Result<String> {
     let old = std::fs::read_to_string(path(BENCHMARKS)).context(BENCHMARKS)?;
-    let mark = section.mark();
-    let parts = old.split_once(&mark).and_then(|(before, rest)| {
-        let (_, after) = rest.split_once(TABLE_ENDS)?;
+    let marker = section.marker();
+    let parts = old.split_once(&marker).and_then(|(before, rest)| {
+        let (_, after) = rest.split_once(TABLE_END_MARKER)?;
         Some((before, after))
     });
-    let (before, after) = parts.with_context(|| format!("{BENCHMARKS} lacks the line {mark}"))?;
-    Ok(format!("{before}{mark}\n\n{text}\n{TABLE_ENDS}{after}"))
+    let (before, after) = parts.with_context(|| format!("{BENCHMARKS} lacks the line {marker}"))?;
+    Ok(format!("{before}{marker}\n\n{text}\n{TABLE_END_MARKER}{after}"))
 }
 
 fn path(file: &str) -> PathBuf {

@@ -56,24 +56,24 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn blocks_follow_one_another() {
-        let mut fixture = TestCluster::new().brokers(2).begin();
+    fn producer_id_blocks_are_consecutive() {
+        let mut fixture = TestCluster::new().brokers(2).clear_records();
         for (id, first) in [(1, 0), (2, 1_000), (1, 2_000)] {
             let epoch = fixture.image.broker(BrokerId(id)).expect("the fixture has it").epoch;
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(BrokerId(id))
                 .with_broker_epoch(epoch);
-            let answer = fixture.send(&request, 0);
-            assert_eq!((answer.producer_id_start.0, answer.producer_id_len), (first, 1_000));
+            let response = fixture.send(&request, 0);
+            assert_eq!((response.producer_id_start.0, response.producer_id_len), (first, 1_000));
             let written = format!("producer ids of {id} below {}", first + 1_000);
-            assert_eq!(fixture.written(), [written]);
+            assert_eq!(fixture.take_records(), [written]);
             let stale = request.with_broker_epoch(epoch - 1);
             assert_eq!(fixture.send(&stale, 0).error_code, 77);
         }
     }
 
     #[test]
-    fn there_is_no_block_behind_the_last_number() {
+    fn exhausted_producer_ids_are_rejected() {
         let mut fixture = TestCluster::new().brokers(1);
         let next_producer_id = i64::MAX - 999;
         fixture.write([ProducerIdsRecord { next_producer_id, ..ProducerIdsRecord::default() }]);

@@ -25,18 +25,18 @@ use crate::rules::{Decision, DecisionContext};
 impl WriteRequest for AlterClientQuotasRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
         check_count(self.entries.len())?;
-        let mut named: BTreeMap<QuotaEntity, Result<Vec<Record>, Refusal>> = BTreeMap::new();
+        let mut outcomes: BTreeMap<QuotaEntity, Result<Vec<Record>, Refusal>> = BTreeMap::new();
         for entry in &self.entries {
             let entity = entity(entry);
-            let outcome = if named.contains_key(&entity) {
+            let outcome = if outcomes.contains_key(&entity) {
                 Err(invalid(format!("Ignoring duplicate entity {}", format_entity(&entity))))
             } else {
                 alter(ctx, &entity, &entry.ops)
             };
-            named.insert(entity, outcome);
+            outcomes.insert(entity, outcome);
         }
         let (mut records, mut results) = (Vec::new(), Vec::new());
-        for (entity, outcome) in named {
+        for (entity, outcome) in outcomes {
             results.push(result(&entity, outcome.as_ref().err()));
             records.extend(outcome.into_iter().flatten());
         }
@@ -57,10 +57,10 @@ impl WriteRequest for AlterClientQuotasRequest {
 
 /// The entity of an entry. If a type is given twice, the last one counts.
 fn entity(entry: &EntryData) -> QuotaEntity {
-    let name = |it: &StrBytes| it.to_string();
+    let name = |text: &StrBytes| text.to_string();
     let parts = entry.entity.iter();
     let parts: BTreeMap<String, Option<String>> =
-        parts.map(|it| (name(&it.entity_type), it.entity_name.as_ref().map(name))).collect();
+        parts.map(|part| (name(&part.entity_type), part.entity_name.as_ref().map(name))).collect();
     QuotaEntity(parts.into_iter().collect())
 }
 
@@ -95,27 +95,27 @@ fn alter(
     ops: &[OpData],
 ) -> Result<Vec<Record>, Refusal> {
     let mut seen = BTreeSet::new();
-    if let Some(twice) = ops.iter().find(|op| !seen.insert(&op.key)) {
+    if let Some(duplicate) = ops.iter().find(|op| !seen.insert(&op.key)) {
         return Err(invalid(format!(
             "Duplicate quota key {} not updating quota for this entity {}",
-            twice.key,
+            duplicate.key,
             format_entity(entity)
         )));
     }
-    let keys = keys_of(entity)?;
-    let none = Quotas::new();
-    let now = ctx.image.quota(entity);
-    let now = now.map_or(&none, |quotas| &quotas.value);
+    let keys = quota_keys(entity)?;
+    let no_quotas = Quotas::new();
+    let current = ctx.image.quota(entity);
+    let current = current.map_or(&no_quotas, |quotas| &quotas.value);
     let mut records = Vec::new();
     for op in ops {
-        let before = now.get(&*op.key);
-        let changes = if op.remove {
+        let before = current.get(&*op.key);
+        let is_changed = if op.remove {
             before.is_some()
         } else {
             check(keys, op)?;
             before != Some(&op.value)
         };
-        if changes {
+        if is_changed {
             records.push(record(entity, op).into());
         }
     }
@@ -154,7 +154,7 @@ const REQUEST_KEYS: Keys = &[
 const CONNECTION_KEYS: Keys = &[("connection_creation_rate", QuotaValueType::Int)];
 
 /// The quota keys of this entity, or an error if such an entity is not allowed.
-fn keys_of(QuotaEntity(parts): &QuotaEntity) -> Result<Keys, Refusal> {
+fn quota_keys(QuotaEntity(parts): &QuotaEntity) -> Result<Keys, Refusal> {
     if parts.is_empty() {
         return Err(invalid("Invalid empty client quota entity".to_owned()));
     }
@@ -189,7 +189,7 @@ fn is_address(text: &str) -> bool {
 
 fn check(keys: Keys, op: &OpData) -> Result<(), Refusal> {
     let (key, value) = (&op.key, op.value);
-    let Some((_, kind)) = keys.iter().find(|(known, _)| *known == &**key) else {
+    let Some((_, kind)) = keys.iter().find(|(known_key, _)| *known_key == &**key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
     if !value.is_finite() {
@@ -198,12 +198,12 @@ fn check(keys: Keys, op: &OpData) -> Result<(), Refusal> {
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
-    let (most, name) = match kind {
+    let (max, name) = match kind {
         QuotaValueType::Double => return Ok(()),
         QuotaValueType::Int => (f64::from(i32::MAX), "an INT"),
         QuotaValueType::Long => (i64::MAX as f64, "a LONG"),
     };
-    if value > most {
+    if value > max {
         return Err(invalid(format!("Proposed value for {key} is too large for {name}.")));
     }
     if value.fract() > FRACTION_MAX {
@@ -224,7 +224,7 @@ mod tests {
     use kafka_protocol::messages::alter_client_quotas_request;
 
     use super::*;
-    use crate::api::NAMED_MAX;
+    use crate::api::REQUEST_ELEMENTS_MAX;
     use crate::records::EntityData;
     use crate::rules::RECORDS_PER_DECISION_MAX;
     use crate::rules::test_cluster::TestCluster;
@@ -233,8 +233,8 @@ mod tests {
     /// default entity of the type, `-` removes the quota.
     fn entry(text: &'static str) -> EntryData {
         let mut entry = EntryData::default();
-        for word in text.split(' ').filter(|word| !word.is_empty()) {
-            let (name, value) = word.split_once('=').expect("name=value");
+        for field in text.split(' ').filter(|field| !field.is_empty()) {
+            let (name, value) = field.split_once('=').expect("name=value");
             let name_bytes = StrBytes::from_static_str(name);
             if name.contains('_') {
                 let op = OpData::default().with_key(name_bytes).with_remove(value == "-");
@@ -256,27 +256,31 @@ mod tests {
 
     /// A record as text, in the format of [`entry`].
     fn record_text(record: &Record) -> String {
-        let Record::ClientQuota(it) = record else {
+        let Record::ClientQuota(quota) = record else {
             return record.name().to_owned();
         };
         let name = |part: &EntityData| part.entity_name.clone().unwrap_or_else(|| "*".to_owned());
-        let parts = it.entity.iter();
-        let mut words: Vec<_> =
+        let parts = quota.entity.iter();
+        let mut fields: Vec<_> =
             parts.map(|part| format!("{}={}", part.entity_type, name(part))).collect();
-        let value = if it.remove { "-".to_owned() } else { it.value.to_string() };
-        words.push(format!("{}={value}", it.key));
-        words.join(" ")
+        let value = if quota.remove { "-".to_owned() } else { quota.value.to_string() };
+        fields.push(format!("{}={value}", quota.key));
+        fields.join(" ")
     }
 
     /// Checks the error codes of the entities, in the order of the request, and the written records.
     #[track_caller]
     fn check(fixture: &mut TestCluster, entries: &[&'static str], codes: &[i16], written: &[&str]) {
         let decision = fixture.decide(&request(entries), 1).expect("it is answered one by one");
-        let dry = request(entries).with_validate_only(true);
-        let dry = fixture.decide(&dry, 1).expect("it is answered one by one");
-        assert_eq!((dry.response.clone(), dry.records), (decision.response.clone(), Vec::new()));
-        let found: Vec<_> = decision.response.entries.iter().map(|it| it.error_code).collect();
-        assert_eq!(found, codes, "{:?}", decision.response);
+        let dry_run = request(entries).with_validate_only(true);
+        let dry_run = fixture.decide(&dry_run, 1).expect("it is answered one by one");
+        assert_eq!(
+            (dry_run.response.clone(), dry_run.records),
+            (decision.response.clone(), Vec::new())
+        );
+        let actual: Vec<_> =
+            decision.response.entries.iter().map(|entry| entry.error_code).collect();
+        assert_eq!(actual, codes, "{:?}", decision.response);
         let lines: Vec<_> = decision.records.iter().map(record_text).collect();
         assert_eq!(lines, written);
         fixture.apply(decision);
@@ -285,13 +289,13 @@ mod tests {
     #[test]
     fn quotas_are_set_changed_and_removed() {
         let mut fixture = TestCluster::new();
-        let both = "user=u client-id=c producer_byte_rate=100 controller_mutation_rate=5.5";
+        let two_quotas = "user=u client-id=c producer_byte_rate=100 controller_mutation_rate=5.5";
         let written = [
             "client-id=c user=u producer_byte_rate=100",
             "client-id=c user=u controller_mutation_rate=5.5",
         ];
-        check(&mut fixture, &[both], &[0], &written);
-        check(&mut fixture, &[both], &[0], &[]);
+        check(&mut fixture, &[two_quotas], &[0], &written);
+        check(&mut fixture, &[two_quotas], &[0], &[]);
         check(
             &mut fixture,
             &["client-id=c user=u producer_byte_rate=101 request_percentage=- nosuch_key=-"],
@@ -311,8 +315,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_beside_what_can() {
-        for (entry, why) in [
+    fn invalid_entries_do_not_block_valid_ones() {
+        for (entry, expected_message) in [
             ("producer_byte_rate=1", "Invalid empty client quota entity"),
             ("group=g producer_byte_rate=1", "Unhandled client quota entity type: group"),
             ("user= producer_byte_rate=1", "Empty user not supported"),
@@ -351,21 +355,21 @@ mod tests {
             let decision =
                 fixture.decide(&request(&[entry]), 1).expect("it is answered one by one");
             let text = decision.response.entries[0].error_message.as_deref();
-            assert_eq!(text, Some(why), "{entry}");
-            let good = "user=z request_percentage=1";
-            check(&mut fixture, &[entry, good], &[42, 0], &[good]);
+            assert_eq!(text, Some(expected_message), "{entry}");
+            let valid = "user=z request_percentage=1";
+            check(&mut fixture, &[entry, valid], &[42, 0], &[valid]);
         }
     }
 
     #[test]
-    fn an_entity_that_is_named_twice_is_refused() {
-        let twice = ["user=u request_percentage=1", "user=u request_percentage=2"];
-        check(&mut TestCluster::new(), &twice, &[42], &[]);
+    fn duplicate_entity_is_rejected() {
+        let entries = ["user=u request_percentage=1", "user=u request_percentage=2"];
+        check(&mut TestCluster::new(), &entries, &[42], &[]);
     }
 
     #[test]
-    fn no_request_writes_too_much() {
-        let many = AlterClientQuotasRequest::default().with_entries(
+    fn oversized_request_is_rejected() {
+        let oversized = AlterClientQuotasRequest::default().with_entries(
             (0..=RECORDS_PER_DECISION_MAX)
                 .map(|user| {
                     let entry = entry("user=u request_percentage=1");
@@ -375,10 +379,11 @@ mod tests {
                 })
                 .collect(),
         );
-        let refused = TestCluster::new().decide(&many, 1).expect_err("it is one too many");
-        assert_eq!(refused.code(), 44);
-        assert_eq!(many.refuse(&refused).entries.len(), RECORDS_PER_DECISION_MAX + 1);
-        let idle = TestCluster::new().decide(&request(&["user=u"; NAMED_MAX + 1]), 1);
-        assert_eq!(idle.expect_err("it is looked at all the same").code(), 44);
+        let refusal = TestCluster::new().decide(&oversized, 1).expect_err("it is one too many");
+        assert_eq!(refusal.code(), 44);
+        assert_eq!(oversized.refuse(&refusal).entries.len(), RECORDS_PER_DECISION_MAX + 1);
+        let no_op_result =
+            TestCluster::new().decide(&request(&["user=u"; REQUEST_ELEMENTS_MAX + 1]), 1);
+        assert_eq!(no_op_result.expect_err("it is looked at all the same").code(), 44);
     }
 }

@@ -19,15 +19,15 @@ use crate::rules::{Decision, DecisionContext};
 
 impl WriteRequest for AlterConfigsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(answer))
+        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(build_response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        answer(refuse_all(&self.resources, refusal))
+        build_response(refuse_all(&self.resources, refusal))
     }
 }
 
-fn answer(rows: Vec<AlterConfigsResourceResponse>) -> AlterConfigsResponse {
+fn build_response(rows: Vec<AlterConfigsResourceResponse>) -> AlterConfigsResponse {
     AlterConfigsResponse::default().with_responses(rows)
 }
 
@@ -43,14 +43,14 @@ impl AlteredResource for AlterConfigsResource {
         _kind: ConfigKind,
         existing: &Overrides<'a>,
     ) -> Result<ConfigChanges<'a>, Refusal> {
-        let given = self.configs.iter();
-        let named: BTreeMap<&str, Option<String>> = given
+        let configs = self.configs.iter();
+        let named: BTreeMap<&str, Option<String>> = configs
             .map(|config| (&*config.name, config.value.as_ref().map(|value| value.to_string())))
             .collect();
         let unnamed = existing.keys().copied().filter(|key| !named.contains_key(key)).collect();
         Ok(ConfigChanges { named, unnamed })
     }
-    fn logger(&self, _ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
+    fn check_logger(&self, _ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
         Err(refusal::invalid_request("Unexpected resource type BROKER_LOGGER."))
     }
 }
@@ -87,15 +87,17 @@ mod tests {
         let response = &decision.response.responses[0];
         assert_eq!(response.error_code, code, "{response:?}");
         let line = |record: &Record| match record {
-            Record::Config(it) => format!("{}={}", it.name, it.value.as_deref().unwrap_or("!")),
-            Record::ClearElr(it) => format!("clear {}", it.topic_name),
+            Record::Config(config) => {
+                format!("{}={}", config.name, config.value.as_deref().unwrap_or("!"))
+            }
+            Record::ClearElr(clear_elr) => format!("clear {}", clear_elr.topic_name),
             other => panic!("{other:?}"),
         };
         assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), written);
     }
 
     #[test]
-    fn what_is_not_given_is_deleted() {
+    fn omitted_configs_are_deleted() {
         let isr = ("min.insync.replicas", Some("2"));
         check(2, "t", &[isr, ("flush.ms", Some("5"))], 0, &[]);
         check(2, "t", &[isr, ("flush.ms", Some("6"))], 0, &["flush.ms=6"]);
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_alterations_are_rejected() {
         // The cluster has its own min.insync.replicas, which must stay while ELRs are enabled.
         check(4, "", &[("a", Some("1"))], 40, &[]);
         check(2, "t", &[("no.such.key", Some("1"))], 40, &[]);
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn loggers_that_are_named_twice_are_first_of_all_that() {
+    fn duplicate_loggers_get_duplicate_resource_error() {
         let logger =
             AlterConfigsResource::default().with_resource_type(8).with_resource_name("3000".into());
         let request = AlterConfigsRequest::default().with_resources(vec![logger.clone(), logger]);

@@ -20,7 +20,7 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 
 /// The resource whose ACLs apply to this configuration: the topic or the group, otherwise the cluster
 /// (`ControllerApis.authorizeAlterResource`, 4.3.1).
-pub(super) fn owner(kind: i8, name: &str) -> authorize::AclResource<'_> {
+pub(super) fn acl_resource(kind: i8, name: &str) -> authorize::AclResource<'_> {
     match ConfigKind::from_code(kind) {
         Some(ConfigKind::Topic) => authorize::AclResource::Topic(name),
         Some(ConfigKind::Group) => authorize::AclResource::Group(name),
@@ -52,7 +52,7 @@ pub(super) trait AlteredResource {
         existing: &Overrides<'a>,
     ) -> Result<ConfigChanges<'a>, Refusal>;
     /// The result for a node's loggers.
-    fn logger(&self, ctx: &DecisionContext<'_>) -> Result<(), Refusal>;
+    fn check_logger(&self, ctx: &DecisionContext<'_>) -> Result<(), Refusal>;
 }
 
 /// The methods that are the same for both requests.
@@ -77,9 +77,9 @@ pub(super) use spelled_alike;
 
 /// How often the request lists a resource. If more than once, it is refused once and not changed.
 #[derive(Clone, Copy)]
-enum TimesNamed {
+enum Occurrence {
     Once,
-    Again,
+    Duplicate,
     /// More than once, and the error is in the response already.
     Refused,
 }
@@ -92,45 +92,48 @@ pub(super) fn alter_all<R: AlteredResource>(
     validate_only: bool,
 ) -> Result<Decision<Vec<R::Row>>, Refusal> {
     check_count(resources.len())?;
-    let mut named: BTreeMap<(i8, &str), TimesNamed> = BTreeMap::new();
+    let mut occurrences: BTreeMap<(i8, &str), Occurrence> = BTreeMap::new();
     for resource in resources {
         let may_repeat = resource.kind() == BROKER_LOGGER && R::LOGGERS_MAY_REPEAT;
-        let again = if may_repeat { TimesNamed::Once } else { TimesNamed::Again };
-        let named = named.entry((resource.kind(), resource.name()));
-        named.and_modify(|named| *named = again).or_insert(TimesNamed::Once);
+        let on_repeat = if may_repeat { Occurrence::Once } else { Occurrence::Duplicate };
+        let entry = occurrences.entry((resource.kind(), resource.name()));
+        entry.and_modify(|occurrence| *occurrence = on_repeat).or_insert(Occurrence::Once);
     }
     let layers = ConfigLayers::of(ctx);
     let authorizer = RequestAuthorizer::of(ctx, R::API);
     let mut guard = PolicyGuard::of(ctx);
-    let topics = named.keys().filter(|(kind, _)| *kind == ConfigKind::Topic as i8);
+    let topics = occurrences.keys().filter(|(kind, _)| *kind == ConfigKind::Topic as i8);
     let topics: BTreeSet<&str> = topics.map(|(_, name)| *name).collect();
-    let (mut records, mut unclear, mut judged, mut loggers) = (vec![], vec![], vec![], vec![]);
+    let (mut records, mut malformed, mut checked, mut loggers) = (vec![], vec![], vec![], vec![]);
     for resource in resources {
         let code = resource.kind();
         let kind = ConfigKind::from_code(code);
         if kind.is_none() && code != BROKER_LOGGER {
             let refusal = refusal::unsupported_version(format!("Unknown resource type {code}."));
-            unclear.push(row(resource, Err(refusal)));
+            malformed.push(row(resource, Err(refusal)));
             continue;
         }
-        match named.get_mut(&(code, &**resource.name())) {
-            Some(TimesNamed::Once) => match kind {
+        match occurrences.get_mut(&(code, &**resource.name())) {
+            Some(Occurrence::Once) => match kind {
                 Some(kind) => {
-                    let may_alter =
-                        authorizer.check(AclOperation::AlterConfigs, owner(code, resource.name()));
+                    let may_alter = authorizer
+                        .check(AclOperation::AlterConfigs, acl_resource(code, resource.name()));
                     let altered = may_alter.and_then(|()| {
                         alter_one(ctx, resource, kind, &layers, &mut guard, &topics)
                     });
-                    judged.push(row(resource, altered.map(|more| records.extend(more))));
+                    checked.push(row(
+                        resource,
+                        altered.map(|new_records| records.extend(new_records)),
+                    ));
                 }
-                None => loggers.push(row(resource, resource.logger(ctx))),
+                None => loggers.push(row(resource, resource.check_logger(ctx))),
             },
-            Some(named @ TimesNamed::Again) => {
-                *named = TimesNamed::Refused;
+            Some(occurrence @ Occurrence::Duplicate) => {
+                *occurrence = Occurrence::Refused;
                 let refusal = refusal::invalid_request("Duplicate resource.");
-                unclear.push(row(resource, Err(refusal)));
+                malformed.push(row(resource, Err(refusal)));
             }
-            Some(TimesNamed::Refused) | None => {}
+            Some(Occurrence::Refused) | None => {}
         }
         check_records(&records)?;
     }
@@ -139,14 +142,14 @@ pub(super) fn alter_all<R: AlteredResource>(
     if validate_only {
         records.clear();
     }
-    let rows = [unclear, judged, loggers].into_iter().flatten().collect();
+    let rows = [malformed, checked, loggers].into_iter().flatten().collect();
     Ok(guard.save_unless(validate_only, Decision::write(records, rows)))
 }
 
 /// The rows of the response if the whole request is refused.
 pub(super) fn refuse_all<R: AlteredResource>(resources: &[R], refusal: &Refusal) -> Vec<R::Row> {
-    let refused = |resource| row(resource, Err(refusal.clone()));
-    resources.iter().map(refused).collect()
+    let error_row = |resource| row(resource, Err(refusal.clone()));
+    resources.iter().map(error_row).collect()
 }
 
 fn row<R: AlteredResource>(resource: &R, outcome: Result<(), Refusal>) -> R::Row {
@@ -162,10 +165,10 @@ fn alter_one(
     guard: &mut PolicyGuard<'_>,
     topics: &BTreeSet<&str>,
 ) -> Result<Vec<Record>, Refusal> {
-    let named = ConfigResource { kind, name: resource.name().to_string() };
-    let existing = overrides(ctx.image, &named);
+    let config_resource = ConfigResource { kind, name: resource.name().to_string() };
+    let existing = overrides(ctx.image, &config_resource);
     let changes = resource.changes(kind, &existing)?;
-    let records = alter::records(ctx, &named, &existing, &changes, layers, false)?;
-    guard.check_configs(&named, &existing, &records, topics)?;
+    let records = alter::records(ctx, &config_resource, &existing, &changes, layers, false)?;
+    guard.check_configs(&config_resource, &existing, &records, topics)?;
     Ok(records)
 }

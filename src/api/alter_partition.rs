@@ -43,10 +43,10 @@ impl WriteRequest for AlterPartitionRequest {
         let eligibility = LeaderEligibility::of(ctx);
         let mut records = Vec::new();
         let topics = self.topics.iter().map(|topic| {
-            let answers = alter_topic(self, topic, ctx, &eligibility, &mut records);
+            let results = alter_topic(self, topic, ctx, &eligibility, &mut records);
             alter_partition_response::TopicData::default()
                 .with_topic_id(topic.topic_id)
-                .with_partitions(answers)
+                .with_partitions(results)
         });
         let response = AlterPartitionResponse::default().with_topics(topics.collect());
         Ok(Decision::write(records, response))
@@ -69,37 +69,37 @@ fn alter_topic(
     records: &mut Vec<Record>,
 ) -> Vec<alter_partition_response::PartitionData> {
     let view = ctx.image.topic(topic.topic_id);
-    let mut answers = Vec::with_capacity(topic.partitions.len());
-    for wanted in &topic.partitions {
+    let mut results = Vec::with_capacity(topic.partitions.len());
+    for requested in &topic.partitions {
         let outcome = match view {
-            Some(view) => alter(request.broker_id, wanted, view, ctx, eligibility, records),
+            Some(view) => alter(request.broker_id, requested, view, ctx, eligibility, records),
             None => Err(ResponseError::UnknownTopicId),
         };
-        answers.push(answer(wanted.partition_index, outcome));
+        results.push(partition_result(requested.partition_index, outcome));
     }
-    answers
+    results
 }
 
-fn answer(
+fn partition_result(
     index: PartitionIndex,
     outcome: Result<Partition, ResponseError>,
 ) -> alter_partition_response::PartitionData {
-    let answer = alter_partition_response::PartitionData::default().with_partition_index(index);
+    let result = alter_partition_response::PartitionData::default().with_partition_index(index);
     match outcome {
-        Ok(partition) => answer
+        Ok(partition) => result
             .with_leader_id(partition.leader.unwrap_or(NO_BROKER))
             .with_leader_epoch(partition.leader_epoch)
             .with_isr(partition.isr)
             .with_leader_recovery_state(i8::from(partition.recovering))
             .with_partition_epoch(partition.partition_epoch),
-        Err(error) => answer.with_error_code(error.code()),
+        Err(error) => result.with_error_code(error.code()),
     }
 }
 
 /// Changes one partition. Returns its new state, or the reason why it stays unchanged.
 fn alter(
     sender: BrokerId,
-    wanted: &PartitionData,
+    requested: &PartitionData,
     topic: TopicView<'_>,
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
@@ -108,48 +108,48 @@ fn alter(
     if records.len() >= RECORDS_PER_DECISION_MAX {
         return Err(ResponseError::PolicyViolation);
     }
-    let partition = topic.partition(wanted.partition_index);
+    let partition = topic.partition(requested.partition_index);
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?.to_owned();
-    let isr = wanted_isr(wanted, ctx.version);
-    check(sender, wanted, &isr, &partition)?;
+    let isr = requested_isr(requested, ctx.version);
+    check(sender, requested, &isr, &partition)?;
     if isr.iter().any(|member| !is_eligible(ctx, member)) {
         return Err(ResponseError::IneligibleReplica);
     }
     let record = eligibility.change(topic, &partition, |change| {
         change.isr = Cow::Owned(isr.iter().map(|member| member.broker_id).collect());
-        change.recovering = wanted.leader_recovery_state == 1;
+        change.recovering = requested.leader_recovery_state == 1;
     });
     let Some(record) = record else {
         return Ok(partition);
     };
     let after = partition.merge(&record).map_err(|_| ResponseError::UnknownServerError)?;
-    let other_leader = record.leader != NO_LEADER_CHANGE && record.leader != sender.0;
+    let leader_changed = record.leader != NO_LEADER_CHANGE && record.leader != sender.0;
     records.push(record.into());
     // The change is written, but it completed a reassignment after which the sender no longer leads. The
     // sender must read that from the log before it retries.
-    if other_leader { Err(ResponseError::NewLeaderElected) } else { Ok(after) }
+    if leader_changed { Err(ResponseError::NewLeaderElected) } else { Ok(after) }
 }
 
 /// Checks the sender's view of the partition. If its epochs are newer than those here, this node is behind:
 /// the error makes the sender look for a newer controller.
 fn check(
     sender: BrokerId,
-    wanted: &PartitionData,
+    requested: &PartitionData,
     isr: &[BrokerState],
     partition: &Partition,
 ) -> Result<(), ResponseError> {
-    if wanted.leader_epoch > partition.leader_epoch
-        || wanted.partition_epoch > partition.partition_epoch
+    if requested.leader_epoch > partition.leader_epoch
+        || requested.partition_epoch > partition.partition_epoch
     {
         return Err(ResponseError::NotController);
     }
-    if wanted.leader_epoch < partition.leader_epoch {
+    if requested.leader_epoch < partition.leader_epoch {
         return Err(ResponseError::FencedLeaderEpoch);
     }
     if partition.leader != Some(sender) {
         return Err(ResponseError::InvalidRequest);
     }
-    if wanted.partition_epoch < partition.partition_epoch {
+    if requested.partition_epoch < partition.partition_epoch {
         return Err(ResponseError::InvalidUpdateVersion);
     }
     let distinct: BTreeSet<_> = isr.iter().map(|member| member.broker_id).collect();
@@ -158,20 +158,20 @@ fn check(
         return Err(ResponseError::InvalidRequest);
     }
     // After an unclean election, the leader is the only ISR member until its recovery ends.
-    match wanted.leader_recovery_state {
+    match requested.leader_recovery_state {
         0 => Ok(()),
         1 if partition.recovering && isr.len() == 1 => Ok(()),
         _ => Err(ResponseError::InvalidRequest),
     }
 }
 
-fn wanted_isr(wanted: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
+fn requested_isr(requested: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
     if version >= ISR_EPOCHS_SINCE {
-        return Cow::Borrowed(&wanted.new_isr_with_epochs);
+        return Cow::Borrowed(&requested.new_isr_with_epochs);
     }
     let any_epoch =
         |id: &BrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(ANY_EPOCH);
-    Cow::Owned(wanted.new_isr.iter().map(any_epoch).collect())
+    Cow::Owned(requested.new_isr.iter().map(any_epoch).collect())
 }
 
 /// Whether this broker may be in the ISR: its epoch is the one that the leader knows, and it is not shutting

@@ -35,7 +35,7 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
         if self.topics.is_empty() {
             return Ok(Decision::answer(Self::Response::default()));
         }
-        let mut work = Reassignments {
+        let mut reassignments = Reassignments {
             ctx,
             eligibility: LeaderEligibility::of(ctx),
             may_change_size: self.allow_replication_factor_change,
@@ -44,20 +44,20 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             conflicts: MoveConflicts::new(ctx.view.image),
             guard: PolicyGuard::of(ctx),
         };
-        let results = self.topics.iter().map(|topic| work.topic(topic)).collect();
+        let results = self.topics.iter().map(|topic| reassignments.alter_topic(topic)).collect();
         let response = AlterPartitionReassignmentsResponse::default()
             .with_allow_replication_factor_change(self.allow_replication_factor_change)
             .with_error_message(None)
             .with_responses(results);
-        work.records.extend(work.conflicts.records());
-        Ok(work.guard.save_in(Decision::write(work.records, response)))
+        reassignments.records.extend(reassignments.conflicts.records());
+        Ok(reassignments.guard.save_in(Decision::write(reassignments.records, response)))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
         AlterPartitionReassignmentsResponse::default()
             .with_error_code(refusal.code())
             .with_error_message(message(refusal))
-            .with_responses(self.topics.iter().map(|topic| refused(topic, refusal)).collect())
+            .with_responses(self.topics.iter().map(|topic| topic_error(topic, refusal)).collect())
     }
 
     fn timeout_ms(&self) -> Option<i32> {
@@ -68,17 +68,19 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
 
 fn topic_result(
     topic: &ReassignableTopic,
-    each: impl FnMut(&ReassignablePartition) -> ReassignablePartitionResponse,
+    partition_result: impl FnMut(&ReassignablePartition) -> ReassignablePartitionResponse,
 ) -> ReassignableTopicResponse {
     ReassignableTopicResponse::default()
         .with_name(topic.name.clone())
-        .with_partitions(topic.partitions.iter().map(each).collect())
+        .with_partitions(topic.partitions.iter().map(partition_result).collect())
 }
 
 /// The same error for each partition; all share one message.
-fn refused(topic: &ReassignableTopic, refusal: &Refusal) -> ReassignableTopicResponse {
-    let one = result(0, Some(refusal));
-    topic_result(topic, |asked| one.clone().with_partition_index(asked.partition_index))
+fn topic_error(topic: &ReassignableTopic, refusal: &Refusal) -> ReassignableTopicResponse {
+    let template = result(0, Some(refusal));
+    topic_result(topic, |requested| {
+        template.clone().with_partition_index(requested.partition_index)
+    })
 }
 
 fn result(index: PartitionIndex, refusal: Option<&Refusal>) -> ReassignablePartitionResponse {
@@ -88,7 +90,7 @@ fn result(index: PartitionIndex, refusal: Option<&Refusal>) -> ReassignableParti
         .with_error_message(refusal.and_then(message))
 }
 
-fn unknown(text: String) -> Refusal {
+fn unknown_partition_error(text: String) -> Refusal {
     Refusal::new(ResponseError::UnknownTopicOrPartition, text)
 }
 
@@ -105,12 +107,15 @@ struct Reassignments<'a> {
 }
 
 impl<'a> Reassignments<'a> {
-    fn topic(&mut self, asked: &ReassignableTopic) -> ReassignableTopicResponse {
-        let name = asked.name.as_str();
+    fn alter_topic(&mut self, requested: &ReassignableTopic) -> ReassignableTopicResponse {
+        let name = requested.name.as_str();
         let Some(topic) = self.ctx.view.image.topic_by_name(name) else {
-            return refused(asked, &unknown(format!("Unable to find a topic named {name}.")));
+            return topic_error(
+                requested,
+                &unknown_partition_error(format!("Unable to find a topic named {name}.")),
+            );
         };
-        topic_result(asked, |partition| {
+        topic_result(requested, |partition| {
             result(partition.partition_index, self.alter(topic, partition).as_ref().err())
         })
     }
@@ -118,15 +123,15 @@ impl<'a> Reassignments<'a> {
     fn alter(
         &mut self,
         topic: TopicView<'a>,
-        asked: &ReassignablePartition,
+        requested: &ReassignablePartition,
     ) -> Result<(), Refusal> {
-        let index = asked.partition_index;
+        let index = requested.partition_index;
         let view = topic.partition(index).ok_or_else(|| {
-            unknown(format!("Unable to find partition {}:{index}.", topic.name()))
+            unknown_partition_error(format!("Unable to find partition {}:{index}.", topic.name()))
         })?;
         let id = (topic.id(), index);
         let partition = self.changed.get(&id).cloned().unwrap_or_else(|| view.to_owned());
-        let record = match &asked.replicas {
+        let record = match &requested.replicas {
             Some(target) => self.change(topic, &partition, target)?,
             None => self.cancel(topic, &partition)?,
         };
@@ -137,7 +142,7 @@ impl<'a> Reassignments<'a> {
         }
         let changed = partition.merge(&record).map_err(|_| refusal::internal())?;
         self.changed.insert(id, changed);
-        self.conflicts.note(view, asked.replicas.as_deref());
+        self.conflicts.note(view, requested.replicas.as_deref());
         self.records.push(record.into());
         Ok(())
     }
@@ -170,8 +175,9 @@ impl<'a> Reassignments<'a> {
             return Err(Refusal::new(ResponseError::NoReassignmentInProgress, text));
         }
         let may_lose_data = self.eligibility.topic(topic).unclean;
-        let end = reassignment::cancel(partition).filter(|end| may_lose_data || !end.unclean);
-        let end = end.ok_or_else(|| {
+        let reverted =
+            reassignment::cancel(partition).filter(|reverted| may_lose_data || !reverted.unclean);
+        let reverted = reverted.ok_or_else(|| {
             new_partitions::assignment(format!(
                 "Unable to revert partition assignment for {}:{} because it would require an \
                  unclean leader election.",
@@ -180,8 +186,8 @@ impl<'a> Reassignments<'a> {
             ))
         })?;
         Ok(self.eligibility.change(topic, partition, |change| {
-            change.replicas = end.replicas.into();
-            change.isr = end.isr.into();
+            change.replicas = reverted.replicas.into();
+            change.isr = reverted.isr.into();
             change.adding = Vec::new().into();
             change.removing = Vec::new().into();
         }))
@@ -199,7 +205,7 @@ mod tests {
 
     /// Brokers 1 to 5, of which 5 is fenced, and a-0 on 1 and 2.
     fn fixture() -> TestCluster {
-        TestCluster::new().brokers(5).topic("a", &[&[1, 2], &[1]]).fenced(&[5]).begin()
+        TestCluster::new().brokers(5).topic("a", &[&[1, 2], &[1]]).fenced(&[5]).clear_records()
     }
 
     fn request(
@@ -224,76 +230,86 @@ mod tests {
         code: i16,
         written: &[&str],
     ) {
-        let answer = fixture.send(request, 1);
-        let result = &answer.responses[0].partitions[0];
+        let response = fixture.send(request, 1);
+        let result = &response.responses[0].partitions[0];
         assert_eq!(result.error_code, code, "{:?}", result.error_message);
-        assert_eq!((answer.error_code, answer.error_message), (0, None));
-        assert_eq!(fixture.written(), written);
+        assert_eq!((response.error_code, response.error_message), (0, None));
+        assert_eq!(fixture.take_records(), written);
     }
 
     #[track_caller]
-    fn move_to(fixture: &mut TestCluster, target: Option<&[i32]>, code: i16, written: &[&str]) {
+    fn check_reassign(
+        fixture: &mut TestCluster,
+        target: Option<&[i32]>,
+        code: i16,
+        written: &[&str],
+    ) {
         check(fixture, &request("a", 0, target), code, written);
     }
 
     #[test]
-    fn an_empty_request_is_answered_with_the_defaults() {
+    fn empty_request_gets_default_response() {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_allow_replication_factor_change(false);
-        let answer = fixture().send(&request, 1);
-        assert!(answer.allow_replication_factor_change && answer.responses.is_empty());
+        let response = fixture().send(&request, 1);
+        assert!(response.allow_replication_factor_change && response.responses.is_empty());
     }
 
     #[test]
-    fn a_partition_moves_and_moves_back() {
+    fn reassignment_can_be_replaced_and_cancelled() {
         let mut fixture = fixture();
-        let begun = "a-0 replicas=[3, 4, 1, 2] removing=[1, 2] adding=[3, 4] directories=[103, 104, 101, 102]";
-        move_to(&mut fixture, Some(&[3, 4]), 0, &[begun]);
-        move_to(&mut fixture, Some(&[3, 4]), 0, &[]);
+        let started = "a-0 replicas=[3, 4, 1, 2] removing=[1, 2] adding=[3, 4] directories=[103, 104, 101, 102]";
+        check_reassign(&mut fixture, Some(&[3, 4]), 0, &[started]);
+        check_reassign(&mut fixture, Some(&[3, 4]), 0, &[]);
         // Broker 3 is no longer a target, but it must still be removed.
         let replaced = "a-0 replicas=[5, 4, 1, 2, 3] removing=[1, 2, 3] adding=[3, 4, 5] \
                         directories=[105, 104, 101, 102, 103]";
-        move_to(&mut fixture, Some(&[5, 4]), 0, &[replaced]);
-        let back = "a-0 leader=1 replicas=[1, 2] removing=[] adding=[] directories=[101, 102]";
-        move_to(&mut fixture, None, 0, &[back]);
-        move_to(&mut fixture, None, 85, &[]);
+        check_reassign(&mut fixture, Some(&[5, 4]), 0, &[replaced]);
+        let reverted = "a-0 leader=1 replicas=[1, 2] removing=[] adding=[] directories=[101, 102]";
+        check_reassign(&mut fixture, None, 0, &[reverted]);
+        check_reassign(&mut fixture, None, 85, &[]);
     }
 
     #[test]
-    fn what_needs_no_copy_is_done_at_once() {
+    fn reassignment_without_new_replicas_completes_immediately() {
         let mut fixture = fixture();
-        move_to(&mut fixture, Some(&[1, 2]), 0, &[]);
-        move_to(&mut fixture, Some(&[2, 1]), 0, &["a-0 replicas=[2, 1] directories=[102, 101]"]);
+        check_reassign(&mut fixture, Some(&[1, 2]), 0, &[]);
+        check_reassign(
+            &mut fixture,
+            Some(&[2, 1]),
+            0,
+            &["a-0 replicas=[2, 1] directories=[102, 101]"],
+        );
         let dropped = "a-0 isr=[1] leader=1 replicas=[1] directories=[101]";
-        move_to(&mut fixture, Some(&[1]), 0, &[dropped]);
+        check_reassign(&mut fixture, Some(&[1]), 0, &[dropped]);
     }
 
     #[test]
-    fn targets_that_cannot_be() {
+    fn invalid_targets_are_rejected() {
         let mut fixture = fixture();
         for target in [&[][..], &[1, 1], &[1, 9], &[-1]] {
-            move_to(&mut fixture, Some(target), 39, &[]);
+            check_reassign(&mut fixture, Some(target), 39, &[]);
         }
         check(&mut fixture, &request("b", 0, Some(&[1])), 3, &[]);
         check(&mut fixture, &request("a", 7, None), 3, &[]);
     }
 
     #[test]
-    fn the_number_of_replicas_can_be_held() {
+    fn replication_factor_change_can_be_disallowed() {
         let mut fixture = fixture();
-        let held =
+        let fixed_size_request =
             |target| request("a", 0, Some(target)).with_allow_replication_factor_change(false);
-        check(&mut fixture, &held(&[3, 4, 5]), 38, &[]);
-        let begun = "a-0 replicas=[3, 4, 1, 2] removing=[1, 2] adding=[3, 4] directories=[103, 104, 101, 102]";
-        check(&mut fixture, &held(&[3, 4]), 0, &[begun]);
+        check(&mut fixture, &fixed_size_request(&[3, 4, 5]), 38, &[]);
+        let started = "a-0 replicas=[3, 4, 1, 2] removing=[1, 2] adding=[3, 4] directories=[103, 104, 101, 102]";
+        check(&mut fixture, &fixed_size_request(&[3, 4]), 0, &[started]);
         // Two replicas are requested, although the partition has four now.
-        check(&mut fixture, &held(&[3]), 38, &[]);
-        let back = "a-0 leader=1 replicas=[1, 2] removing=[] adding=[] directories=[101, 102]";
-        check(&mut fixture, &held(&[1, 2]), 0, &[back]);
+        check(&mut fixture, &fixed_size_request(&[3]), 38, &[]);
+        let reverted = "a-0 leader=1 replicas=[1, 2] removing=[] adding=[] directories=[101, 102]";
+        check(&mut fixture, &fixed_size_request(&[1, 2]), 0, &[reverted]);
     }
 
     #[test]
-    fn calling_off_loses_data_only_where_that_is_allowed() {
+    fn unclean_cancellation_requires_unclean_election_enabled() {
         for (allowed, code, written) in [
             ("false", 39, &[][..]),
             (
@@ -308,44 +324,44 @@ mod tests {
                 allowed,
             );
             fixture.send(&request("a", 1, Some(&[2])), 1);
-            fixture = fixture.partition("a", 1, &[2], 2, &[]).fenced(&[1]).begin();
+            fixture = fixture.partition("a", 1, &[2], 2, &[]).fenced(&[1]).clear_records();
             check(&mut fixture, &request("a", 1, None), code, written);
         }
     }
 
     #[test]
-    fn too_many_are_refused_one_by_one() {
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]).begin();
-        let mut many = request("a", 0, Some(&[2, 1]));
-        let partition = many.topics[0].partitions[0].clone();
+    fn partitions_above_record_limit_are_rejected() {
+        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]).clear_records();
+        let mut oversized = request("a", 0, Some(&[2, 1]));
+        let partition = oversized.topics[0].partitions[0].clone();
         // Alternating targets, so that each entry changes something.
-        let back = partition.clone().with_replicas(Some(ids(&[1, 2])));
-        let both = [partition, back].into_iter().cycle();
-        many.topics[0].partitions = both.take(RECORDS_PER_DECISION_MAX + 1).collect();
-        let answer = fixture.send(&many, 1);
-        let codes = answer.responses[0].partitions.iter().map(|it| it.error_code);
+        let reverted = partition.clone().with_replicas(Some(ids(&[1, 2])));
+        let alternating = [partition, reverted].into_iter().cycle();
+        oversized.topics[0].partitions = alternating.take(RECORDS_PER_DECISION_MAX + 1).collect();
+        let response = fixture.send(&oversized, 1);
+        let codes = response.responses[0].partitions.iter().map(|result| result.error_code);
         assert_eq!(codes.skip(RECORDS_PER_DECISION_MAX - 1).collect::<Vec<_>>(), [0, 44]);
-        assert_eq!(fixture.written().len(), RECORDS_PER_DECISION_MAX);
+        assert_eq!(fixture.take_records().len(), RECORDS_PER_DECISION_MAX);
     }
 
     #[test]
-    fn a_refusal_is_reported_above_and_for_each() {
-        let answer = request("a", 0, None).refuse(&refusal::not_controller(None));
-        assert_eq!(answer.error_code, 41);
-        assert_eq!(answer.responses[0].partitions[0].error_code, 41);
+    fn refusal_sets_top_level_and_partition_errors() {
+        let response = request("a", 0, None).refuse(&refusal::not_controller(None));
+        assert_eq!(response.error_code, 41);
+        assert_eq!(response.responses[0].partitions[0].error_code, 41);
     }
 
     #[test]
-    fn a_partition_that_is_named_twice_is_evaluated_as_the_first_mention_left_it() {
+    fn duplicate_partition_sees_earlier_change() {
         let mut fixture = TestCluster::new().brokers(4).topic("a", &[&[1, 2, 3]]);
         let partition = fixture.image.partition(topic_id("a"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();
         record.directories = vec![directory::UNASSIGNED; 3];
         fixture.write([record]);
-        let mut twice = request("a", 0, Some(&[1, 2, 3, 4]));
-        twice.topics.extend(request("a", 0, Some(&[3, 2, 1])).topics);
-        let answer = fixture.send(&twice, 1);
-        let codes = answer.responses.iter().map(|it| it.partitions[0].error_code);
+        let mut duplicate_request = request("a", 0, Some(&[1, 2, 3, 4]));
+        duplicate_request.topics.extend(request("a", 0, Some(&[3, 2, 1])).topics);
+        let response = fixture.send(&duplicate_request, 1);
+        let codes = response.responses.iter().map(|result| result.partitions[0].error_code);
         assert_eq!(codes.collect::<Vec<_>>(), [0, 0]);
         let partition = fixture.image.partition(topic_id("a"), 0).expect("it is there").to_owned();
         assert_eq!((partition.replicas, partition.directories.len()), (ids(&[3, 2, 1]), 3));

@@ -39,10 +39,11 @@ impl WriteRequest for AlterUserScramCredentialsRequest {
     }
 
     fn refuse(&self, refusal: &Refusal) -> AlterUserScramCredentialsResponse {
-        let deleted = self.deletions.iter().map(|it| &it.name);
-        let users: BTreeSet<_> = deleted.chain(self.upsertions.iter().map(|it| &it.name)).collect();
-        let refused = users.into_iter().map(|user| result(user, Some(refusal)));
-        AlterUserScramCredentialsResponse::default().with_results(refused.collect())
+        let deleted = self.deletions.iter().map(|deletion| &deletion.name);
+        let users: BTreeSet<_> =
+            deleted.chain(self.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+        let results = users.into_iter().map(|user| result(user, Some(refusal)));
+        AlterUserScramCredentialsResponse::default().with_results(results.collect())
     }
 }
 
@@ -59,7 +60,7 @@ impl<'a> CredentialChanges<'a> {
                 ResponseError::DuplicateResource,
                 "A user credential cannot be altered twice in the same request",
             )),
-            Some(refused) => refused,
+            Some(error) => error,
         };
         self.0.insert(user, outcome);
     }
@@ -68,12 +69,12 @@ impl<'a> CredentialChanges<'a> {
         let (mut removed, mut set, mut refused) = (Vec::new(), Vec::new(), Vec::new());
         let mut records = Vec::new();
         for (user, outcome) in self.0 {
-            let answers = match &outcome {
+            let group = match &outcome {
                 Ok(Record::RemoveUserScramCredential(_)) => &mut removed,
                 Ok(_) => &mut set,
                 Err(_) => &mut refused,
             };
-            answers.push(result(user, outcome.as_ref().err()));
+            group.push(result(user, outcome.as_ref().err()));
             records.extend(outcome);
         }
         check_records(&records)?;
@@ -103,14 +104,14 @@ fn set(ctx: &DecisionContext<'_>, upsertion: &ScramCredentialUpsertion) -> Resul
     let mechanism = check(ctx, &upsertion.name, upsertion.mechanism)?;
     let iterations = upsertion.iterations;
     if iterations < *ITERATIONS.start() {
-        return Err(unacceptable("Too few iterations"));
+        return Err(unacceptable_credential("Too few iterations"));
     }
     if iterations > *ITERATIONS.end() {
-        return Err(unacceptable("Too many iterations"));
+        return Err(unacceptable_credential("Too many iterations"));
     }
     // Java cannot make a key of an empty password, so Kafka returns UNKNOWN_SERVER_ERROR.
     if upsertion.salted_password.is_empty() {
-        return Err(unacceptable("The salted password must not be empty"));
+        return Err(unacceptable_credential("The salted password must not be empty"));
     }
     let (salt, salted_password) = (upsertion.salt.to_vec(), &upsertion.salted_password);
     let credential = mechanism.credential(&upsertion.name, salt, salted_password, iterations);
@@ -124,7 +125,7 @@ fn check(ctx: &DecisionContext<'_>, user: &str, mechanism: i8) -> Result<ScramHa
         ));
     }
     if user.is_empty() {
-        return Err(unacceptable("Username must not be empty"));
+        return Err(unacceptable_credential("Username must not be empty"));
     }
     ScramHash::from_code(mechanism).ok_or_else(|| {
         let code = ResponseError::UnsupportedSaslMechanism;
@@ -132,8 +133,8 @@ fn check(ctx: &DecisionContext<'_>, user: &str, mechanism: i8) -> Result<ScramHa
     })
 }
 
-fn unacceptable(why: &'static str) -> Refusal {
-    Refusal::new(ResponseError::UnacceptableCredential, why)
+fn unacceptable_credential(reason: &'static str) -> Refusal {
+    Refusal::new(ResponseError::UnacceptableCredential, reason)
 }
 
 fn result(user: &StrBytes, refusal: Option<&Refusal>) -> AlterUserScramCredentialsResult {
@@ -146,7 +147,7 @@ fn result(user: &StrBytes, refusal: Option<&Refusal>) -> AlterUserScramCredentia
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::NAMED_MAX;
+    use crate::api::REQUEST_ELEMENTS_MAX;
     use crate::features::METADATA_VERSION_MIN;
     use crate::rules::test_cluster::TestCluster;
 
@@ -182,14 +183,20 @@ mod tests {
     /// Sends the request, and checks `user:code` of the response and `name/mechanism` of the stored
     /// credentials.
     #[track_caller]
-    fn check(fixture: &mut TestCluster, changes: &[&str], answer: &str, there: &str) {
+    fn check(
+        fixture: &mut TestCluster,
+        changes: &[&str],
+        expected_results: &str,
+        expected_stored: &str,
+    ) {
         let response = fixture.send(&request(changes), 0);
-        let told = response.results.iter();
-        let told = told.map(|it| format!("{}:{}", it.user, it.error_code));
-        assert_eq!(told.collect::<Vec<_>>().join(" "), answer);
-        let found = fixture.image.scram_credentials();
-        let found = found.map(|it| format!("{}/{}", it.name, it.mechanism));
-        assert_eq!(found.collect::<Vec<_>>().join(" "), there);
+        let results = response.results.iter();
+        let results = results.map(|result| format!("{}:{}", result.user, result.error_code));
+        assert_eq!(results.collect::<Vec<_>>().join(" "), expected_results);
+        let stored = fixture.image.scram_credentials();
+        let stored =
+            stored.map(|credential| format!("{}/{}", credential.name, credential.mechanism));
+        assert_eq!(stored.collect::<Vec<_>>().join(" "), expected_stored);
     }
 
     #[test]
@@ -197,14 +204,14 @@ mod tests {
         let mut fixture = TestCluster::new();
         check(&mut fixture, &["bob/2/8192", "alice/1/4096"], "alice:0 bob:0", "alice/1 bob/2");
         check(&mut fixture, &["alice/2/16384"], "alice:0", "alice/1 alice/2 bob/2");
-        let both = ["zoe/1/4096", "-bob/2", "-nobody/1"];
-        check(&mut fixture, &both, "bob:0 zoe:0 nobody:91", "alice/1 zoe/1 alice/2");
+        let changes = ["zoe/1/4096", "-bob/2", "-nobody/1"];
+        check(&mut fixture, &changes, "bob:0 zoe:0 nobody:91", "alice/1 zoe/1 alice/2");
         check(&mut fixture, &[], "", "alice/1 zoe/1 alice/2");
     }
 
     #[test]
-    fn what_is_wrong_is_said_for_each_user() {
-        let wrong = [
+    fn errors_are_reported_per_user() {
+        let changes = [
             "/1/4096",
             "-/1",
             "low/1/4095",
@@ -216,11 +223,11 @@ mod tests {
             "fine/1/4096",
         ];
         let expected = "fine:0 :93 absent:91 empty:93 high:93 low:93 odd:33 odder:33";
-        check(&mut TestCluster::new(), &wrong, expected, "fine/1");
+        check(&mut TestCluster::new(), &changes, expected, "fine/1");
     }
 
     #[test]
-    fn a_user_named_twice_is_left_alone() {
+    fn duplicate_user_is_not_altered() {
         let mut fixture = TestCluster::new();
         check(&mut fixture, &["a/1/4096"], "a:0", "a/1");
         check(&mut fixture, &["-a/1", "-a/1"], "a:92", "a/1");
@@ -231,25 +238,25 @@ mod tests {
     }
 
     #[test]
-    fn old_clusters_know_no_scram() {
-        let mut fixture = TestCluster::at(METADATA_VERSION_MIN);
+    fn old_metadata_version_rejects_scram() {
+        let mut fixture = TestCluster::at_version(METADATA_VERSION_MIN);
         check(&mut fixture, &["-a/9", "b/1/4096"], "a:35 b:35", "");
-        check(&mut TestCluster::at(gate::SCRAM), &["b/1/4096"], "b:0", "b/1");
+        check(&mut TestCluster::at_version(gate::SCRAM), &["b/1/4096"], "b:0", "b/1");
     }
 
     #[test]
-    fn there_is_a_bound() {
-        let users: Vec<String> = (0..=10_000).map(|it| format!("u{it}/1/4096")).collect();
+    fn oversized_request_is_rejected() {
+        let users: Vec<String> = (0..=10_000).map(|index| format!("u{index}/1/4096")).collect();
         let users: Vec<&str> = users.iter().map(String::as_str).collect();
         let response = TestCluster::new().send(&request(&users), 0);
         assert_eq!(response.results.len(), 10_001);
-        assert!(response.results.iter().all(|it| it.error_code == 44));
+        assert!(response.results.iter().all(|result| result.error_code == 44));
         // Also if nothing would be written.
-        check(&mut TestCluster::new(), &["-a/1"; NAMED_MAX + 1], "a:44", "");
+        check(&mut TestCluster::new(), &["-a/1"; REQUEST_ELEMENTS_MAX + 1], "a:44", "");
     }
 
     #[test]
-    fn the_password_is_not_kept() {
+    fn salted_password_is_not_stored() {
         let mut fixture = TestCluster::new();
         check(&mut fixture, &["a/1/4096"], "a:0", "a/1");
         let record = fixture.image.scram_credential(1, "a").unwrap();

@@ -23,9 +23,9 @@ const SOFTWARE_SINCE: i16 = 3;
 
 impl ReadRequest for ApiVersionsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> ApiVersionsResponse {
-        let named = [&self.client_software_name, &self.client_software_version];
-        if view.version >= SOFTWARE_SINCE && !named.iter().all(|text| is_software_name(text)) {
-            return error(ResponseError::InvalidRequest);
+        let software = [&self.client_software_name, &self.client_software_version];
+        if view.version >= SOFTWARE_SINCE && !software.iter().all(|text| is_software_name(text)) {
+            return error_response(ResponseError::InvalidRequest);
         }
         let supported = FEATURES
             .iter()
@@ -38,28 +38,28 @@ impl ReadRequest for ApiVersionsRequest {
             });
         let serves_removed = RemovedVersion::are_served(view.image);
         let apis = TABLE.iter().map(|row| match RemovedVersion::find(row.key, 0) {
-            Some(_) if serves_removed => advertised(row).with_min_version(0),
-            _ => advertised(row),
+            Some(_) if serves_removed => advertised_versions(row).with_min_version(0),
+            _ => advertised_versions(row),
         });
         ApiVersionsResponse::default()
             .with_api_keys(apis.collect())
             .with_supported_features(supported.collect())
-            .with_finalized_features(finalized(view.image))
+            .with_finalized_features(finalized_features(view.image))
             .with_finalized_features_epoch(view.image.features().epoch().unwrap_or(-1))
     }
 }
 
 /// The response to an unsupported version.
 pub fn unsupported_api_versions() -> ApiVersionsResponse {
-    let own = find(ApiKey::ApiVersions as i16).map(advertised);
-    error(ResponseError::UnsupportedVersion).with_api_keys(own.into_iter().collect())
+    let own_api = find(ApiKey::ApiVersions as i16).map(advertised_versions);
+    error_response(ResponseError::UnsupportedVersion).with_api_keys(own_api.into_iter().collect())
 }
 
-fn error(code: ResponseError) -> ApiVersionsResponse {
+fn error_response(code: ResponseError) -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_error_code(code.code())
 }
 
-fn advertised(row: &SupportedApi) -> ApiVersion {
+fn advertised_versions(row: &SupportedApi) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(row.key as i16)
         .with_min_version(*row.versions.start())
@@ -68,19 +68,20 @@ fn advertised(row: &SupportedApi) -> ApiVersion {
 
 /// The finalized levels, without features at level 0. None before the first metadata.version is committed, as
 /// in Kafka from 4.4 on.
-fn finalized(image: &Image) -> Vec<FinalizedFeatureKey> {
+fn finalized_features(image: &Image) -> Vec<FinalizedFeatureKey> {
     let features = image.features();
     let levels = features.iter().map(|(name, level, _)| (name.to_owned(), level));
     let kraft = (KRAFT_VERSION.to_owned(), features.kraft_version());
-    let is_begun = features.metadata_version().is_some();
-    let all = levels.chain([kraft]).filter(|(_, level)| is_begun && *level > 0);
-    all.map(|(name, level)| {
-        FinalizedFeatureKey::default()
-            .with_name(name.into())
-            .with_max_version_level(level)
-            .with_min_version_level(level)
-    })
-    .collect()
+    let is_initialized = features.metadata_version().is_some();
+    let enabled = levels.chain([kraft]).filter(|(_, level)| is_initialized && *level > 0);
+    enabled
+        .map(|(name, level)| {
+            FinalizedFeatureKey::default()
+                .with_name(name.into())
+                .with_max_version_level(level)
+                .with_min_version_level(level)
+        })
+        .collect()
 }
 
 /// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`
@@ -94,7 +95,7 @@ fn is_software_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{World, answer};
+    use crate::api::testing::{ReadFixture, respond};
     use crate::features::METADATA_VERSION;
     use crate::ids::Stamp;
     use crate::records::{FeatureLevelRecord, Record};
@@ -106,17 +107,17 @@ mod tests {
     }
 
     fn supported(response: &ApiVersionsResponse) -> Vec<(&str, i16, i16)> {
-        let row = |it: &SupportedFeatureKey| (it.min_version, it.max_version);
+        let row = |feature: &SupportedFeatureKey| (feature.min_version, feature.max_version);
         let features = response.supported_features.iter();
-        features.map(|it| (it.name.as_str(), row(it).0, row(it).1)).collect()
+        features.map(|feature| (feature.name.as_str(), row(feature).0, row(feature).1)).collect()
     }
 
     #[test]
-    fn what_is_advertised_is_the_table() {
+    fn advertised_apis_match_table() {
         for version in 0..=4 {
-            let response = answer(&request("a", "1"), version);
+            let response = respond(&request("a", "1"), version);
             assert_eq!(response.error_code, 0);
-            let keys: Vec<_> = response.api_keys.iter().map(|it| it.api_key).collect();
+            let keys: Vec<_> = response.api_keys.iter().map(|api| api.api_key).collect();
             assert!(keys.iter().is_sorted(), "{keys:?}");
             let rows: Vec<_> = TABLE.iter().map(|row| row.key as i16).collect();
             assert_eq!(keys, rows);
@@ -124,53 +125,55 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_see_no_feature_that_may_be_off() {
-        assert_eq!(supported(&answer(&request("a", "1"), 3)), [(METADATA_VERSION, 7, 33)]);
-        let now = answer(&request("a", "1"), 4);
-        assert_eq!(supported(&now).len(), 7);
-        assert!(supported(&now).contains(&("transaction.version", 0, 2)));
-        assert!(supported(&answer(&request("a", "1"), 2)).is_empty());
+    fn old_versions_omit_features_with_min_level_zero() {
+        assert_eq!(supported(&respond(&request("a", "1"), 3)), [(METADATA_VERSION, 7, 33)]);
+        let response = respond(&request("a", "1"), 4);
+        assert_eq!(supported(&response).len(), 7);
+        assert!(supported(&response).contains(&("transaction.version", 0, 2)));
+        assert!(supported(&respond(&request("a", "1"), 2)).is_empty());
     }
 
     #[test]
     fn finalized_features_come_from_the_image() {
         let levels = |response: &ApiVersionsResponse| {
             let features = response.finalized_features.iter();
-            let rows = features.map(|it| (it.name.to_string(), it.max_version_level));
+            let rows =
+                features.map(|feature| (feature.name.to_string(), feature.max_version_level));
             (response.finalized_features_epoch, rows.collect::<Vec<_>>())
         };
-        let fresh = answer(&request("a", "1"), 4);
+        let fresh = respond(&request("a", "1"), 4);
         assert_eq!(levels(&fresh), (-1, vec![]));
-        let mut world = World::default();
+        let mut fixture = ReadFixture::default();
         for (offset, (name, feature_level)) in
             [(METADATA_VERSION, 30), ("group.version", 1)].into_iter().enumerate()
         {
             let record = FeatureLevelRecord { name: name.to_owned(), feature_level };
             let stamp = Stamp { offset: offset as i64, time: 0 };
-            world.image.apply(&Record::FeatureLevel(record), stamp).unwrap();
+            fixture.image.apply(&Record::FeatureLevel(record), stamp).unwrap();
         }
-        let (_, rows) = levels(&world.answer(&request("a", "1"), 4));
+        let (_, rows) = levels(&fixture.respond(&request("a", "1"), 4));
         assert_eq!(rows, [("group.version".to_owned(), 1), (METADATA_VERSION.to_owned(), 30)]);
     }
 
     #[test]
     fn names_of_software_are_checked_from_version_3_on() {
         let code = |name, software_version, version| {
-            answer(&request(name, software_version), version).error_code
+            respond(&request(name, software_version), version).error_code
         };
         assert_eq!(code("apache-kafka-java", "4.3.1", 3), 0);
         assert_eq!(code("k", "1", 4), 0);
         for (name, version) in [("", "1"), ("k", ""), ("-k", "1"), ("k.", "1"), ("k k", "1")] {
             assert_eq!(code(name, version, 4), ResponseError::InvalidRequest.code(), "{name}");
-            assert_eq!(answer(&ApiVersionsRequest::default(), 2).error_code, 0);
+            assert_eq!(respond(&ApiVersionsRequest::default(), 2).error_code, 0);
         }
     }
 
     #[test]
-    fn a_version_to_come_learns_which_there_are() {
+    fn unsupported_version_response_lists_supported_range() {
         let response = unsupported_api_versions();
         assert_eq!(response.error_code, 35);
-        let own = ApiVersion::default().with_api_key(18).with_min_version(0).with_max_version(5);
-        assert_eq!(response.api_keys, [own]);
+        let expected =
+            ApiVersion::default().with_api_key(18).with_min_version(0).with_max_version(5);
+        assert_eq!(response.api_keys, [expected]);
     }
 }

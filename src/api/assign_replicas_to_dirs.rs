@@ -30,7 +30,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
             return Err(refusal::unsupported_version("Directory assignment is not supported yet."));
         }
         let broker = broker_changes::registered(ctx, self.broker_id, self.broker_epoch)?;
-        let mut work = Assignment {
+        let mut assignment = Assignment {
             ctx,
             broker,
             eligibility: LeaderEligibility::of(ctx),
@@ -43,20 +43,20 @@ impl WriteRequest for AssignReplicasToDirsRequest {
             for topic in &directory.topics {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let index = partition.partition_index;
-                    let outcome = work.assign(directory.id, topic.topic_id, index);
+                    let outcome = assignment.assign(directory.id, topic.topic_id, index);
                     response::PartitionData::default()
                         .with_partition_index(index)
                         .with_error_code(outcome.err().map_or(0, |error| error.code()))
                 });
-                let answer = response::TopicData::default().with_topic_id(topic.topic_id);
-                topics.push(answer.with_partitions(partitions.collect()));
+                let topic_result = response::TopicData::default().with_topic_id(topic.topic_id);
+                topics.push(topic_result.with_partitions(partitions.collect()));
             }
-            let answer = response::DirectoryData::default().with_id(directory.id);
-            directories.push(answer.with_topics(topics));
+            let directory_result = response::DirectoryData::default().with_id(directory.id);
+            directories.push(directory_result.with_topics(topics));
         }
-        work.leave_failed();
+        assignment.leave_isr_of_failed();
         let response = AssignReplicasToDirsResponse::default().with_directories(directories);
-        Ok(Decision::write(work.records, response))
+        Ok(Decision::write(assignment.records, response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> AssignReplicasToDirsResponse {
@@ -108,7 +108,7 @@ impl Assignment<'_> {
 
     /// Has the effect of a directory failure. As in Kafka, it uses the partitions as they were before the
     /// request, because the records before these change directories only.
-    fn leave_failed(&mut self) {
+    fn leave_isr_of_failed(&mut self) {
         let eligibility = LeaderEligibility::of(self.ctx).without(self.broker.id);
         for (topic_id, index) in &self.failed {
             let Some(view) = self.ctx.view.image.partition(*topic_id, *index) else {
@@ -150,16 +150,17 @@ mod tests {
 
     #[track_caller]
     fn check(directory: Uuid, topic: &str, index: i32, code: i16, written: &[&str]) {
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2]]).begin();
+        let mut fixture =
+            TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2]]).clear_records();
         let request = request(&fixture, directory, topic, index);
-        let answer = fixture.send(&request, 0);
-        assert_eq!(answer.directories[0].id, directory);
-        assert_eq!(answer.directories[0].topics[0].partitions[0].error_code, code);
-        assert_eq!(fixture.written(), written);
+        let response = fixture.send(&request, 0);
+        assert_eq!(response.directories[0].id, directory);
+        assert_eq!(response.directories[0].topics[0].partitions[0].error_code, code);
+        assert_eq!(fixture.take_records(), written);
     }
 
     #[test]
-    fn a_replica_is_where_its_broker_says() {
+    fn replica_is_assigned_to_reported_directory() {
         check(directory_id(1), "a", 0, 0, &[]);
         check(directory_id(1), "b", 0, 100, &[]);
         check(directory_id(1), "a", 9, 3, &[]);
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_for_one_request_is_to_be_asked_again() {
+    fn assignments_above_record_limit_are_rejected() {
         let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
         let partition = fixture.image.partition(topic_id("a"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();
@@ -179,17 +180,20 @@ mod tests {
         let mut request = request(&fixture, directory_id(1), "a", 0);
         let partitions = &mut request.directories[0].topics[0].partitions;
         *partitions = vec![partitions[0].clone(); RECORDS_PER_DECISION_MAX + 1];
-        let answer = fixture.send(&request, 0);
-        let codes = answer.directories[0].topics[0].partitions.iter().map(|it| it.error_code);
+        let response = fixture.send(&request, 0);
+        let codes = response.directories[0].topics[0]
+            .partitions
+            .iter()
+            .map(|partition| partition.error_code);
         assert_eq!(codes.skip(RECORDS_PER_DECISION_MAX - 1).collect::<Vec<_>>(), [0, 44]);
     }
 
     #[test]
-    fn the_whole_request_is_refused_for_kafkas_reasons() {
+    fn stale_epoch_or_old_metadata_version_is_rejected() {
         let mut fixture = TestCluster::new().brokers(1);
         let wrong_epoch = request(&fixture, directory_id(1), "a", 0).with_broker_epoch(9);
         assert_eq!(fixture.send(&wrong_epoch, 0).error_code, 77);
-        let mut old = TestCluster::at(16).brokers(1);
+        let mut old = TestCluster::at_version(16).brokers(1);
         let request = request(&old, directory_id(1), "a", 0);
         assert_eq!(old.send(&request, 0).error_code, 35);
     }

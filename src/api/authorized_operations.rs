@@ -4,12 +4,12 @@
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
 /// The value of the field if the client did not request it.
-const NOT_ASKED: i32 = i32::MIN;
+const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Operations on the cluster; none if the caller may not describe the cluster.
-pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_asked: bool) -> i32 {
-    match is_asked {
-        false => NOT_ASKED,
+pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_requested: bool) -> i32 {
+    match is_requested {
+        false => NOT_REQUESTED,
         true if authorizer.may(AclOperation::Describe, AclResource::Cluster) => {
             authorizer.operations(AclResource::Cluster)
         }
@@ -18,6 +18,6 @@ pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_asked: bool) -> 
 }
 
 /// Operations on the topic with this name.
-pub(super) fn on_topic(authorizer: &RequestAuthorizer<'_>, name: &str, is_asked: bool) -> i32 {
-    if is_asked { authorizer.operations(AclResource::Topic(name)) } else { NOT_ASKED }
+pub(super) fn on_topic(authorizer: &RequestAuthorizer<'_>, name: &str, is_requested: bool) -> i32 {
+    if is_requested { authorizer.operations(AclResource::Topic(name)) } else { NOT_REQUESTED }
 }

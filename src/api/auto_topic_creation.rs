@@ -36,8 +36,8 @@ pub(super) fn check(
     request: &CreateTopicsRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<(), Refusal> {
-    let is_unasked = request.unknown_tagged_fields.contains_key(&TAG);
-    if !is_unasked || ctx.soft_state.is_followed(ctx.image) {
+    let is_automatic = request.unknown_tagged_fields.contains_key(&TAG);
+    if !is_automatic || ctx.soft_state.is_followed(ctx.image) {
         return Ok(());
     }
     Err(Refusal::new(
@@ -62,21 +62,21 @@ mod tests {
         let topics = || vec![topic().with_num_partitions(1).with_replication_factor(1)];
         let is_created = |fixture: &TestCluster| {
             let (request, version) = auto_creation_request(topics());
-            let decided = request.decide(&fixture.ctx(version));
-            decided.is_ok_and(|decision| !decision.records.is_empty())
+            let result = request.decide(&fixture.ctx(version));
+            result.is_ok_and(|decision| !decision.records.is_empty())
         };
-        let mut fixture = TestCluster::new().brokers(2).begin();
+        let mut fixture = TestCluster::new().brokers(2).clear_records();
         assert!(is_created(&fixture));
         // A new leader, perhaps with an older log, has no heartbeats or fetches yet.
-        fixture.live = LeaderSoftState::begin(&fixture.image, fixture.ticks);
+        fixture.soft_state = LeaderSoftState::begin(&fixture.image, fixture.ticks);
         assert!(!is_created(&fixture));
-        let by_hand = CreateTopicsRequest::default().with_topics(topics());
-        assert!(!by_hand.decide(&fixture.ctx(7)).expect("as ever").records.is_empty());
+        let explicit = CreateTopicsRequest::default().with_topics(topics());
+        assert!(!explicit.decide(&fixture.ctx(7)).expect("as ever").records.is_empty());
         fixture.receive_heartbeat(1);
         assert!(is_created(&fixture));
-        let mut more = TestCluster::new().brokers(3).topic("new", &[&[1]]);
-        more.receive_heartbeat(2);
-        std::mem::swap(&mut fixture.live, &mut more.live);
+        let mut other_cluster = TestCluster::new().brokers(3).topic("new", &[&[1]]);
+        other_cluster.receive_heartbeat(2);
+        std::mem::swap(&mut fixture.soft_state, &mut other_cluster.soft_state);
         assert!(!is_created(&fixture), "broker 2 knows a topic that is missing here");
     }
 }

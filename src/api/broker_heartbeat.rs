@@ -45,14 +45,15 @@ impl WriteRequest for BrokerHeartbeatRequest {
             return Err(refusal::broker_is_busy(broker.id));
         }
         let cordoned = cordoned_log_dirs(self, ctx.version)?;
-        let now = BrokerControlState::of(ctx, broker);
-        let mut next = next_state(self, ctx, broker, now);
-        let failed = BrokerChangePlan::directories_offline(broker, &self.offline_log_dirs)
-            .filter(|_| metadata_version(ctx.image) >= gate::DIRECTORIES);
-        if failed.is_some() && next == BrokerControlState::Unfenced {
+        let current = BrokerControlState::current(ctx, broker);
+        let mut next = next_state(self, ctx, broker, current);
+        let offline_dirs_plan =
+            BrokerChangePlan::directories_offline(broker, &self.offline_log_dirs)
+                .filter(|_| metadata_version(ctx.image) >= gate::DIRECTORIES);
+        if offline_dirs_plan.is_some() && next == BrokerControlState::Unfenced {
             // If the broker were unfenced now, it would be elected for replicas that it has just lost, as in
             // Kafka, because both changes use the state before the request. Its next heartbeat unfences it.
-            next = now;
+            next = current;
         }
         let response = BrokerHeartbeatResponse::default()
             .with_is_caught_up(self.current_metadata_offset >= broker.registered_at)
@@ -70,7 +71,7 @@ impl WriteRequest for BrokerHeartbeatRequest {
         if next == BrokerControlState::Stopped {
             decision = decision.with_live(SoftStateChange::MayStop { broker: broker.id });
         }
-        if next != now {
+        if next != current {
             let plan = match next {
                 BrokerControlState::Fenced | BrokerControlState::Stopped => {
                     BrokerChangePlan::fence(broker)
@@ -83,12 +84,12 @@ impl WriteRequest for BrokerHeartbeatRequest {
         // A broker repeats its failed directories in every heartbeat. So they can wait for the next one if
         // another change of its partitions is planned now.
         if decision.plan.is_none()
-            && let Some(plan) = failed
+            && let Some(plan) = offline_dirs_plan
         {
             decision = broker_changes::add_plan(decision, ctx, plan);
         }
         if decision.plan.is_none() && metadata_version(ctx.image) >= gate::CORDONED_DIRECTORIES {
-            decision.records.extend(cordon(broker, cordoned).map(Into::into));
+            decision.records.extend(cordon_record(broker, cordoned).map(Into::into));
         }
         Ok(decision)
     }
@@ -116,7 +117,7 @@ enum BrokerControlState {
 }
 
 impl BrokerControlState {
-    fn of(ctx: &DecisionContext<'_>, broker: &BrokerRegistration) -> Self {
+    fn current(ctx: &DecisionContext<'_>, broker: &BrokerRegistration) -> Self {
         if ctx.soft_state.shutdown_offset(broker.id).is_some() {
             Self::ShuttingDown
         } else if broker.fenced {
@@ -131,10 +132,10 @@ fn next_state(
     request: &BrokerHeartbeatRequest,
     ctx: &DecisionContext<'_>,
     broker: &BrokerRegistration,
-    now: BrokerControlState,
+    current: BrokerControlState,
 ) -> BrokerControlState {
-    let leads_nothing = || ctx.image.leader_count(broker.id) == 0;
-    match now {
+    let has_no_leaderships = || ctx.image.leader_count(broker.id) == 0;
+    match current {
         BrokerControlState::Fenced if request.want_shut_down => BrokerControlState::Stopped,
         BrokerControlState::Fenced if request.want_fence => BrokerControlState::Fenced,
         BrokerControlState::Fenced if request.current_metadata_offset >= broker.registered_at => {
@@ -145,12 +146,14 @@ fn next_state(
             BrokerControlState::Stopped
         }
         BrokerControlState::Unfenced if request.want_fence => BrokerControlState::Fenced,
-        BrokerControlState::Unfenced if request.want_shut_down && leads_nothing() => {
+        BrokerControlState::Unfenced if request.want_shut_down && has_no_leaderships() => {
             BrokerControlState::Stopped
         }
         BrokerControlState::Unfenced if request.want_shut_down => BrokerControlState::ShuttingDown,
         BrokerControlState::Unfenced => BrokerControlState::Unfenced,
-        BrokerControlState::ShuttingDown if leads_nothing() && all_have_read(ctx, broker.id) => {
+        BrokerControlState::ShuttingDown
+            if has_no_leaderships() && all_read_shutdown_offset(ctx, broker.id) =>
+        {
             BrokerControlState::Stopped
         }
         BrokerControlState::ShuttingDown => BrokerControlState::ShuttingDown,
@@ -159,7 +162,7 @@ fn next_state(
 }
 
 /// Whether every active broker has read that this one leads no partition, so that none sends clients to it.
-fn all_have_read(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
+fn all_read_shutdown_offset(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
     let unfenced = |other| ctx.view.image.broker(other).is_some_and(|other| !other.fenced);
     let offset = ctx.soft_state.shutdown_offset(broker).unwrap_or(-1);
     offset <= ctx.soft_state.lowest_active_offset(unfenced)
@@ -167,7 +170,7 @@ fn all_have_read(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
 
 /// The record for changed cordoned directories, which get no new replicas. A broker that has not read its
 /// configuration yet does not send the field.
-fn cordon(
+fn cordon_record(
     broker: &BrokerRegistration,
     cordoned: Option<Vec<Uuid>>,
 ) -> Option<BrokerRegistrationChangeRecord> {
@@ -188,8 +191,9 @@ fn cordoned_log_dirs(
     request: &BrokerHeartbeatRequest,
     version: i16,
 ) -> Result<Option<Vec<Uuid>>, Refusal> {
-    let (since, tag) = CORDONED;
-    let Some(field) = request.unknown_tagged_fields.get(&tag).filter(|_| version >= since) else {
+    let (min_version, tag) = CORDONED;
+    let Some(field) = request.unknown_tagged_fields.get(&tag).filter(|_| version >= min_version)
+    else {
         return Ok(None);
     };
     let malformed = || refusal::invalid_request("The cordoned directories are not a list of ids.");

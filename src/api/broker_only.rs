@@ -21,20 +21,20 @@ const NOT_LEADER: i16 = ResponseError::NotLeaderOrFollower.code();
 const NOT_COORDINATOR: i16 = ResponseError::NotCoordinator.code();
 
 /// Fills a response that repeats the structure of the request, with an error for each item.
-fn fill_each<T, U: Default>(asked: &[T], rows: &mut Vec<U>, tell: impl Fn(&T, &mut U)) {
-    rows.extend(asked.iter().map(|asked| {
+fn fill_each<T, U: Default>(items: &[T], rows: &mut Vec<U>, fill: impl Fn(&T, &mut U)) {
+    rows.extend(items.iter().map(|item| {
         let mut row = U::default();
-        tell(asked, &mut row);
+        fill(item, &mut row);
         row
     }));
 }
 
-/// The error of an item: `elsewhere`, or an authorization error.
-fn code(
+/// The error of an item: `redirect_code`, or an authorization error.
+fn error_code(
     authorizer: &RequestAuthorizer<'_>,
     operation: AclOperation,
-    what: AclResource<'_>,
-    elsewhere: i16,
+    resource: AclResource<'_>,
+    redirect_code: i16,
 ) -> i16 {
-    authorizer.check(operation, what).map_or_else(|refusal| refusal.code(), |()| elsewhere)
+    authorizer.check(operation, resource).map_or_else(|refusal| refusal.code(), |()| redirect_code)
 }

@@ -88,7 +88,7 @@ impl WriteRequest for BrokerRegistrationRequest {
         check_size(&record)?;
         Ok(match existing.filter(|_| same_incarnation) {
             Some(broker) => amend(record, broker),
-            None => start(self, ctx, record, existing),
+            None => register_new_incarnation(self, ctx, record, existing),
         })
     }
 
@@ -112,9 +112,9 @@ fn may_replace(
     if !ctx.soft_state.has_session(broker.id, broker.epoch, ctx.ticks, timeout_ms) {
         return true;
     }
-    let has_its_directory = is_clean_restart(request, ctx, broker)
+    let shares_directory = is_clean_restart(request, ctx, broker)
         || broker.log_dirs.iter().any(|id| request.log_dirs.contains(id));
-    broker.fenced && ctx.soft_state.is_ending(broker.id) && has_its_directory
+    broker.fenced && ctx.soft_state.is_ending(broker.id) && shares_directory
 }
 
 /// Whether the registered process has flushed its logs, and left its epoch in the directories of the new one.
@@ -137,18 +137,18 @@ fn amend(
         in_controlled_shutdown: broker.in_controlled_shutdown,
         ..record
     };
-    Decision::write(vec![record.into()], accepted(broker.epoch))
+    Decision::write(vec![record.into()], success_response(broker.epoch))
         .with_live(SoftStateChange::Registered { broker: broker.id, epoch: broker.epoch })
 }
 
-fn accepted(epoch: i64) -> BrokerRegistrationResponse {
+fn success_response(epoch: i64) -> BrokerRegistrationResponse {
     BrokerRegistrationResponse::default().with_broker_epoch(epoch)
 }
 
 /// Whether a broker may have this id, for registrations over Kafka's protocol and HTTP.
 pub(crate) fn check_id(view: &ReadContext<'_>, id: BrokerId) -> Result<(), Refusal> {
     if view.quorum.is_voter(id) || view.settings.node_id == id {
-        return Err(id_of_a_voter(id));
+        return Err(voter_id_conflict(id));
     }
     if id.0 < 0 {
         return Err(refusal::invalid_registration("A broker id cannot be negative."));
@@ -158,7 +158,7 @@ pub(crate) fn check_id(view: &ReadContext<'_>, id: BrokerId) -> Result<(), Refus
 
 /// The id belongs to a voter. Node ids and broker ids share one range: a broker with the leader's id would
 /// end its process.
-pub(crate) fn id_of_a_voter(id: BrokerId) -> Refusal {
+pub(crate) fn voter_id_conflict(id: BrokerId) -> Refusal {
     let id = id.0;
     refusal::invalid_registration(format!(
         "Broker id {id} belongs to controller {id}; a broker needs an id that no controller has."
@@ -167,7 +167,9 @@ pub(crate) fn id_of_a_voter(id: BrokerId) -> Refusal {
 
 /// The listeners as in the record. If two have the same name, the later one counts.
 fn end_points(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Refusal> {
-    check_listeners(listeners.iter().map(|it| (&*it.name, it.security_protocol)))?;
+    check_listeners(
+        listeners.iter().map(|listener| (&*listener.name, listener.security_protocol)),
+    )?;
     let mut end_points: Vec<BrokerEndpoint> = Vec::new();
     for listener in listeners {
         let end_point = BrokerEndpoint {
@@ -238,11 +240,11 @@ fn check_directories(
         return Err(refusal::invalid_registration("Duplicate directory ID in request"));
     }
     for other in ctx.image.brokers().filter(|other| other.id != request.broker_id) {
-        if let Some(taken) = other.log_dirs.iter().find(|id| distinct.contains(id)) {
+        if let Some(duplicate) = other.log_dirs.iter().find(|id| distinct.contains(id)) {
             return Err(refusal::invalid_registration(format!(
                 "Broker {} is already registered with directory {}",
                 other.id.0,
-                base64(*taken)
+                base64(*duplicate)
             )));
         }
     }
@@ -264,13 +266,13 @@ fn check_features(
             return Err(feature_out_of_range(&feature.name, level, &range));
         }
     }
-    let lists = |name: &str| request.features.iter().any(|feature| &*feature.name == name);
-    if !lists(features::METADATA_VERSION) {
+    let has_feature = |name: &str| request.features.iter().any(|feature| &*feature.name == name);
+    if !has_feature(features::METADATA_VERSION) {
         return Err(refusal::invalid_registration(
             "Request features do not contain 'metadata.version'",
         ));
     }
-    for feature in features::FEATURES.iter().filter(|feature| !lists(feature.name)) {
+    for feature in features::FEATURES.iter().filter(|feature| !has_feature(feature.name)) {
         let level = finalized(feature.name);
         if level != 0 {
             return Err(feature_out_of_range(feature.name, level, &(0..=0)));
@@ -291,8 +293,8 @@ fn feature_out_of_range(name: &str, level: i16, range: &RangeInclusive<i16>) -> 
 
 fn check_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
     let (record, mut value) = (Record::from(record.clone()), BytesMut::new());
-    let written = record.encode_version(record.version_max(), &mut value);
-    if written.is_err() || value.len() > REGISTRATION_BYTES_MAX {
+    let encoded = record.encode_version(record.version_max(), &mut value);
+    if encoded.is_err() || value.len() > REGISTRATION_BYTES_MAX {
         return Err(refusal::invalid_request(format!(
             "A registration has at most {REGISTRATION_BYTES_MAX} bytes in the log."
         )));
@@ -302,15 +304,15 @@ fn check_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
 
 /// Registers a new process, after the records that remove the previous one from ISRs and leaderships. The
 /// broker's epoch is the offset of the first of these records.
-fn start(
+fn register_new_incarnation(
     request: &BrokerRegistrationRequest,
     ctx: &DecisionContext<'_>,
     record: RegisterBrokerRecord,
     existing: Option<&BrokerRegistration>,
 ) -> Decision<BrokerRegistrationResponse> {
-    let clean = existing.is_some_and(|broker| is_clean_restart(request, ctx, broker));
-    let decision = Decision::answer(accepted(record.broker_epoch));
-    broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, clean))
+    let is_clean = existing.is_some_and(|broker| is_clean_restart(request, ctx, broker));
+    let decision = Decision::answer(success_response(record.broker_epoch));
+    broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, is_clean))
 }
 
 #[cfg(test)]
@@ -349,41 +351,51 @@ mod tests {
         written: &[&str],
     ) {
         assert_eq!(fixture.send(request, 4).error_code, code);
-        assert_eq!(fixture.written(), written);
+        assert_eq!(fixture.take_records(), written);
     }
 
     /// The recorded responses of rpc 8.2, and YAKt's own rules.
     #[test]
-    fn a_registration_is_refused_for_kafkas_reasons() {
+    fn invalid_registration_gets_kafka_error_code() {
         #[track_caller]
-        fn refused(code: i16, spoil: impl FnOnce(&mut BrokerRegistrationRequest)) {
+        fn check_rejected(code: i16, modify: impl FnOnce(&mut BrokerRegistrationRequest)) {
             let mut request = request(3, 1);
-            spoil(&mut request);
-            check(&mut TestCluster::new().brokers(2).begin(), &request, code, &[]);
+            modify(&mut request);
+            check(&mut TestCluster::new().brokers(2).clear_records(), &request, code, &[]);
         }
         let ids = |ids: &[u128]| ids.iter().copied().map(Uuid::from_u128).collect();
-        refused(104, |it| it.cluster_id = StrBytes::from_static_str("other"));
-        refused(101, |it| it.broker_id = BrokerId(1));
-        refused(102, |it| it.is_migrating_zk_broker = true);
-        refused(119, |it| it.log_dirs.clear());
-        refused(119, |it| it.log_dirs = ids(&[2]));
-        refused(119, |it| it.log_dirs = ids(&[700, 701, 700]));
-        refused(119, |it| it.log_dirs = ids(&[101]));
-        refused(42, |it| it.listeners[0].security_protocol = 7);
-        refused(42, |it| it.listeners[0].name = StrBytes::default());
-        refused(119, |it| it.listeners[0].host = StrBytes::from_static_str("http://h:9092"));
-        refused(42, |it| it.listeners = vec![it.listeners[0].clone(); ENDPOINTS_MAX + 1]);
-        refused(35, |it| it.features[0].max_supported_version = 29);
-        refused(119, |it| it.features.retain(|it| &*it.name != features::METADATA_VERSION));
-        refused(35, |it| it.features.retain(|it| &*it.name != features::ELR_VERSION));
-        refused(35, |it| it.features.retain(|it| &*it.name != features::KRAFT_VERSION));
-        refused(119, |it| it.broker_id = NODE);
-        refused(119, |it| it.broker_id = BrokerId(-1));
+        check_rejected(104, |request| request.cluster_id = StrBytes::from_static_str("other"));
+        check_rejected(101, |request| request.broker_id = BrokerId(1));
+        check_rejected(102, |request| request.is_migrating_zk_broker = true);
+        check_rejected(119, |request| request.log_dirs.clear());
+        check_rejected(119, |request| request.log_dirs = ids(&[2]));
+        check_rejected(119, |request| request.log_dirs = ids(&[700, 701, 700]));
+        check_rejected(119, |request| request.log_dirs = ids(&[101]));
+        check_rejected(42, |request| request.listeners[0].security_protocol = 7);
+        check_rejected(42, |request| request.listeners[0].name = StrBytes::default());
+        check_rejected(119, |request| {
+            request.listeners[0].host = StrBytes::from_static_str("http://h:9092")
+        });
+        check_rejected(42, |request| {
+            request.listeners = vec![request.listeners[0].clone(); ENDPOINTS_MAX + 1]
+        });
+        check_rejected(35, |request| request.features[0].max_supported_version = 29);
+        check_rejected(119, |request| {
+            request.features.retain(|request| &*request.name != features::METADATA_VERSION)
+        });
+        check_rejected(35, |request| {
+            request.features.retain(|request| &*request.name != features::ELR_VERSION)
+        });
+        check_rejected(35, |request| {
+            request.features.retain(|request| &*request.name != features::KRAFT_VERSION)
+        });
+        check_rejected(119, |request| request.broker_id = NODE);
+        check_rejected(119, |request| request.broker_id = BrokerId(-1));
     }
 
     #[test]
     fn registrations_are_refused_while_a_broker_has_diverged() {
-        let mut fixture = TestCluster::new().brokers(1).begin();
+        let mut fixture = TestCluster::new().brokers(1).clear_records();
         let (broker, directory_id) = (BrokerId(3), directory_id(3));
         let diverged_broker = DivergedBroker {
             broker,
@@ -392,7 +404,7 @@ mod tests {
             last_epoch: 7,
             divergence_offset: 5,
         };
-        fixture.live.broker_logs.diverged = vec![diverged_broker];
+        fixture.soft_state.broker_logs.diverged = vec![diverged_broker];
         for id in [2, 3] {
             let refusal = fixture.decide(&request(id, 1), 4).expect_err("it would cost records");
             assert_eq!(refusal, refusal::broker_has_diverged(&diverged_broker));
@@ -401,37 +413,41 @@ mod tests {
                 "{refusal}"
             );
         }
-        fixture.live.apply(SoftStateChange::DivergedBrokerAdmitted { broker, directory_id });
+        fixture.soft_state.apply(SoftStateChange::DivergedBrokerAdmitted { broker, directory_id });
         let registered = format!("register 3 epoch={} fenced", fixture.image.end_offset());
         check(&mut fixture, &request(3, 1), 0, &[&registered]);
     }
 
     /// Each start of a broker leaves a registration in the extra state.
     #[test]
-    fn a_registration_is_no_larger_than_any_broker_needs() {
+    fn oversized_registration_is_rejected() {
         let feature = |n| Feature::default().with_name(format!("{n:030}").into());
         for (features, code) in [(1_000, 0), (2_000, 42)] {
             let mut request = request(3, 1);
             request.features.extend((0..features).map(feature));
             request.log_dirs = (1_000..2_000).map(Uuid::from_u128).collect();
-            assert_eq!(TestCluster::new().begin().send(&request, 4).error_code, code, "{features}");
+            assert_eq!(
+                TestCluster::new().clear_records().send(&request, 4).error_code,
+                code,
+                "{features}"
+            );
         }
     }
 
     #[test]
-    fn the_voter_is_named_to_a_broker_that_carries_its_id() {
+    fn id_conflict_error_names_the_voter() {
         let refusal =
             TestCluster::new().decide(&request(NODE.0, 1), 4).expect_err("a voter has it");
         assert!(refusal.text.contains("3000"), "{refusal}");
     }
 
     #[test]
-    fn a_first_registration_is_fenced_and_its_epoch_is_its_offset() {
-        let mut fixture = TestCluster::new().brokers(2).begin();
+    fn first_registration_is_fenced_with_offset_as_epoch() {
+        let mut fixture = TestCluster::new().brokers(2).clear_records();
         let offset = fixture.image.end_offset();
-        let answer = fixture.send(&request(3, 1), 4);
-        assert_eq!(answer.broker_epoch, offset);
-        assert_eq!(fixture.written(), [format!("register 3 epoch={offset} fenced")]);
+        let response = fixture.send(&request(3, 1), 4);
+        assert_eq!(response.broker_epoch, offset);
+        assert_eq!(fixture.take_records(), [format!("register 3 epoch={offset} fenced")]);
         let broker = fixture.image.broker(BrokerId(3)).expect("it is registered");
         assert_eq!((broker.registered_at, broker.log_dirs.len()), (offset, 1));
         // It has no session before its first heartbeat, so another process may take its id.
@@ -439,24 +455,24 @@ mod tests {
     }
 
     #[test]
-    fn only_a_fenced_broker_is_replaced_early_and_only_on_its_directories() {
+    fn early_replacement_needs_fenced_broker_and_same_directory() {
         for (is_fenced, directory, code) in [(false, 1, 101), (true, 9, 101), (true, 1, 0)] {
             let fenced: &[i32] = if is_fenced { &[1] } else { &[] };
-            let mut fixture = TestCluster::new().brokers(2).fenced(fenced).begin();
+            let mut fixture = TestCluster::new().brokers(2).fenced(fenced).clear_records();
             let broker = BrokerId(1);
             let epoch = fixture.image.broker(broker).expect("the fixture has it").epoch;
             let at = fixture.ticks;
-            fixture.live.touch(broker, epoch, at);
+            fixture.soft_state.touch(broker, epoch, at);
             let request = request(1, 7).with_log_dirs(vec![directory_id(directory)]);
             assert_eq!(fixture.send(&request, 4).error_code, 101, "its process may be alive");
-            fixture.live.disconnect(&DisconnectedBroker { broker, epoch, at, refuses: true });
+            fixture.soft_state.disconnect(&DisconnectedBroker { broker, epoch, at, refuses: true });
             assert_eq!(fixture.send(&request, 4).error_code, code, "{is_fenced} {directory}");
         }
     }
 
     #[test]
-    fn the_same_process_keeps_its_epoch() {
-        let mut fixture = TestCluster::new().brokers(2).begin();
+    fn same_incarnation_keeps_its_epoch() {
+        let mut fixture = TestCluster::new().brokers(2).clear_records();
         let (incarnation, epoch) = {
             let broker = fixture.image.broker(BrokerId(2)).expect("the fixture has it");
             (broker.incarnation_id.as_u128(), broker.epoch)
@@ -466,17 +482,17 @@ mod tests {
         let broker = fixture.image.broker(BrokerId(2)).expect("it is registered");
         assert_eq!(broker.rack.as_deref(), Some("r"));
         let timeout_ms = fixture.settings.broker_session_timeout_ms;
-        assert!(fixture.live.has_session(BrokerId(2), epoch, fixture.ticks, timeout_ms));
+        assert!(fixture.soft_state.has_session(BrokerId(2), epoch, fixture.ticks, timeout_ms));
     }
 
     /// The effect of a new process on the partitions of the previous one: (version, previous epoch) ->
     /// records.
     #[test]
-    fn a_clean_stop_keeps_a_broker_eligible() {
+    fn clean_shutdown_keeps_broker_in_elr() {
         #[track_caller]
         fn check(version: i16, knows_epoch: bool, expected: &str) {
             let fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
-            let mut fixture = fixture.partition("a", 0, &[1], 1, &[]).begin();
+            let mut fixture = fixture.partition("a", 0, &[1], 1, &[]).clear_records();
             let epoch = fixture.image.broker(BrokerId(1)).expect("the fixture has it").epoch;
             fixture.advance_ms(9_001);
             let mut request = request(1, 7);
@@ -484,7 +500,7 @@ mod tests {
             let first = fixture.image.end_offset();
             assert_eq!(fixture.send(&request, version).broker_epoch, first);
             let register = format!("register 1 epoch={first} fenced");
-            assert_eq!(fixture.written(), [expected.to_owned(), register]);
+            assert_eq!(fixture.take_records(), [expected.to_owned(), register]);
         }
         check(4, true, "a-0 isr=[] leader=-1 elr=[1] last=[1]");
         check(4, false, "a-0 isr=[] leader=-1 last=[1]");
@@ -492,8 +508,8 @@ mod tests {
     }
 
     #[test]
-    fn old_metadata_versions_know_no_directories() {
-        let mut fixture = TestCluster::at(16).brokers(1);
+    fn old_metadata_version_needs_no_directories() {
+        let mut fixture = TestCluster::at_version(16).brokers(1);
         let mut request = request(2, 1);
         request.log_dirs.clear();
         assert_eq!(fixture.send(&request, 1).error_code, 0);

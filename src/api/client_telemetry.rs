@@ -15,18 +15,18 @@ use crate::rules::ReadContext;
 
 /// A client asks the same node while it is connected. Before this time ends, it closes a connection that it
 /// uses for nothing else (`connections.max.idle.ms`, 9 minutes); then it probably asks a broker next.
-const ASK_AGAIN_AFTER_MS: i32 = 600_000;
+const PUSH_INTERVAL_MS: i32 = 600_000;
 /// ZSTD, LZ4, GZIP, SNAPPY.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 const METRICS_BYTES_MAX: i32 = 1024 * 1024;
 
 impl ReadRequest for GetTelemetrySubscriptionsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> GetTelemetrySubscriptionsResponse {
-        let known = Some(self.client_instance_id).filter(|id| !id.is_nil());
+        let instance_id = Some(self.client_instance_id).filter(|id| !id.is_nil());
         GetTelemetrySubscriptionsResponse::default()
-            .with_client_instance_id(known.unwrap_or_else(|| (view.random)().uuid()))
+            .with_client_instance_id(instance_id.unwrap_or_else(|| (view.random)().uuid()))
             .with_accepted_compression_types(COMPRESSION_TYPES.to_vec())
-            .with_push_interval_ms(ASK_AGAIN_AFTER_MS)
+            .with_push_interval_ms(PUSH_INTERVAL_MS)
             .with_telemetry_max_bytes(METRICS_BYTES_MAX)
             .with_delta_temporality(true)
     }
@@ -44,17 +44,17 @@ impl ReadRequest for PushTelemetryRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::answer;
+    use crate::api::testing::respond;
     use crate::ids::Uuid;
 
     #[test]
-    fn a_client_gets_an_id_to_keep_and_nothing_to_send() {
-        let given = answer(&GetTelemetrySubscriptionsRequest::default(), 0);
-        assert!(given.error_code == 0 && !given.client_instance_id.is_nil());
-        assert!(given.requested_metrics.is_empty() && given.push_interval_ms > 0);
+    fn client_gets_instance_id_and_no_subscriptions() {
+        let response = respond(&GetTelemetrySubscriptionsRequest::default(), 0);
+        assert!(response.error_code == 0 && !response.client_instance_id.is_nil());
+        assert!(response.requested_metrics.is_empty() && response.push_interval_ms > 0);
         let id = Uuid::from_u128(7);
         let request = GetTelemetrySubscriptionsRequest::default().with_client_instance_id(id);
-        assert_eq!(answer(&request, 0).client_instance_id, id);
-        assert_eq!(answer(&PushTelemetryRequest::default(), 0).error_code, 117);
+        assert_eq!(respond(&request, 0).client_instance_id, id);
+        assert_eq!(respond(&PushTelemetryRequest::default(), 0).error_code, 117);
     }
 }

@@ -23,7 +23,9 @@ impl WriteRequest for ControllerRegistrationRequest {
                 "The current MetadataVersion is too old to support controller registrations.",
             ));
         }
-        check_listeners(self.listeners.iter().map(|it| (&*it.name, it.security_protocol)))?;
+        check_listeners(
+            self.listeners.iter().map(|listener| (&*listener.name, listener.security_protocol)),
+        )?;
         let end_points = self.listeners.iter().map(|listener| ControllerEndpoint {
             name: listener.name.to_string(),
             host: listener.host.to_string(),
@@ -61,7 +63,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     #[test]
-    fn a_controller_is_written_down_as_it_says() {
+    fn controller_registration_is_validated_and_stored() {
         let name = StrBytes::from_static_str;
         let listener = Listener::default().with_name(name("CONTROLLER")).with_port(9093);
         let feature = Feature::default().with_name(name("metadata.version"));
@@ -75,14 +77,14 @@ mod tests {
         assert_eq!(controller.supports("metadata.version"), Some((0, 30)));
         assert_eq!(controller.end_points[0].port, 9093);
 
-        assert_eq!(TestCluster::at(14).send(&request, 0).error_code, 35);
-        for odd in [
+        assert_eq!(TestCluster::at_version(14).send(&request, 0).error_code, 35);
+        for listeners in [
             vec![listener.clone().with_security_protocol(-1)],
             vec![listener.clone().with_name(StrBytes::default())],
             vec![listener; ENDPOINTS_MAX + 1],
         ] {
-            let odd = request.clone().with_listeners(odd);
-            assert_eq!(TestCluster::new().send(&odd, 0).error_code, 42);
+            let invalid = request.clone().with_listeners(listeners);
+            assert_eq!(TestCluster::new().send(&invalid, 0).error_code, 42);
         }
     }
 }

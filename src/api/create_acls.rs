@@ -39,30 +39,32 @@ impl WriteRequest for CreateAclsRequest {
     }
 
     fn refuse(&self, refusal: &Refusal) -> CreateAclsResponse {
-        let refused = || result(Err(refusal.clone()));
-        let results = self.creations.iter().map(|_| refused()).collect();
+        let error_result = || result(Err(refusal.clone()));
+        let results = self.creations.iter().map(|_| error_result()).collect();
         CreateAclsResponse::default().with_results(results)
     }
 }
 
 /// The entry, without its id.
-fn entry(it: &AclCreation) -> AccessControlEntryRecord {
+fn entry(creation: &AclCreation) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id: Uuid::nil(),
-        resource_type: it.resource_type,
-        resource_name: it.resource_name.to_string(),
-        pattern_type: it.resource_pattern_type,
-        principal: it.principal.to_string(),
-        host: it.host.to_string(),
-        operation: it.operation,
-        permission_type: it.permission_type,
+        resource_type: creation.resource_type,
+        resource_name: creation.resource_name.to_string(),
+        pattern_type: creation.resource_pattern_type,
+        principal: creation.principal.to_string(),
+        host: creation.host.to_string(),
+        operation: creation.operation,
+        permission_type: creation.permission_type,
     }
 }
 
 /// The sort key that finds duplicates in a request.
-fn key(it: &AclCreation) -> impl Ord + use<'_> {
-    let resource = (it.resource_type, &*it.resource_name, it.resource_pattern_type);
-    let access = (&*it.principal, &*it.host, it.operation, it.permission_type);
+fn key(creation: &AclCreation) -> impl Ord + use<'_> {
+    let resource =
+        (creation.resource_type, &*creation.resource_name, creation.resource_pattern_type);
+    let access =
+        (&*creation.principal, &*creation.host, creation.operation, creation.permission_type);
     (resource, access)
 }
 
@@ -91,7 +93,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::api::NAMED_MAX;
+    use crate::api::REQUEST_ELEMENTS_MAX;
     use crate::rules::test_cluster::TestCluster;
 
     /// `TYPE:PATTERN:NAME:PRINCIPAL:OPERATION`, for any host, with permission ALLOW; a slash replaces the
@@ -115,22 +117,22 @@ mod tests {
     fn fixture() -> TestCluster {
         let mut fixture = TestCluster::new();
         fixture.settings.authorizer_is_set = true;
-        fixture.begin()
+        fixture.clear_records()
     }
 
     /// Creates the entries, and checks the error codes and the names in the written records.
     #[track_caller]
     fn check(fixture: &mut TestCluster, entries: &[&str], codes: &[i16], written: &[&str]) {
-        let creations = entries.iter().map(|it| creation(it)).collect();
+        let creations = entries.iter().map(|text| creation(text)).collect();
         let request = CreateAclsRequest::default().with_creations(creations);
         let before = fixture.image.acl_count();
-        let answer = fixture.send(&request, 3);
-        let found: Vec<i16> = answer.results.iter().map(|it| it.error_code).collect();
-        assert_eq!(found, codes);
-        let names: Vec<String> = fixture.written();
+        let response = fixture.send(&request, 3);
+        let actual: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
+        assert_eq!(actual, codes);
+        let names: Vec<String> = fixture.take_records();
         assert_eq!(names.len(), written.len(), "{names:?}");
         for name in written {
-            assert!(names.iter().any(|it| it.contains(name)), "{name} in {names:?}");
+            assert!(names.iter().any(|record| record.contains(name)), "{name} in {names:?}");
         }
         assert_eq!(fixture.image.acl_count(), before + written.len());
     }
@@ -152,28 +154,30 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_bound() {
-        let names: Vec<String> = (0..=10_000).map(|it| format!("2:3:t{it}:User/a:3")).collect();
-        let creations: Vec<_> = names.iter().map(|it| creation(it)).collect();
+    fn oversized_request_is_rejected() {
+        let names: Vec<String> =
+            (0..=10_000).map(|index| format!("2:3:t{index}:User/a:3")).collect();
+        let creations: Vec<_> = names.iter().map(|text| creation(text)).collect();
         let mut fixture = fixture();
         let request = CreateAclsRequest::default().with_creations(creations.clone());
-        let answer = fixture.send(&request, 3);
+        let response = fixture.send(&request, 3);
         assert!(
-            answer.results.len() == 10_001 && answer.results.iter().all(|it| it.error_code == 44)
+            response.results.len() == 10_001
+                && response.results.iter().all(|result| result.error_code == 44)
         );
         let request = CreateAclsRequest::default().with_creations(creations[1..].to_vec());
-        let answer = fixture.send(&request, 3);
-        assert!(answer.results.iter().all(|it| it.error_code == 0));
+        let response = fixture.send(&request, 3);
+        assert!(response.results.iter().all(|result| result.error_code == 0));
         assert_eq!(fixture.image.acl_count(), 10_000);
         // Also if nothing would be written.
-        let again = vec![creations[1].clone(); NAMED_MAX + 1];
-        let answer = fixture.send(&CreateAclsRequest::default().with_creations(again), 3);
-        assert!(answer.results.iter().all(|it| it.error_code == 44));
+        let duplicates = vec![creations[1].clone(); REQUEST_ELEMENTS_MAX + 1];
+        let response = fixture.send(&CreateAclsRequest::default().with_creations(duplicates), 3);
+        assert!(response.results.iter().all(|result| result.error_code == 44));
     }
 
     #[test]
-    fn without_an_authorizer_there_are_none() {
-        let mut fixture = TestCluster::new().begin();
+    fn create_acls_fails_without_authorizer() {
+        let mut fixture = TestCluster::new().clear_records();
         check(&mut fixture, &["2:3:a:User/a:3", "2:3:a:nobody:3"], &[54, 54], &[]);
     }
 }

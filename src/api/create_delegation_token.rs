@@ -22,9 +22,9 @@ impl WriteRequest for CreateDelegationTokenRequest {
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<CreateDelegationTokenResponse>, Refusal> {
         let requester = &*ctx.caller.principal;
-        let named = owner(self);
-        let owner = named.as_deref().unwrap_or(requester);
-        let response = principals(ctx.version, owner, requester);
+        let requested_owner = owner(self);
+        let owner = requested_owner.as_deref().unwrap_or(requester);
+        let response = response_with_principals(ctx.version, owner, requester);
         if let Err(refusal) = delegation_tokens::check_caller(ctx.caller) {
             return Ok(Decision::answer(error_without_timestamps(response, &refusal)));
         }
@@ -33,8 +33,8 @@ impl WriteRequest for CreateDelegationTokenRequest {
         if owner != requester && !authorizer.may(AclOperation::CreateTokens, user) {
             return Ok(Decision::answer(error_without_timestamps(response, &user.refusal())));
         }
-        let made = make(self, ctx, owner.to_owned(), requester.to_owned());
-        Ok(match made {
+        let result = create_token(self, ctx, owner.to_owned(), requester.to_owned());
+        Ok(match result {
             Ok((token, hmac)) => {
                 let response = response
                     .with_issue_timestamp_ms(token.issue_timestamp)
@@ -70,7 +70,7 @@ fn owner_has_type(request: &CreateDelegationTokenRequest) -> bool {
 }
 
 /// A new token and its HMAC.
-fn make(
+fn create_token(
     request: &CreateDelegationTokenRequest,
     ctx: &DecisionContext<'_>,
     owner: String,
@@ -84,8 +84,9 @@ fn make(
         Refusal::new(ResponseError::InvalidPrincipalType, text)
     })?;
     let (settings, now) = (ctx.view.settings, ctx.now);
-    let longest = settings.delegation_token_max_lifetime_ms;
-    let max = now.saturating_add(delegation_tokens::lifetime(longest, request.max_lifetime_ms));
+    let max_lifetime_ms = settings.delegation_token_max_lifetime_ms;
+    let max =
+        now.saturating_add(delegation_tokens::lifetime(max_lifetime_ms, request.max_lifetime_ms));
     let expiry = now.saturating_add(settings.delegation_token_expiry_time_ms);
     let token_id = base64(ctx.random.uuid()).to_string();
     let hmac = delegation_tokens::hmac(secret_key, &token_id);
@@ -102,28 +103,32 @@ fn make(
 }
 
 /// `None` if the principal is not a user.
-fn renewer(it: &CreatableRenewers) -> Option<String> {
-    let user = it.principal_name.as_str();
-    (it.principal_type.as_str() == USER).then(|| format!("{USER}:{user}"))
+fn renewer(principal: &CreatableRenewers) -> Option<String> {
+    let user = principal.principal_name.as_str();
+    (principal.principal_type.as_str() == USER).then(|| format!("{USER}:{user}"))
 }
 
 /// A response with the owner and, from version 3 on, the requester.
-fn principals(version: i16, owner: &str, requester: &str) -> CreateDelegationTokenResponse {
-    let (owner_type, owner) = parts(owner);
+fn response_with_principals(
+    version: i16,
+    owner: &str,
+    requester: &str,
+) -> CreateDelegationTokenResponse {
+    let (owner_type, owner) = split_principal(owner);
     let response = CreateDelegationTokenResponse::default()
         .with_principal_type(owner_type)
         .with_principal_name(owner);
     if version < 3 {
         return response;
     }
-    let (requester_type, requester) = parts(requester);
+    let (requester_type, requester) = split_principal(requester);
     response
         .with_token_requester_principal_type(requester_type)
         .with_token_requester_principal_name(requester)
 }
 
 /// Type and name of a principal.
-pub(super) fn parts(principal: &str) -> (StrBytes, StrBytes) {
+pub(super) fn split_principal(principal: &str) -> (StrBytes, StrBytes) {
     let (kind, name) = principal.split_once(':').unwrap_or((USER, principal));
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     (text(kind), text(name))
@@ -149,7 +154,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     fn fixture(metadata_version: i16) -> TestCluster {
-        let mut fixture = TestCluster::at(metadata_version).begin();
+        let mut fixture = TestCluster::at_version(metadata_version).clear_records();
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.caller.principal = "User:alice".into();
         fixture.caller.forwarded = true;
@@ -173,10 +178,10 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_made_and_its_password_reported_once() {
+    fn created_token_is_stored_and_hmac_returned() {
         let mut fixture = fixture(30);
-        let answer = fixture.send(&request(-1, &[("User", "bob")]), 3);
-        let id = answer.token_id.to_string();
+        let response = fixture.send(&request(-1, &[("User", "bob")]), 3);
+        let id = response.token_id.to_string();
         let token = fixture.image.delegation_token(&id).unwrap();
         assert_eq!((token.owner.as_str(), token.requester.as_str()), ("User:alice", "User:alice"));
         assert_eq!(token.renewers, ["User:bob"]);
@@ -186,36 +191,36 @@ mod tests {
             [now, now + 24 * HOUR, now + 7 * 24 * HOUR]
         );
         let times =
-            [answer.issue_timestamp_ms, answer.expiry_timestamp_ms, answer.max_timestamp_ms];
+            [response.issue_timestamp_ms, response.expiry_timestamp_ms, response.max_timestamp_ms];
         assert_eq!(times, [token.issue_timestamp, token.expiration_timestamp, token.max_timestamp]);
-        assert_eq!(answer.hmac, delegation_tokens::hmac(&b"key".to_vec().into(), &id));
+        assert_eq!(response.hmac, delegation_tokens::hmac(&b"key".to_vec().into(), &id));
         assert_eq!(
-            (answer.error_code, answer.token_requester_principal_name.as_str()),
+            (response.error_code, response.token_requester_principal_name.as_str()),
             (0, "alice")
         );
     }
 
     #[test]
-    fn a_life_can_be_shorter_but_not_longer() {
-        let lives = |asked| {
+    fn token_lifetime_is_capped() {
+        let lifetimes = |requested_ms| {
             let mut fixture = fixture(30);
-            let answer = fixture.send(&request(asked, &[]), 2);
-            [answer.expiry_timestamp_ms - fixture.now, answer.max_timestamp_ms - fixture.now]
+            let response = fixture.send(&request(requested_ms, &[]), 2);
+            [response.expiry_timestamp_ms - fixture.now, response.max_timestamp_ms - fixture.now]
         };
-        assert_eq!(lives(HOUR), [HOUR, HOUR]);
-        assert_eq!(lives(48 * HOUR), [24 * HOUR, 48 * HOUR]);
-        assert_eq!(lives(i64::MAX), [24 * HOUR, 168 * HOUR]);
+        assert_eq!(lifetimes(HOUR), [HOUR, HOUR]);
+        assert_eq!(lifetimes(48 * HOUR), [24 * HOUR, 48 * HOUR]);
+        assert_eq!(lifetimes(i64::MAX), [24 * HOUR, 168 * HOUR]);
     }
 
     #[test]
-    fn one_may_ask_for_another() {
+    fn token_can_be_created_for_another_owner() {
         let mut fixture = fixture(30);
-        let mut asked = request(-1, &[]);
-        asked.owner_principal_type = Some("User".into());
-        asked.owner_principal_name = Some("carol:x".into());
-        let answer = fixture.send(&asked, 3);
+        let mut create = request(-1, &[]);
+        create.owner_principal_type = Some("User".into());
+        create.owner_principal_name = Some("carol:x".into());
+        let response = fixture.send(&create, 3);
         assert_eq!(
-            (answer.principal_name.as_str(), answer.token_requester_principal_name.as_str()),
+            (response.principal_name.as_str(), response.token_requester_principal_name.as_str()),
             ("carol:x", "alice")
         );
         let token = fixture.image.delegation_tokens().next().unwrap();
@@ -226,44 +231,44 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_has_a_type() {
-        let mut asked = request(-1, &[]);
-        asked.owner_principal_name = Some("carol".into());
-        assert_eq!(fixture(30).send(&asked, 3).error_code, 0);
-        asked.owner_principal_type = None;
-        assert_eq!(fixture(30).send(&asked, 3).error_code, 67);
-        asked.owner_principal_name = None;
-        assert_eq!(fixture(30).send(&asked, 3).error_code, 0);
+    fn owner_requires_principal_type() {
+        let mut create = request(-1, &[]);
+        create.owner_principal_name = Some("carol".into());
+        assert_eq!(fixture(30).send(&create, 3).error_code, 0);
+        create.owner_principal_type = None;
+        assert_eq!(fixture(30).send(&create, 3).error_code, 67);
+        create.owner_principal_name = None;
+        assert_eq!(fixture(30).send(&create, 3).error_code, 0);
     }
 
     /// Checks the error code and the times of the response, and that nothing is written.
     #[track_caller]
-    fn refused(
+    fn check_rejected(
         mut fixture: TestCluster,
         request: &CreateDelegationTokenRequest,
         code: i16,
         time: i64,
     ) {
         for version in 1..=3 {
-            let answer = fixture.send(request, version);
-            assert_eq!((answer.error_code, answer.max_timestamp_ms), (code, time));
-            assert_eq!((answer.principal_name.as_str(), answer.hmac.len()), ("alice", 0));
+            let response = fixture.send(request, version);
+            assert_eq!((response.error_code, response.max_timestamp_ms), (code, time));
+            assert_eq!((response.principal_name.as_str(), response.hmac.len()), ("alice", 0));
         }
-        assert_eq!(fixture.written(), [""; 0]);
+        assert_eq!(fixture.take_records(), [""; 0]);
     }
 
     #[test]
     fn token_creation_is_refused_if_a_precondition_fails() {
-        let plain = request(-1, &[]);
+        let valid = request(-1, &[]);
         let mut direct = fixture(30);
         direct.caller.forwarded = false;
-        refused(direct, &plain, 64, -1);
+        check_rejected(direct, &valid, 64, -1);
         let mut disabled = fixture(30);
         disabled.settings.delegation_token_secret_key = None;
-        refused(disabled, &plain, 61, 0);
-        refused(fixture(METADATA_VERSION_MIN), &plain, 35, 0);
-        refused(fixture(30), &request(-1, &[("User", "b"), ("Group", "g")]), 67, 0);
-        let answer = plain.refuse(&crate::refusal::not_controller(None));
-        assert_eq!((answer.error_code, answer.issue_timestamp_ms), (41, -1));
+        check_rejected(disabled, &valid, 61, 0);
+        check_rejected(fixture(METADATA_VERSION_MIN), &valid, 35, 0);
+        check_rejected(fixture(30), &request(-1, &[("User", "b"), ("Group", "g")]), 67, 0);
+        let response = valid.refuse(&crate::refusal::not_controller(None));
+        assert_eq!((response.error_code, response.issue_timestamp_ms), (41, -1));
     }
 }

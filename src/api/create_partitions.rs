@@ -11,7 +11,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
-use super::{WriteRequest, any_named_once, check_count, check_records, message, times_named};
+use super::{WriteRequest, check_count, check_records, count_names, has_unique_name, message};
 use crate::ids::{ApiKey, BrokerId, PARTITION_INDEX_MAX};
 use crate::image::TopicView;
 use crate::records::Record;
@@ -23,28 +23,28 @@ use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, new_partitions};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 3;
+const STRICT_QUOTA_SINCE: i16 = 3;
 
 impl WriteRequest for CreatePartitionsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
         check_count(self.topics.len())?;
-        let named = times_named(self.topics.iter().map(|topic| &topic.name));
-        let mut results = Vec::with_capacity(named.len());
-        for (name, _) in named.iter().filter(|(_, times)| **times > 1) {
+        let name_counts = count_names(self.topics.iter().map(|topic| &topic.name));
+        let mut results = Vec::with_capacity(name_counts.len());
+        for (name, _) in name_counts.iter().filter(|(_, count)| **count > 1) {
             results.push(result(name, Some(&refusal::duplicate_topic_name())));
         }
         let authorizer = RequestAuthorizer::of(ctx, ApiKey::CreatePartitions);
-        let once = self.topics.iter().filter(|topic| named[&topic.name] == 1);
+        let unique = self.topics.iter().filter(|topic| name_counts[&topic.name] == 1);
         let may_alter = |topic: &&CreatePartitionsTopic| {
             authorizer.may(AclOperation::Alter, AclResource::Topic(&topic.name))
         };
-        let (allowed, denied): (Vec<_>, Vec<_>) = once.partition(may_alter);
+        let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
         check_records(&allowed)?;
         for CreatePartitionsTopic { name, .. } in denied {
             results.push(result(name, Some(&AclResource::Topic(name).refusal())));
         }
-        check_total(ctx, allowed.iter().copied())?;
-        let mut quota = MutationQuota::of(ctx, STRICT_SINCE);
+        check_total_partitions(ctx, allowed.iter().copied())?;
+        let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
         let mut guard = PolicyGuard::of(ctx);
         let racks = OnceCell::new();
         let mut records = Vec::new();
@@ -74,27 +74,27 @@ impl WriteRequest for CreatePartitionsRequest {
 
     fn can_be_late(&self) -> bool {
         // Duplicate topics are refused at once, so they cannot time out.
-        any_named_once(self.topics.iter().map(|it| &it.name))
+        has_unique_name(self.topics.iter().map(|topic| &topic.name))
     }
 }
 
 fn result(name: &TopicName, refusal: Option<&Refusal>) -> CreatePartitionsTopicResult {
     // Kafka returns no message if the error code is sufficient.
-    let says_more = |it: &&Refusal| it.code != ResponseError::UnknownTopicOrPartition;
+    let needs_message = |refusal: &&Refusal| refusal.code != ResponseError::UnknownTopicOrPartition;
     CreatePartitionsTopicResult::default()
         .with_name(name.clone())
         .with_error_code(refusal.map_or(0, Refusal::code))
-        .with_error_message(refusal.filter(says_more).and_then(message))
+        .with_error_message(refusal.filter(needs_message).and_then(message))
 }
 
 /// Refuses very large requests as a whole, before any replicas are placed.
-fn check_total<'a>(
+fn check_total_partitions<'a>(
     ctx: &DecisionContext<'_>,
     topics: impl Iterator<Item = &'a CreatePartitionsTopic>,
 ) -> Result<(), Refusal> {
     let additional = |request: &CreatePartitionsTopic| {
-        let has = ctx.image.topic_by_name(&request.name)?.partition_count();
-        Some((i64::from(request.count) - has as i64).max(0))
+        let current = ctx.image.topic_by_name(&request.name)?.partition_count();
+        Some((i64::from(request.count) - current as i64).max(0))
     };
     if topics.filter_map(additional).sum::<i64>() > RECORDS_PER_DECISION_MAX as i64 {
         return Err(Refusal::new(
@@ -115,7 +115,7 @@ fn create(
 ) -> Result<Vec<Record>, Refusal> {
     let topic =
         ctx.image.topic_by_name(&request.name).ok_or_else(refusal::unknown_topic_or_partition)?;
-    let additional = additional(&topic, request)?;
+    let additional = additional_count(&topic, request)?;
     if let Some(assignments) = &request.assignments
         && assignments.len() != additional
     {
@@ -126,14 +126,19 @@ fn create(
         )));
     }
     // Kafka charges the quota before it places the replicas.
-    let first = topic.partitions().next().map(|partition| partition.replica_count());
-    let assigned = request.assignments.iter().flatten().next().map(|it| it.broker_ids.len());
+    let first_factor = topic.partitions().next().map(|partition| partition.replica_count());
+    let assigned_factor =
+        request.assignments.iter().flatten().next().map(|assignment| assignment.broker_ids.len());
     let default = ctx.settings.default_replication_factor as usize;
-    guard.check_partitions(topic, additional, first.or(assigned).unwrap_or(default))?;
+    guard.check_partitions(
+        topic,
+        additional,
+        first_factor.or(assigned_factor).unwrap_or(default),
+    )?;
     quota.charge(additional)?;
-    let placed = place(ctx, &topic, request, additional, racks)?;
+    let placements = place_replicas(ctx, &topic, request, additional, racks)?;
     let mut records = Vec::with_capacity(additional);
-    for (replicas, index) in placed.into_iter().zip(topic.next_partition_index()..) {
+    for (replicas, index) in placements.into_iter().zip(topic.next_partition_index()..) {
         let replication_factor = replicas.len();
         let record = new_partitions::record(ctx, topic.id(), index, replicas);
         let record = record.ok_or_else(|| match request.assignments {
@@ -147,28 +152,33 @@ fn create(
 }
 
 /// The number of partitions to add.
-fn additional(topic: &TopicView<'_>, request: &CreatePartitionsTopic) -> Result<usize, Refusal> {
-    let (has, wanted) = (topic.partition_count(), i64::from(request.count));
-    match wanted - has as i64 {
-        0 => Err(invalid_partitions(format!("Topic already has {has} partition(s)."))),
-        more if more < 0 => Err(invalid_partitions(format!(
-            "The topic {} currently has {has} partition(s); {wanted} would not be an increase.",
+fn additional_count(
+    topic: &TopicView<'_>,
+    request: &CreatePartitionsTopic,
+) -> Result<usize, Refusal> {
+    let (current, requested) = (topic.partition_count(), i64::from(request.count));
+    match requested - current as i64 {
+        0 => Err(invalid_partitions(format!("Topic already has {current} partition(s)."))),
+        added if added < 0 => Err(invalid_partitions(format!(
+            "The topic {} currently has {current} partition(s); {requested} would not be an increase.",
             topic.name()
         ))),
         // Partitions that were created over HTTP may have gaps in their indexes, up to the highest one.
-        more if i64::from(topic.next_partition_index()) + more - 1 > PARTITION_INDEX_MAX.into() => {
+        added
+            if i64::from(topic.next_partition_index()) + added - 1 > PARTITION_INDEX_MAX.into() =>
+        {
             Err(invalid_partitions(format!(
-                "The topic {} cannot have {more} more partition(s): their ids would be too high.",
+                "The topic {} cannot have {added} more partition(s): their ids would be too high.",
                 topic.name()
             )))
         }
-        more => Ok(more as usize),
+        added => Ok(added as usize),
     }
 }
 
 /// The replicas of each new partition. A topic without partitions, which HTTP can create, gets the default
 /// replication factor.
-fn place(
+fn place_replicas(
     ctx: &DecisionContext<'_>,
     topic: &TopicView<'_>,
     request: &CreatePartitionsTopic,
@@ -177,7 +187,7 @@ fn place(
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     let mut factor = topic.partitions().next().map(|partition| partition.replicas().len());
     let Some(assignments) = &request.assignments else {
-        let factor = factor.map_or(ctx.settings.default_replication_factor, |it| it as i16);
+        let factor = factor.map_or(ctx.settings.default_replication_factor, |count| count as i16);
         let racks = racks.get_or_init(|| new_partitions::racks(ctx));
         return racks.place(additional, factor, ctx.random);
     };
@@ -198,25 +208,25 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::rules::test_cluster::{TestCluster, ids, numbers, topic_id};
+    use crate::rules::test_cluster::{TestCluster, ids, raw_ids, topic_id};
 
     /// `NAME COUNT`, then the assignments as `1,2`; `-` means an empty list of assignments.
     fn topic(text: &str) -> CreatePartitionsTopic {
-        let mut words = text.split(' ');
-        let name = StrBytes::from_string(words.next().unwrap_or_default().to_owned());
-        let count = words.next().unwrap_or_default().parse().unwrap();
-        let assignment = |word: &str| {
-            let brokers: Vec<i32> = word.split(',').map(|id| id.parse().unwrap()).collect();
+        let mut tokens = text.split(' ');
+        let name = StrBytes::from_string(tokens.next().unwrap_or_default().to_owned());
+        let count = tokens.next().unwrap_or_default().parse().unwrap();
+        let assignment = |token: &str| {
+            let brokers: Vec<i32> = token.split(',').map(|id| id.parse().unwrap()).collect();
             CreatePartitionsAssignment::default().with_broker_ids(ids(&brokers))
         };
-        let words: Vec<&str> = words.collect();
-        let by_hand = !words.is_empty();
-        let assignments = words.into_iter().filter(|word| *word != "-").map(assignment);
+        let tokens: Vec<&str> = tokens.collect();
+        let is_manual = !tokens.is_empty();
+        let assignments = tokens.into_iter().filter(|token| *token != "-").map(assignment);
         let assignments: Vec<_> = assignments.collect();
         CreatePartitionsTopic::default()
             .with_name(TopicName(name))
             .with_count(count)
-            .with_assignments(by_hand.then_some(assignments))
+            .with_assignments(is_manual.then_some(assignments))
     }
 
     fn request(topics: &[&str]) -> CreatePartitionsRequest {
@@ -232,17 +242,20 @@ mod tests {
     #[track_caller]
     fn check(topics: &[&str], codes: &[i16], written: &[&str]) {
         let decision = request(topics).decide(&fixture().ctx(3)).unwrap();
-        let found: Vec<i16> = decision.response.results.iter().map(|it| it.error_code).collect();
-        assert_eq!(found, codes, "{topics:?}: {:?}", decision.response);
+        let actual: Vec<i16> =
+            decision.response.results.iter().map(|result| result.error_code).collect();
+        assert_eq!(actual, codes, "{topics:?}: {:?}", decision.response);
         let line = |record: &Record| match record {
-            Record::Partition(it) => format!("{}:{:?}", it.partition_id, numbers(&it.replicas)),
+            Record::Partition(partition) => {
+                format!("{}:{:?}", partition.partition_id, raw_ids(&partition.replicas))
+            }
             other => panic!("{other:?}"),
         };
         assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), written, "{topics:?}");
     }
 
     #[test]
-    fn by_hand() {
+    fn manual_assignments_are_validated() {
         check(&["a 4 3,1 1,2"], &[0], &["2:[3, 1]", "3:[1, 2]"]);
         for (text, code) in [
             ("nosuch 2", 3),
@@ -261,10 +274,10 @@ mod tests {
     }
 
     #[test]
-    fn placed_with_as_many_replicas_as_before() {
+    fn new_partitions_keep_replication_factor() {
         let decision = request(&["a 12", "b 3"]).decide(&fixture().ctx(3)).unwrap();
         let factor = |record: &Record| match record {
-            Record::Partition(it) => it.replicas.len(),
+            Record::Partition(partition) => partition.replicas.len(),
             other => panic!("{other:?}"),
         };
         let factors: Vec<usize> = decision.records.iter().map(factor).collect();
@@ -272,53 +285,55 @@ mod tests {
     }
 
     #[test]
-    fn fenced_brokers() {
+    fn fenced_brokers_stay_out_of_isr() {
         let fixture = fixture().fenced(&[1]);
         let decision = request(&["a 3 1,2", "b 2 1"]).decide(&fixture.ctx(3)).unwrap();
-        let codes: Vec<i16> = decision.response.results.iter().map(|it| it.error_code).collect();
+        let codes: Vec<i16> =
+            decision.response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, 39]);
         let Record::Partition(partition) = &decision.records[0] else { panic!("a partition") };
-        assert_eq!(numbers(&partition.isr), [2]);
+        assert_eq!(raw_ids(&partition.isr), [2]);
         let decision = request(&["b 2"]).decide(&fixture.fenced(&[2, 3]).ctx(3)).unwrap();
         assert_eq!(decision.response.results[0].error_code, 38);
     }
 
     #[test]
-    fn too_many_partitions_are_none() {
-        let answer = fixture().send(&request(&["a 10002", "nosuch 9", "b 1"]), 3);
-        let codes = |answer: &CreatePartitionsResponse| -> Vec<i16> {
-            answer.results.iter().map(|it| it.error_code).collect()
+    fn too_many_partitions_fail_whole_request() {
+        let response = fixture().send(&request(&["a 10002", "nosuch 9", "b 1"]), 3);
+        let codes = |response: &CreatePartitionsResponse| -> Vec<i16> {
+            response.results.iter().map(|result| result.error_code).collect()
         };
-        assert_eq!(codes(&answer), [0, 3, 37]);
-        let answer = fixture().send(&request(&["a 10002", "b 2"]), 3);
-        assert_eq!(codes(&answer), [44, 44]);
-        let text = answer.results[0].error_message.as_deref();
-        let excessive = "Excessively large number of additional partitions per request.";
-        assert_eq!(text, Some(excessive));
+        assert_eq!(codes(&response), [0, 3, 37]);
+        let response = fixture().send(&request(&["a 10002", "b 2"]), 3);
+        assert_eq!(codes(&response), [44, 44]);
+        let text = response.results[0].error_message.as_deref();
+        let expected = "Excessively large number of additional partitions per request.";
+        assert_eq!(text, Some(expected));
     }
 
     #[test]
     fn validating_only_writes_nothing() {
         let request = request(&["a 3", "b 1"]).with_validate_only(true);
         let decision = request.decide(&fixture().ctx(3)).unwrap();
-        let codes: Vec<i16> = decision.response.results.iter().map(|it| it.error_code).collect();
+        let codes: Vec<i16> =
+            decision.response.results.iter().map(|result| result.error_code).collect();
         assert_eq!((codes, decision.records.len()), (vec![0, 37], 0));
     }
 
     #[test]
     fn adding_partitions_above_the_mutation_quota_is_refused_or_throttled() {
         let mut fixture = fixture().mutation_rate(1.0);
-        let codes = |answer: &CreatePartitionsResponse| -> Vec<i16> {
-            answer.results.iter().map(|it| it.error_code).collect()
+        let codes = |response: &CreatePartitionsResponse| -> Vec<i16> {
+            response.results.iter().map(|result| result.error_code).collect()
         };
-        let answer = fixture.send(&request(&["a 14", "b 2"]), 3);
-        assert_eq!((codes(&answer), answer.throttle_time_ms), (vec![0, 89], 1_000));
-        let answer = fixture.send(&request(&["b 2"]), 2);
-        assert_eq!((codes(&answer), answer.throttle_time_ms), (vec![0], 2_000));
+        let response = fixture.send(&request(&["a 14", "b 2"]), 3);
+        assert_eq!((codes(&response), response.throttle_time_ms), (vec![0, 89], 1_000));
+        let response = fixture.send(&request(&["b 2"]), 2);
+        assert_eq!((codes(&response), response.throttle_time_ms), (vec![0], 2_000));
     }
 
     #[test]
-    fn only_a_topic_that_is_named_once_can_be_late() {
+    fn only_unique_topics_can_time_out() {
         let request = |names: &[&'static str]| {
             let topic = |name: &&'static str| {
                 CreatePartitionsTopic::default().with_name(TopicName((*name).into()))
@@ -332,7 +347,7 @@ mod tests {
 
     /// Partitions that were created over HTTP may have gaps in their indexes.
     #[test]
-    fn behind_the_last_index_there_is_no_room() {
+    fn partition_index_overflow_is_rejected() {
         let mut fixture = fixture();
         let partition = fixture.image.partition(topic_id("b"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();

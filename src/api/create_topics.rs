@@ -19,10 +19,10 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
-use self::response_encoding::Created;
+use self::response_encoding::SharedDefaultsResponse;
 use super::{
-    AnyResponse, WriteRequest, any_named_once, auto_topic_creation, check_count, check_records,
-    message, times_named,
+    AnyResponse, WriteRequest, auto_topic_creation, check_count, check_records, count_names,
+    has_unique_name, message,
 };
 use crate::ids::{ApiKey, BrokerId, ConfigResource, METADATA_TOPIC, PartitionIndex, TopicId};
 use crate::image::Image;
@@ -45,11 +45,11 @@ use crate::rules::{Decision, DecisionContext, new_partitions, topic_names};
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 6;
+const STRICT_QUOTA_SINCE: i16 = 6;
 
 impl WriteRequest for CreateTopicsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(create(self, ctx)?.map(Created::into_response))
+        Ok(create(self, ctx)?.map(SharedDefaultsResponse::into_response))
     }
 
     fn decide_untyped(
@@ -60,7 +60,7 @@ impl WriteRequest for CreateTopicsRequest {
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        let results = self.topics.iter().map(|topic| refused(&topic.name, refusal));
+        let results = self.topics.iter().map(|topic| error_result(&topic.name, refusal));
         CreateTopicsResponse::default().with_topics(results.collect())
     }
 
@@ -71,7 +71,7 @@ impl WriteRequest for CreateTopicsRequest {
 
     fn can_be_late(&self) -> bool {
         // Duplicate topics are refused at once, so they cannot time out.
-        any_named_once(self.topics.iter().map(|it| &it.name))
+        has_unique_name(self.topics.iter().map(|topic| &topic.name))
     }
 }
 
@@ -79,58 +79,62 @@ impl WriteRequest for CreateTopicsRequest {
 fn create(
     request: &CreateTopicsRequest,
     ctx: &DecisionContext<'_>,
-) -> Result<Decision<Created>, Refusal> {
+) -> Result<Decision<SharedDefaultsResponse>, Refusal> {
     check_count(request.topics.len())?;
-    let named = times_named(request.topics.iter().map(|topic| &topic.name));
-    let is_candidate =
-        |topic: &&CreatableTopic| named[&topic.name] == 1 && topic.name.as_str() != METADATA_TOPIC;
+    let name_counts = count_names(request.topics.iter().map(|topic| &topic.name));
+    let is_candidate = |topic: &&CreatableTopic| {
+        name_counts[&topic.name] == 1 && topic.name.as_str() != METADATA_TOPIC
+    };
     let candidates: Vec<_> = request.topics.iter().filter(is_candidate).collect();
     let authorizer = RequestAuthorizer::of(ctx, ApiKey::CreateTopics);
-    let may_all = authorizer.may_also(AclOperation::Create, AclResource::Cluster);
+    let may_create_all = authorizer.may_also(AclOperation::Create, AclResource::Cluster);
     let (candidates, denied): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|topic| {
-        may_all || authorizer.may(AclOperation::Create, AclResource::Topic(&topic.name))
+        may_create_all || authorizer.may(AclOperation::Create, AclResource::Topic(&topic.name))
     });
-    check_total(&candidates, ctx)?;
+    check_total_partitions(&candidates, ctx)?;
     auto_topic_creation::check(request, ctx)?;
 
-    let mut draft = NewTopics::new(ctx, authorizer);
+    let mut new_topics = NewTopics::new(ctx, authorizer);
     let mut results = Vec::with_capacity(request.topics.len());
     for topic in candidates {
-        let created = draft.create(topic);
-        results.push(created.unwrap_or_else(|refusal| refused(&topic.name, &refusal)));
-        check_records(&draft.records)?;
+        let created = new_topics.create(topic);
+        results.push(created.unwrap_or_else(|refusal| error_result(&topic.name, &refusal)));
+        check_records(&new_topics.records)?;
     }
     results.extend(denied.into_iter().map(|topic| {
         // `ControllerApis.createTopics` has a message of its own.
         let code = AclResource::Topic(&topic.name).refusal().code;
-        refused(&topic.name, &Refusal::new(code, "Authorization failed."))
+        error_result(&topic.name, &Refusal::new(code, "Authorization failed."))
     }));
-    for (name, times) in named {
-        if times > 1 {
-            results.push(refused(name, &refusal::duplicate_topic_name()));
+    for (name, count) in name_counts {
+        if count > 1 {
+            results.push(error_result(name, &refusal::duplicate_topic_name()));
         } else if name.as_str() == METADATA_TOPIC {
-            results.push(refused(name, &internal_topic()));
+            results.push(error_result(name, &internal_topic_error()));
         }
     }
-    let records = if request.validate_only { Vec::new() } else { draft.records };
-    let created = Created {
+    let records = if request.validate_only { Vec::new() } else { new_topics.records };
+    let created = SharedDefaultsResponse {
         response: CreateTopicsResponse::default()
-            .with_throttle_time_ms(draft.quota.throttle_time_ms())
+            .with_throttle_time_ms(new_topics.quota.throttle_time_ms())
             .with_topics(results),
-        defaults: draft.defaults,
+        defaults: new_topics.defaults,
     };
-    let decision = draft.quota.save_in(Decision::write(records, created));
-    Ok(draft.guard.save_unless(request.validate_only, decision))
+    let decision = new_topics.quota.save_in(Decision::write(records, created));
+    Ok(new_topics.guard.save_unless(request.validate_only, decision))
 }
 
 /// Refuses very large requests before any replicas are placed.
-fn check_total(topics: &[&CreatableTopic], ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
-    let wanted = |topic: &&CreatableTopic| match topic.num_partitions {
+fn check_total_partitions(
+    topics: &[&CreatableTopic],
+    ctx: &DecisionContext<'_>,
+) -> Result<(), Refusal> {
+    let partition_count = |topic: &&CreatableTopic| match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
         -1 => i64::from(ctx.settings.num_partitions),
         count => i64::from(count).max(0),
     };
-    if topics.iter().map(wanted).sum::<i64>() > PARTITIONS_PER_REQUEST_MAX {
+    if topics.iter().map(partition_count).sum::<i64>() > PARTITIONS_PER_REQUEST_MAX {
         return Err(Refusal::new(
             ResponseError::PolicyViolation,
             "Excessively large number of partitions per request.",
@@ -143,7 +147,7 @@ fn check_total(topics: &[&CreatableTopic], ctx: &DecisionContext<'_>) -> Result<
 /// metrics.
 pub(super) fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
     if name == METADATA_TOPIC {
-        return Err(internal_topic());
+        return Err(internal_topic_error());
     }
     if image.topic_by_name(name).is_some() {
         let text = format!("Topic '{name}' already exists.");
@@ -153,25 +157,25 @@ pub(super) fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
     if !topic_names::has_collision_chars(name) {
         return Ok(());
     }
-    let from = |start: &str| image.topics_from(start).next().map(|topic| topic.name());
-    match topic_names::find_collision(name, from) {
-        Some(other) => Err(collision(name, other)),
+    let first_topic_from = |start: &str| image.topics_from(start).next().map(|topic| topic.name());
+    match topic_names::find_collision(name, first_topic_from) {
+        Some(other) => Err(collision_error(name, other)),
         None => Ok(()),
     }
 }
 
-fn collision(name: &str, other: &str) -> Refusal {
+fn collision_error(name: &str, other: &str) -> Refusal {
     Refusal::new(
         ResponseError::InvalidTopicException,
         format!("Topic '{name}' collides with existing topic: {other}"),
     )
 }
 
-fn internal_topic() -> Refusal {
+fn internal_topic_error() -> Refusal {
     refusal::invalid_request(format!("Creation of internal topic {METADATA_TOPIC} is prohibited."))
 }
 
-fn refused(name: &TopicName, refusal: &Refusal) -> CreatableTopicResult {
+fn error_result(name: &TopicName, refusal: &Refusal) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
         .with_error_code(refusal.code())
@@ -190,7 +194,7 @@ struct NewTopics<'a> {
     /// The configurations in the response for topics that set none; created for the first such topic.
     defaults: Option<Arc<TopicDefaults>>,
     /// Names of this request as they appear in metrics. The image has only earlier topics.
-    spellings: BTreeSet<String>,
+    metric_names: BTreeSet<String>,
     quota: MutationQuota,
     guard: PolicyGuard<'a>,
 }
@@ -204,8 +208,8 @@ impl<'a> NewTopics<'a> {
             layers: OnceCell::new(),
             racks: None,
             defaults: None,
-            spellings: BTreeSet::new(),
-            quota: MutationQuota::of(ctx, STRICT_SINCE),
+            metric_names: BTreeSet::new(),
+            quota: MutationQuota::of(ctx, STRICT_QUOTA_SINCE),
             guard: PolicyGuard::of(ctx),
         }
     }
@@ -215,22 +219,24 @@ impl<'a> NewTopics<'a> {
         let name = topic.name.as_str();
         self.check_name(name)?;
         let overrides = creation_configs(topic)?;
-        let configs = self.configs(name, &overrides)?;
+        let configs = self.config_records(name, &overrides)?;
         let topic_id = self.ctx.random.uuid();
-        let begin = self.records.len();
+        let start_index = self.records.len();
         let record = TopicRecord { name: name.to_owned(), topic_id };
         self.records.push(record.into());
         self.records.extend(configs);
-        let partitions = self.partitions(topic, topic_id);
-        let partitions = match partitions.and_then(|it| self.admit(topic, &overrides, it)) {
+        let partitions = self.add_partition_records(topic, topic_id);
+        let partitions = match partitions
+            .and_then(|size| self.check_policy_and_quota(topic, &overrides, size))
+        {
             Ok(partitions) => partitions,
             Err(refusal) => {
-                self.records.truncate(begin);
+                self.records.truncate(start_index);
                 return Err(refusal);
             }
         };
         if topic_names::has_collision_chars(name) {
-            self.spellings.insert(name.replace('.', "_"));
+            self.metric_names.insert(name.replace('.', "_"));
         }
         let result = CreatableTopicResult::default()
             .with_name(topic.name.clone())
@@ -250,24 +256,24 @@ impl<'a> NewTopics<'a> {
         Ok(result
             .with_num_partitions(partitions.count)
             .with_replication_factor(partitions.replication_factor)
-            .with_configs(self.effective(&overrides)))
+            .with_configs(self.effective_configs(&overrides)))
     }
 
     /// Checks a valid topic against the topic policy, and then against the mutation quota.
-    fn admit(
+    fn check_policy_and_quota(
         &mut self,
         topic: &CreatableTopic,
         configs: &Overrides<'_>,
         size: NewPartitionCount,
     ) -> Result<NewPartitionCount, Refusal> {
-        let (partitions, is_placed) = (size.count as usize, topic.assignments.is_empty());
+        let (partitions, is_auto_assigned) = (size.count as usize, topic.assignments.is_empty());
         self.guard.check_creation(NewTopicShape {
             name: &topic.name,
             partitions,
             replication_factor: Some(size.replication_factor as usize),
             defaults: (
-                is_placed && topic.num_partitions == -1,
-                is_placed && topic.replication_factor == -1,
+                is_auto_assigned && topic.num_partitions == -1,
+                is_auto_assigned && topic.replication_factor == -1,
             ),
             configs,
         })?;
@@ -285,20 +291,24 @@ impl<'a> NewTopics<'a> {
         if !topic_names::has_collision_chars(name) {
             return Ok(());
         }
-        let spelling = name.replace('.', "_");
-        match self.spellings.get(&spelling) {
-            Some(other) => Err(collision(name, other)),
+        let metric_name = name.replace('.', "_");
+        match self.metric_names.get(&metric_name) {
+            Some(other) => Err(collision_error(name, other)),
             None => Ok(()),
         }
     }
 
     /// The records of a topic's initial configurations.
-    fn configs(&self, name: &str, overrides: &Overrides<'_>) -> Result<Vec<Record>, Refusal> {
+    fn config_records(
+        &self,
+        name: &str,
+        overrides: &Overrides<'_>,
+    ) -> Result<Vec<Record>, Refusal> {
         if overrides.is_empty() {
             return Ok(Vec::new());
         }
-        let named = overrides.iter().map(|(key, value)| (*key, Some((*value).to_owned())));
-        let changes = ConfigChanges { named: named.collect(), unnamed: Vec::new() };
+        let entries = overrides.iter().map(|(key, value)| (*key, Some((*value).to_owned())));
+        let changes = ConfigChanges { named: entries.collect(), unnamed: Vec::new() };
         let (resource, before) = (ConfigResource::topic(name), Overrides::new());
         let layers = self.layers();
         let mut records = alter::records(self.ctx, &resource, &before, &changes, layers, true)?;
@@ -307,19 +317,23 @@ impl<'a> NewTopics<'a> {
     }
 
     /// Adds the partitions' records.
-    fn partitions(
+    fn add_partition_records(
         &mut self,
         topic: &CreatableTopic,
         topic_id: TopicId,
     ) -> Result<NewPartitionCount, Refusal> {
-        let by_hand = !topic.assignments.is_empty();
-        let placed = if by_hand { assigned(self.ctx, topic)? } else { self.place(topic)? };
-        let replication_factor = placed.first().map_or(0, Vec::len);
-        let count = placed.len() as i32;
-        self.records.reserve(placed.len());
-        for (index, replicas) in (0..).zip(placed) {
+        let is_manual = !topic.assignments.is_empty();
+        let assignments = if is_manual {
+            manual_assignments(self.ctx, topic)?
+        } else {
+            self.place_replicas(topic)?
+        };
+        let replication_factor = assignments.first().map_or(0, Vec::len);
+        let count = assignments.len() as i32;
+        self.records.reserve(assignments.len());
+        for (index, replicas) in (0..).zip(assignments) {
             let record = new_partitions::record(self.ctx, topic_id, index, replicas);
-            let record = record.ok_or_else(|| match by_hand {
+            let record = record.ok_or_else(|| match is_manual {
                 true => new_partitions::none_active_by_hand(index),
                 false => new_partitions::none_active(replication_factor),
             })?;
@@ -329,7 +343,7 @@ impl<'a> NewTopics<'a> {
     }
 
     /// Automatic placement of replicas.
-    fn place(&mut self, topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    fn place_replicas(&mut self, topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
         let settings = self.ctx.settings;
         let replication_factor = match topic.replication_factor {
             -1 => settings.default_replication_factor,
@@ -361,14 +375,17 @@ impl<'a> NewTopics<'a> {
     }
 
     /// All configurations of a new topic for the response; `None` means the default ones.
-    fn effective(&mut self, overrides: &Overrides<'_>) -> Option<Vec<CreatableTopicConfigs>> {
+    fn effective_configs(
+        &mut self,
+        overrides: &Overrides<'_>,
+    ) -> Option<Vec<CreatableTopicConfigs>> {
         if !overrides.is_empty() {
             return Some(created_topic_configs::of_topic(self.layers(), overrides));
         }
         if self.defaults.is_none() {
-            let known = &self.ctx.soft_state.topic_defaults;
-            let marks = LayerMarks::of(self.ctx);
-            self.defaults = Some(known.get(marks, || TopicDefaults::of(self.layers())));
+            let cache = &self.ctx.soft_state.topic_defaults;
+            let layer_marks = LayerMarks::of(self.ctx);
+            self.defaults = Some(cache.get(layer_marks, || TopicDefaults::of(self.layers())));
         }
         None
     }
@@ -389,32 +406,32 @@ fn creation_configs(topic: &CreatableTopic) -> Result<Overrides<'_>, Refusal> {
             "Null value not supported for topic configs: {names}"
         )));
     }
-    let given = topic.configs.iter();
-    Ok(given.filter_map(|config| Some((&*config.name, &**config.value.as_ref()?))).collect())
+    let configs = topic.configs.iter();
+    Ok(configs.filter_map(|config| Some((&*config.name, &**config.value.as_ref()?))).collect())
 }
 
 /// Replicas from the request's assignments.
-fn assigned(
+fn manual_assignments(
     ctx: &DecisionContext<'_>,
     topic: &CreatableTopic,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
-    let not_default = if topic.replication_factor != -1 {
+    let non_default_field = if topic.replication_factor != -1 {
         Some("replication factor")
     } else if topic.num_partitions != -1 {
         Some("numPartitions")
     } else {
         None
     };
-    if let Some(field) = not_default {
+    if let Some(field) = non_default_field {
         return Err(refusal::invalid_request(format!(
             "A manual partition assignment was specified, but {field} was not set to -1."
         )));
     }
-    let mut placed: BTreeMap<PartitionIndex, &[BrokerId]> = BTreeMap::new();
+    let mut assignments: BTreeMap<PartitionIndex, &[BrokerId]> = BTreeMap::new();
     let mut replication_factor = None;
     for assignment in &topic.assignments {
         let index = assignment.partition_index;
-        if placed.insert(index, &assignment.broker_ids).is_some() {
+        if assignments.insert(index, &assignment.broker_ids).is_some() {
             return Err(new_partitions::assignment(format!(
                 "Found multiple manual partition assignments for partition {index}"
             )));
@@ -425,12 +442,12 @@ fn assigned(
             return Err(new_partitions::none_active_by_hand(index));
         }
     }
-    if !placed.keys().copied().eq(0..placed.len() as PartitionIndex) {
+    if !assignments.keys().copied().eq(0..assignments.len() as PartitionIndex) {
         return Err(new_partitions::assignment(
             "partitions should be a consecutive 0-based integer sequence",
         ));
     }
-    Ok(placed.into_values().map(<[BrokerId]>::to_vec).collect())
+    Ok(assignments.into_values().map(<[BrokerId]>::to_vec).collect())
 }
 
 #[cfg(test)]

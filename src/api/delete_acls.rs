@@ -22,61 +22,61 @@ impl WriteRequest for DeleteAclsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<DeleteAclsResponse>, Refusal> {
         acls::check_authorizer(ctx.settings)?;
         check_count(self.filters.len())?;
-        let mut found = MatchingAcls::default();
+        let mut matches = MatchingAcls::default();
         let mut results = Vec::with_capacity(self.filters.len());
-        for asked in &self.filters {
-            let filter = filter(asked);
+        for requested in &self.filters {
+            let filter = filter(requested);
             results.push(match filter.check() {
-                Ok(()) => found.matching(ctx, &filter)?,
-                Err(refusal) => refused(&refusal),
+                Ok(()) => matches.apply_filter(ctx, &filter)?,
+                Err(refusal) => error_result(&refusal),
             });
         }
         let records =
-            found.removed.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
+            matches.removed.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
         let response = DeleteAclsResponse::default().with_filter_results(results);
         Ok(Decision::write(records.collect::<Vec<Record>>(), response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> DeleteAclsResponse {
-        let results = self.filters.iter().map(|_| refused(refusal)).collect();
+        let results = self.filters.iter().map(|_| error_result(refusal)).collect();
         DeleteAclsResponse::default().with_filter_results(results)
     }
 }
 
-fn filter(it: &DeleteAclsFilter) -> AclFilter<'_> {
+fn filter(filter: &DeleteAclsFilter) -> AclFilter<'_> {
     AclFilter {
-        resource_type: it.resource_type_filter,
-        resource_name: it.resource_name_filter.as_deref(),
-        pattern_type: it.pattern_type_filter,
-        principal: it.principal_filter.as_deref(),
-        host: it.host_filter.as_deref(),
-        operation: it.operation,
-        permission_type: it.permission_type,
+        resource_type: filter.resource_type_filter,
+        resource_name: filter.resource_name_filter.as_deref(),
+        pattern_type: filter.pattern_type_filter,
+        principal: filter.principal_filter.as_deref(),
+        host: filter.host_filter.as_deref(),
+        operation: filter.operation,
+        permission_type: filter.permission_type,
     }
 }
 
 /// Most entries that the filters of one request may check in total. A single filter may check all existing
 /// entries, and so may many filters if there are few entries.
-const LOOKED_AT_MAX: usize = 10_000_000;
+const SCANNED_MAX: usize = 10_000_000;
 
 /// The matches of all filters so far.
 #[derive(Default)]
 struct MatchingAcls {
-    looked_at: usize,
+    scanned: usize,
     /// Number of entries in the response. An entry counts once for each filter that matches it.
-    told: usize,
+    matched: usize,
     removed: BTreeSet<Uuid>,
 }
 
 impl MatchingAcls {
     /// The entries that match a filter, which are then deleted. Above the limits, the whole request is
     /// refused.
-    fn matching(
+    fn apply_filter(
         &mut self,
         ctx: &DecisionContext<'_>,
         filter: &AclFilter<'_>,
     ) -> Result<DeleteAclsFilterResult, Refusal> {
-        if self.looked_at > LOOKED_AT_MAX {
+        if self.scanned > SCANNED_MAX {
             return Err(Refusal::new(
                 ResponseError::PolicyViolation,
                 "The filters would examine too many ACLs. Specify the resource type and name, or \
@@ -85,16 +85,16 @@ impl MatchingAcls {
         }
         let mut matching = Vec::new();
         for entry in filter.candidates(ctx.image) {
-            self.looked_at += 1;
+            self.scanned += 1;
             if !filter.matches(entry) {
                 continue;
             }
-            if self.told == RECORDS_PER_DECISION_MAX {
+            if self.matched == RECORDS_PER_DECISION_MAX {
                 return Err(refusal::invalid_request(format!(
                     "Cannot remove more than {RECORDS_PER_DECISION_MAX} acls in a single delete operation."
                 )));
             }
-            self.told += 1;
+            self.matched += 1;
             self.removed.insert(entry.id);
             matching.push(matching_acl(entry));
         }
@@ -115,7 +115,7 @@ fn matching_acl(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
         .with_permission_type(entry.permission_type)
 }
 
-fn refused(refusal: &Refusal) -> DeleteAclsFilterResult {
+fn error_result(refusal: &Refusal) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult::default()
         .with_error_code(refusal.code())
         .with_error_message(message(refusal))
@@ -139,10 +139,10 @@ mod tests {
             acl(3, 3, "c", "User:x"),
             acl(4, 4, "a", "User:x"),
         ]);
-        fixture.begin()
+        fixture.clear_records()
     }
 
-    fn any() -> DeleteAclsFilter {
+    fn match_all() -> DeleteAclsFilter {
         DeleteAclsFilter::default()
             .with_resource_type_filter(1)
             .with_resource_name_filter(None)
@@ -159,74 +159,81 @@ mod tests {
         fixture: &mut TestCluster,
         filters: &[DeleteAclsFilter],
         expected: &[&str],
-        left: usize,
+        remaining: usize,
     ) {
         let request = DeleteAclsRequest::default().with_filters(filters.to_vec());
-        let answer = fixture.send(&request, 3);
-        let told = |it: &DeleteAclsFilterResult| {
-            let names = it.matching_acls.iter().map(|it| it.resource_name.as_str());
-            format!("{}:{}", it.error_code, names.collect::<Vec<_>>().join(""))
+        let response = fixture.send(&request, 3);
+        let format_result = |result: &DeleteAclsFilterResult| {
+            let names = result.matching_acls.iter().map(|entry| entry.resource_name.as_str());
+            format!("{}:{}", result.error_code, names.collect::<Vec<_>>().join(""))
         };
-        let found: Vec<String> = answer.filter_results.iter().map(told).collect();
-        assert_eq!(found, expected);
-        assert_eq!(fixture.image.acl_count(), left);
+        let actual: Vec<String> = response.filter_results.iter().map(format_result).collect();
+        assert_eq!(actual, expected);
+        assert_eq!(fixture.image.acl_count(), remaining);
     }
 
     #[test]
-    fn what_a_filter_matches_goes_once() {
-        let named = |name: &str| any().with_resource_name_filter(Some(name.to_owned().into()));
-        let of_x = any().with_principal_filter(Some("User:x".into()));
-        check(&mut fixture(), &[named("a"), of_x.clone()], &["0:aa", "0:aac"], 1);
-        check(&mut fixture(), &[named("nosuch")], &["0:"], 4);
-        check(&mut fixture(), &[of_x.with_pattern_type_filter(4), any()], &["0:a", "0:aabc"], 0);
+    fn matching_acls_are_deleted_once() {
+        let by_name =
+            |name: &str| match_all().with_resource_name_filter(Some(name.to_owned().into()));
+        let user_x = match_all().with_principal_filter(Some("User:x".into()));
+        check(&mut fixture(), &[by_name("a"), user_x.clone()], &["0:aa", "0:aac"], 1);
+        check(&mut fixture(), &[by_name("nosuch")], &["0:"], 4);
+        check(
+            &mut fixture(),
+            &[user_x.with_pattern_type_filter(4), match_all()],
+            &["0:a", "0:aabc"],
+            0,
+        );
         check(&mut fixture(), &[], &[], 4);
     }
 
     #[test]
-    fn an_unknown_kind_spoils_its_filter_only() {
-        let unknown = any().with_operation(77);
-        let of_y = any().with_principal_filter(Some("User:y".into()));
-        check(&mut fixture(), &[unknown, of_y], &["42:", "0:b"], 3);
+    fn unknown_operation_fails_only_its_filter() {
+        let unknown = match_all().with_operation(77);
+        let user_y = match_all().with_principal_filter(Some("User:y".into()));
+        check(&mut fixture(), &[unknown, user_y], &["42:", "0:b"], 3);
     }
 
     #[test]
-    fn there_is_a_bound() {
+    fn too_many_matches_are_rejected() {
         let mut fixture = fixture();
         let entries =
             |ids: RangeInclusive<u128>| ids.map(|id| acl(id, 3, "d", &format!("User:{id}")));
         fixture.write(entries(5..=5_001));
-        check(&mut fixture, &[any(), any()], &["42:", "42:"], 5_001);
+        check(&mut fixture, &[match_all(), match_all()], &["42:", "42:"], 5_001);
         fixture.write(entries(5_002..=10_000));
-        let user = any().with_principal_filter(Some("User:10000".into()));
-        check(&mut fixture, &[any(), user], &["42:", "42:"], 10_000);
+        let user = match_all().with_principal_filter(Some("User:10000".into()));
+        check(&mut fixture, &[match_all(), user], &["42:", "42:"], 10_000);
         fixture.write([acl(10_001, 3, "d", "User:new")]);
-        check(&mut fixture, &[any()], &["42:"], 10_001);
-        let named = any().with_resource_name_filter(Some("a".into()));
-        check(&mut fixture, &[named], &["0:aa"], 9_999);
-        let request = DeleteAclsRequest::default().with_filters(vec![any()]);
+        check(&mut fixture, &[match_all()], &["42:"], 10_001);
+        let by_name = match_all().with_resource_name_filter(Some("a".into()));
+        check(&mut fixture, &[by_name], &["0:aa"], 9_999);
+        let request = DeleteAclsRequest::default().with_filters(vec![match_all()]);
         assert_eq!(fixture.send(&request, 3).filter_results[0].error_code, 0);
         assert_eq!(fixture.image.acl_count(), 0);
     }
 
     #[test]
-    fn a_filter_looks_at_the_resource_it_names() {
+    fn named_filter_scans_only_its_resource() {
         let fixture = fixture();
-        let looks = |already: usize, asked: &DeleteAclsFilter| {
-            let mut found = MatchingAcls { looked_at: already, ..MatchingAcls::default() };
-            let outcome = found.matching(&fixture.ctx(3), &filter(asked));
-            outcome.map(|_| found.looked_at - already).map_err(|refusal| refusal.code)
+        let scan_count = |scanned_before: usize, requested: &DeleteAclsFilter| {
+            let mut matches = MatchingAcls { scanned: scanned_before, ..MatchingAcls::default() };
+            let outcome = matches.apply_filter(&fixture.ctx(3), &filter(requested));
+            outcome.map(|_| matches.scanned - scanned_before).map_err(|refusal| refusal.code)
         };
-        let topic = any().with_resource_type_filter(2).with_resource_name_filter(Some("a".into()));
-        assert_eq!(looks(0, &any()), Ok(4));
-        assert_eq!(looks(0, &topic), Ok(2));
-        assert_eq!(looks(LOOKED_AT_MAX, &any()), Ok(4));
-        assert_eq!(looks(LOOKED_AT_MAX + 1, &topic), Err(ResponseError::PolicyViolation));
+        let topic =
+            match_all().with_resource_type_filter(2).with_resource_name_filter(Some("a".into()));
+        assert_eq!(scan_count(0, &match_all()), Ok(4));
+        assert_eq!(scan_count(0, &topic), Ok(2));
+        assert_eq!(scan_count(SCANNED_MAX, &match_all()), Ok(4));
+        assert_eq!(scan_count(SCANNED_MAX + 1, &topic), Err(ResponseError::PolicyViolation));
     }
 
     #[test]
-    fn without_an_authorizer_there_are_none() {
+    fn delete_acls_fails_without_authorizer() {
         let mut fixture = fixture();
         fixture.settings.authorizer_is_set = false;
-        check(&mut fixture, &[any()], &["54:"], 4);
+        check(&mut fixture, &[match_all()], &["54:"], 4);
     }
 }

@@ -11,7 +11,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 
-use super::{WriteRequest, check_records, message, times_named};
+use super::{WriteRequest, check_records, count_names, message};
 use crate::ids::{ApiKey, TopicId, Uuid};
 use crate::records::RemoveTopicRecord;
 use crate::refusal::{self, Refusal};
@@ -22,7 +22,7 @@ use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{Decision, DecisionContext};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
-const STRICT_SINCE: i16 = 5;
+const STRICT_QUOTA_SINCE: i16 = 5;
 
 /// After this many deleted partitions, further topics are refused: partitions are removed from the image one
 /// by one, and no other request is decided meanwhile. A single topic may have more.
@@ -39,7 +39,7 @@ impl WriteRequest for DeleteTopicsRequest {
         // If the whole request fails, Kafka omits the messages in this response.
         let results = by_name
             .chain(by_state)
-            .map(|(name, id)| refused(name, id, refusal).with_error_message(None));
+            .map(|(name, id)| error_result(name, id, refusal).with_error_message(None));
         DeleteTopicsResponse::default().with_responses(results.collect())
     }
 
@@ -50,8 +50,8 @@ impl WriteRequest for DeleteTopicsRequest {
 
     fn can_be_late(&self) -> bool {
         // Duplicate topics are refused at once, so they cannot time out.
-        let TopicsToDelete { names, ids } = named(self, &mut Vec::new());
-        names.into_values().chain(ids.into_values()).any(|times| times == 1)
+        let TopicsToDelete { names, ids } = requested_topics(self, &mut Vec::new());
+        names.into_values().chain(ids.into_values()).any(|count| count == 1)
     }
 }
 
@@ -62,24 +62,25 @@ fn delete(
 ) -> Result<Decision<DeleteTopicsResponse>, Refusal> {
     check_enabled(ctx)?;
     let mut results = Vec::with_capacity(request.topics.len().max(request.topic_names.len()));
-    let named = named(request, &mut results);
-    let to_delete = topics_to_delete(ctx, named, &mut results);
-    let mut quota = MutationQuota::of(ctx, STRICT_SINCE);
+    let requested = requested_topics(request, &mut results);
+    let to_delete = topics_to_delete(ctx, requested, &mut results);
+    let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
     let mut guard = PolicyGuard::of(ctx);
     let (mut records, mut partitions) = (Vec::new(), 0);
     for (topic_id, name) in to_delete {
         let Some(name) = name else { continue };
         let count = ctx.image.topic(topic_id).map_or(0, |topic| topic.partition_count());
-        let has_room = partitions < partitions_max;
-        let charge =
-            |()| if has_room { quota.charge(count) } else { Err(refusal::too_many_records()) };
+        let is_below_limit = partitions < partitions_max;
+        let charge = |()| {
+            if is_below_limit { quota.charge(count) } else { Err(refusal::too_many_records()) }
+        };
         match guard.check_deletion(&name).and_then(charge) {
             Ok(()) => {
                 partitions += count;
                 records.push(RemoveTopicRecord { topic_id }.into());
-                results.push(deleted(name, topic_id));
+                results.push(success_result(name, topic_id));
             }
-            Err(refusal) => results.push(refused(Some(&name), topic_id, &refusal)),
+            Err(refusal) => results.push(error_result(Some(&name), topic_id, &refusal)),
         }
     }
     check_records(&records)?;
@@ -109,7 +110,7 @@ struct TopicsToDelete<'a> {
 }
 
 /// Separates names and ids. Entries with neither or both are refused at once.
-fn named<'a>(
+fn requested_topics<'a>(
     request: &'a DeleteTopicsRequest,
     results: &mut Vec<DeletableTopicResult>,
 ) -> TopicsToDelete<'a> {
@@ -120,17 +121,17 @@ fn named<'a>(
         match &topic.name {
             Some(name) if id.is_nil() => names.push(name),
             Some(name) => {
-                let both = "You may not specify both topic name and topic id.";
-                results.push(refused(Some(name), id, &refusal::invalid_request(both)));
+                let reason = "You may not specify both topic name and topic id.";
+                results.push(error_result(Some(name), id, &refusal::invalid_request(reason)));
             }
             None if id.is_nil() => {
-                let neither = "Neither topic name nor id were specified.";
-                results.push(refused(None, id, &refusal::invalid_request(neither)));
+                let reason = "Neither topic name nor id were specified.";
+                results.push(error_result(None, id, &refusal::invalid_request(reason)));
             }
             None => *ids.entry(id).or_default() += 1,
         }
     }
-    TopicsToDelete { names: times_named(names.into_iter()), ids }
+    TopicsToDelete { names: count_names(names.into_iter()), ids }
 }
 
 /// The topic to delete and the name for the response; `None` if the topic is listed more than once, by name
@@ -141,45 +142,51 @@ fn topics_to_delete(
     results: &mut Vec<DeletableTopicResult>,
 ) -> BTreeMap<TopicId, Option<TopicName>> {
     let mut refuse = |name: Option<&TopicName>, id: TopicId, refusal: &Refusal| {
-        results.push(refused(name, id, refusal));
+        results.push(error_result(name, id, refusal));
     };
     let authorizer = RequestAuthorizer::of(ctx, ApiKey::DeleteTopics);
-    let may_all = authorizer.may_also(AclOperation::Delete, AclResource::Cluster);
-    let rights = |name: &str| {
-        let may = |operation| may_all || authorizer.may(operation, AclResource::Topic(name));
-        Rights { describe: may(AclOperation::Describe), delete: may(AclOperation::Delete) }
+    let may_delete_all = authorizer.may_also(AclOperation::Delete, AclResource::Cluster);
+    let permissions = |name: &str| {
+        let is_allowed =
+            |operation| may_delete_all || authorizer.may(operation, AclResource::Topic(name));
+        Permissions {
+            describe: is_allowed(AclOperation::Describe),
+            delete: is_allowed(AclOperation::Delete),
+        }
     };
     let mut to_delete = BTreeMap::new();
-    for (id, times) in ids {
-        if times > 1 {
+    for (id, count) in ids {
+        if count > 1 {
             refuse(None, id, &refusal::invalid_request("Duplicate topic id."));
             to_delete.insert(id, None);
         } else if let Some(topic) = ctx.image.topic(id) {
             let name = TopicName(topic.name().to_owned().into());
-            match rights(&name) {
-                Rights { delete: true, .. } => drop(to_delete.insert(id, Some(name))),
-                Rights { describe: true, .. } => refuse(Some(&name), id, &denied(&name)),
-                Rights { .. } => refuse(None, id, &denied(&name)),
+            match permissions(&name) {
+                Permissions { delete: true, .. } => drop(to_delete.insert(id, Some(name))),
+                Permissions { describe: true, .. } => {
+                    refuse(Some(&name), id, &authorization_error(&name))
+                }
+                Permissions { .. } => refuse(None, id, &authorization_error(&name)),
             }
         } else {
             refuse(None, id, &refusal::unknown_topic_id());
         }
     }
-    for (name, times) in names {
-        if times > 1 {
+    for (name, count) in names {
+        if count > 1 {
             refuse(Some(name), Uuid::nil(), &refusal::duplicate_topic_name());
             continue;
         }
-        let Rights { describe, delete } = rights(name);
+        let Permissions { describe, delete } = permissions(name);
         let topic = ctx.image.topic_by_name(name);
         if !describe || !delete && topic.is_some() {
-            refuse(Some(name), Uuid::nil(), &denied(name));
+            refuse(Some(name), Uuid::nil(), &authorization_error(name));
         } else if let Some(topic) = topic {
             let id = topic.id();
             if to_delete.insert(id, Some(name.clone())).is_some() {
                 to_delete.insert(id, None);
-                let twice = "The provided topic name maps to an ID that was already supplied.";
-                refuse(Some(name), id, &refusal::invalid_request(twice));
+                let reason = "The provided topic name maps to an ID that was already supplied.";
+                refuse(Some(name), id, &refusal::invalid_request(reason));
             }
         } else {
             refuse(Some(name), Uuid::nil(), &refusal::unknown_topic_or_partition());
@@ -189,20 +196,20 @@ fn topics_to_delete(
 }
 
 /// The caller's permissions for a topic.
-struct Rights {
+struct Permissions {
     describe: bool,
     delete: bool,
 }
 
-fn denied(name: &str) -> Refusal {
+fn authorization_error(name: &str) -> Refusal {
     AclResource::Topic(name).refusal()
 }
 
-fn deleted(name: TopicName, id: TopicId) -> DeletableTopicResult {
+fn success_result(name: TopicName, id: TopicId) -> DeletableTopicResult {
     DeletableTopicResult::default().with_name(Some(name)).with_topic_id(id).with_error_message(None)
 }
 
-fn refused(name: Option<&TopicName>, id: TopicId, refusal: &Refusal) -> DeletableTopicResult {
+fn error_result(name: Option<&TopicName>, id: TopicId, refusal: &Refusal) -> DeletableTopicResult {
     DeletableTopicResult::default()
         .with_name(name.cloned())
         .with_topic_id(id)
@@ -237,22 +244,22 @@ mod tests {
 
     /// Deletes topics, and checks the results (`NAME#CODE`, sorted) and the number of records.
     #[track_caller]
-    fn check(entries: &[&str], answers: &[&str], records: usize) {
+    fn check(entries: &[&str], expected: &[&str], records: usize) {
         let fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("b", &[&[1]]);
         let decision = request(entries).decide(&fixture.ctx(6)).unwrap();
         let responses = decision.response.responses;
-        let line = |it: &DeletableTopicResult| {
-            let name = it.name.as_ref().map_or("", |name| name.as_str());
-            format!("{name}#{}", it.error_code)
+        let line = |result: &DeletableTopicResult| {
+            let name = result.name.as_ref().map_or("", |name| name.as_str());
+            format!("{name}#{}", result.error_code)
         };
-        let mut found: Vec<String> = responses.iter().map(line).collect();
-        found.sort();
-        assert_eq!(found, answers, "{entries:?}");
+        let mut actual: Vec<String> = responses.iter().map(line).collect();
+        actual.sort();
+        assert_eq!(actual, expected, "{entries:?}");
         assert_eq!(decision.records.len(), records, "{entries:?}");
     }
 
     #[test]
-    fn by_name_and_by_id() {
+    fn topics_are_deleted_by_name_or_id() {
         check(&["a"], &["a#0"], 1);
         check(&["#a"], &["a#0"], 1);
         check(&["a", "#b"], &["a#0", "b#0"], 2);
@@ -261,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions() {
+    fn duplicate_or_ambiguous_entries_are_rejected() {
         check(&[""], &["#42"], 0);
         check(&["a#a"], &["a#42"], 0);
         check(&["a", "a", "a", "b"], &["a#42", "b#0"], 1);
@@ -271,28 +278,28 @@ mod tests {
     }
 
     #[test]
-    fn what_has_too_many_partitions_goes_one_after_another() {
-        let three: [&[i32]; 3] = [&[1]; 3];
-        let fixture = TestCluster::new().brokers(1).topic("a", &three).topic("b", &three);
+    fn topics_above_partition_limit_are_rejected() {
+        let replicas: [&[i32]; 3] = [&[1]; 3];
+        let fixture = TestCluster::new().brokers(1).topic("a", &replicas).topic("b", &replicas);
         for (partitions_max, codes) in [(1, [0, 44]), (3, [0, 44]), (4, [0, 0])] {
             let decision = delete(&request(&["a", "b"]), &fixture.ctx(6), partitions_max).unwrap();
             let responses = decision.response.responses.iter();
-            let mut found: Vec<i16> = responses.map(|it| it.error_code).collect();
-            found.sort();
-            assert_eq!(found, codes, "{partitions_max}");
+            let mut actual: Vec<i16> = responses.map(|result| result.error_code).collect();
+            actual.sort();
+            assert_eq!(actual, codes, "{partitions_max}");
             assert_eq!(decision.records.len(), codes.iter().filter(|code| **code == 0).count());
         }
     }
 
     #[test]
-    fn only_what_is_named_once_can_be_late() {
+    fn only_unique_topics_can_time_out() {
         assert!(request(&["a", "b", "a"]).can_be_late());
         assert!(request(&["a", "a", "#b"]).can_be_late());
         assert!(!request(&["a", "a", "#b", "#b"]).can_be_late());
     }
 
     #[test]
-    fn old_versions_know_names_only() {
+    fn old_versions_delete_by_name() {
         let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
         let request = DeleteTopicsRequest::default().with_topic_names(vec![name("a"), name("b")]);
         let decision = request.decide(&fixture.ctx(5)).unwrap();
@@ -309,25 +316,28 @@ mod tests {
         for (version, code) in [(1, 42), (2, 42), (3, 73), (6, 73)] {
             let request = request(&["a"]);
             let refusal = request.decide(&fixture.ctx(version)).unwrap_err();
-            let answer = request.refuse(&refusal).responses.remove(0);
-            assert_eq!((answer.error_code, answer.error_message), (code, None));
+            let result = request.refuse(&refusal).responses.remove(0);
+            assert_eq!((result.error_code, result.error_message), (code, None));
         }
     }
 
     #[test]
     fn deleting_topics_above_the_mutation_quota_is_refused_or_throttled() {
-        let many: Vec<&[i32]> = vec![&[1]; 12];
-        let mut fixture =
-            TestCluster::new().brokers(1).topic("a", &many).topic("b", &[&[1]]).mutation_rate(1.0);
+        let replicas: Vec<&[i32]> = vec![&[1]; 12];
+        let mut fixture = TestCluster::new()
+            .brokers(1)
+            .topic("a", &replicas)
+            .topic("b", &[&[1]])
+            .mutation_rate(1.0);
         assert_eq!(fixture.send(&request(&["a"]), 6).throttle_time_ms, 0);
-        let answer = fixture.send(&request(&["b"]), 6);
-        let result = &answer.responses[0];
-        assert_eq!((result.error_code, answer.throttle_time_ms), (89, 1_000));
+        let response = fixture.send(&request(&["b"]), 6);
+        let result = &response.responses[0];
+        assert_eq!((result.error_code, response.throttle_time_ms), (89, 1_000));
         assert_eq!(result.error_message, None);
         let mut by_name = DeleteTopicsRequest::default();
         by_name.topic_names = vec![name("b")];
-        let answer = fixture.send(&by_name, 4);
-        let result = &answer.responses[0];
-        assert_eq!((result.error_code, answer.throttle_time_ms), (0, 2_000));
+        let response = fixture.send(&by_name, 4);
+        let result = &response.responses[0];
+        assert_eq!((result.error_code, response.throttle_time_ms), (0, 2_000));
     }
 }

@@ -18,9 +18,9 @@ impl ReadRequest for DescribeAclsRequest {
         }
         let filter = filter(self);
         let mut resources: Vec<DescribeAclsResource> = Vec::new();
-        for entry in filter.candidates(view.image).filter(|it| filter.matches(it)) {
-            match resources.last_mut().filter(|it| is_same(it, entry)) {
-                Some(resource) => resource.acls.push(access(entry)),
+        for entry in filter.candidates(view.image).filter(|entry| filter.matches(entry)) {
+            match resources.last_mut().filter(|resource| is_same_resource(resource, entry)) {
+                Some(resource) => resource.acls.push(acl_description(entry)),
                 None => resources.push(resource(entry)),
             }
         }
@@ -28,19 +28,19 @@ impl ReadRequest for DescribeAclsRequest {
     }
 }
 
-fn filter(it: &DescribeAclsRequest) -> AclFilter<'_> {
+fn filter(request: &DescribeAclsRequest) -> AclFilter<'_> {
     AclFilter {
-        resource_type: it.resource_type_filter,
-        resource_name: it.resource_name_filter.as_deref(),
-        pattern_type: it.pattern_type_filter,
-        principal: it.principal_filter.as_deref(),
-        host: it.host_filter.as_deref(),
-        operation: it.operation,
-        permission_type: it.permission_type,
+        resource_type: request.resource_type_filter,
+        resource_name: request.resource_name_filter.as_deref(),
+        pattern_type: request.pattern_type_filter,
+        principal: request.principal_filter.as_deref(),
+        host: request.host_filter.as_deref(),
+        operation: request.operation,
+        permission_type: request.permission_type,
     }
 }
 
-fn is_same(resource: &DescribeAclsResource, entry: &AccessControlEntryRecord) -> bool {
+fn is_same_resource(resource: &DescribeAclsResource, entry: &AccessControlEntryRecord) -> bool {
     resource.resource_type == entry.resource_type
         && resource.pattern_type == entry.pattern_type
         && resource.resource_name.as_str() == entry.resource_name
@@ -51,10 +51,10 @@ fn resource(entry: &AccessControlEntryRecord) -> DescribeAclsResource {
         .with_resource_type(entry.resource_type)
         .with_resource_name(text(&entry.resource_name))
         .with_pattern_type(entry.pattern_type)
-        .with_acls(vec![access(entry)])
+        .with_acls(vec![acl_description(entry)])
 }
 
-fn access(entry: &AccessControlEntryRecord) -> AclDescription {
+fn acl_description(entry: &AccessControlEntryRecord) -> AclDescription {
     AclDescription::default()
         .with_principal(text(&entry.principal))
         .with_host(text(&entry.host))
@@ -69,9 +69,9 @@ fn text(text: &str) -> StrBytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{World, acl};
+    use crate::api::testing::{ReadFixture, acl};
 
-    fn any() -> DescribeAclsRequest {
+    fn match_all() -> DescribeAclsRequest {
         DescribeAclsRequest::default()
             .with_resource_type_filter(1)
             .with_resource_name_filter(None)
@@ -85,39 +85,47 @@ mod tests {
     /// The response as `NAME/PATTERN PRINCIPALS` for each resource, in every version.
     #[track_caller]
     fn check(request: DescribeAclsRequest, expected: &[&str]) {
-        let mut world = World::of(vec![
+        let mut fixture = ReadFixture::from_records(vec![
             acl(4, 3, "b", "User:y").into(),
             acl(3, 3, "a", "User:z").into(),
             acl(2, 4, "a", "User:x").into(),
             acl(1, 3, "a", "User:x").into(),
         ]);
-        world.settings.authorizer_is_set = true;
+        fixture.settings.authorizer_is_set = true;
         for version in 1..=3 {
-            let answer = world.answer(&request, version);
-            let told = |it: DescribeAclsResource| {
-                let who: Vec<_> = it.acls.iter().map(|it| it.principal.as_str()).collect();
-                format!("{}/{} {}", it.resource_name, it.pattern_type, who.join(" "))
+            let response = fixture.respond(&request, version);
+            let format_resource = |resource: DescribeAclsResource| {
+                let principals: Vec<_> =
+                    resource.acls.iter().map(|entry| entry.principal.as_str()).collect();
+                format!(
+                    "{}/{} {}",
+                    resource.resource_name,
+                    resource.pattern_type,
+                    principals.join(" ")
+                )
             };
-            let found: Vec<_> = answer.resources.into_iter().map(told).collect();
-            assert_eq!(answer.error_code, 0);
-            assert_eq!(found, expected);
+            let actual: Vec<_> = response.resources.into_iter().map(format_resource).collect();
+            assert_eq!(response.error_code, 0);
+            assert_eq!(actual, expected);
         }
     }
 
     #[test]
-    fn entries_stand_under_their_resource() {
-        check(any(), &["a/3 User:x User:z", "a/4 User:x", "b/3 User:y"]);
-        let of_y = any().with_principal_filter(Some("User:y".into()));
-        check(of_y, &["b/3 User:y"]);
-        let applying =
-            any().with_resource_name_filter(Some("apples".into())).with_pattern_type_filter(2);
-        check(applying, &["a/4 User:x"]);
-        check(any().with_operation(99), &[]);
+    fn acls_are_grouped_by_resource() {
+        check(match_all(), &["a/3 User:x User:z", "a/4 User:x", "b/3 User:y"]);
+        let user_y = match_all().with_principal_filter(Some("User:y".into()));
+        check(user_y, &["b/3 User:y"]);
+        let match_filter = match_all()
+            .with_resource_name_filter(Some("apples".into()))
+            .with_pattern_type_filter(2);
+        check(match_filter, &["a/4 User:x"]);
+        check(match_all().with_operation(99), &[]);
     }
 
     #[test]
-    fn without_an_authorizer_there_are_none() {
-        let answer = World::of(vec![acl(1, 3, "a", "User:x").into()]).answer(&any(), 3);
-        assert_eq!((answer.error_code, answer.resources.len()), (54, 0));
+    fn describe_acls_fails_without_authorizer() {
+        let response = ReadFixture::from_records(vec![acl(1, 3, "a", "User:x").into()])
+            .respond(&match_all(), 3);
+        assert_eq!((response.error_code, response.resources.len()), (54, 0));
     }
 }

@@ -61,7 +61,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
                 format!("Unsupported entity type {kind}"),
             ));
         }
-        let wanted = match (component.match_type, component._match.as_deref()) {
+        let condition = match (component.match_type, component._match.as_deref()) {
             (0, Some(name)) => EntityFilter::Exactly(Some(name)),
             (0, None) => {
                 return invalid(
@@ -78,7 +78,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
             }
             (other, _) => return invalid(format!("Unknown match type {other}")),
         };
-        filter.insert(kind, wanted);
+        filter.insert(kind, condition);
     }
     if filter.contains_key(QuotaEntity::IP) && filter.len() > 1 {
         return invalid(
@@ -93,14 +93,14 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
 /// Whether the entity matches all parts of the filter and, if `strict`, has no other parts.
 fn matches(entity: &QuotaEntity, filter: &BTreeMap<&str, EntityFilter<'_>>, strict: bool) -> bool {
     let QuotaEntity(parts) = entity;
-    let fits = |(kind, wanted): (&&str, &EntityFilter<'_>)| {
+    let matches_part = |(kind, condition): (&&str, &EntityFilter<'_>)| {
         let part = parts.iter().find(|(other, _)| other == kind);
-        part.is_some_and(|(_, name)| match wanted {
-            EntityFilter::Exactly(wanted) => name.as_deref() == *wanted,
+        part.is_some_and(|(_, name)| match condition {
+            EntityFilter::Exactly(expected) => name.as_deref() == *expected,
             EntityFilter::Any => true,
         })
     };
-    (!strict || parts.len() == filter.len()) && filter.iter().all(fits)
+    (!strict || parts.len() == filter.len()) && filter.iter().all(matches_part)
 }
 
 fn entry(QuotaEntity(parts): &QuotaEntity, quotas: &Quotas) -> EntryData {
@@ -118,7 +118,7 @@ fn entry(QuotaEntity(parts): &QuotaEntity, quotas: &Quotas) -> EntryData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::World;
+    use crate::api::testing::ReadFixture;
     use crate::records::{self, ClientQuotaRecord};
 
     fn quota(entity: &[(&str, Option<&str>)], key: &str, value: f64) -> records::Record {
@@ -132,8 +132,8 @@ mod tests {
 
     /// The matching entities, as `type=name` parts and the number of their quotas; or the error code.
     #[track_caller]
-    fn check(strict: bool, filter: &[(&str, i8, Option<&str>)], expect: &str) {
-        let world = World::of(vec![
+    fn check(strict: bool, filter: &[(&str, i8, Option<&str>)], expected: &str) {
+        let fixture = ReadFixture::from_records(vec![
             quota(&[("user", Some("u1"))], "producer_byte_rate", 5.5),
             quota(&[("user", Some("u1"))], "consumer_byte_rate", 7.0),
             quota(&[("user", None)], "request_percentage", 200.0),
@@ -149,19 +149,20 @@ mod tests {
         let request = DescribeClientQuotasRequest::default()
             .with_components(filter.iter().map(component).collect())
             .with_strict(strict);
-        let response = world.answer(&request, 1);
-        let told = |entry: &EntryData| {
-            let name = |it: &EntityData| {
-                it.entity_name.as_ref().map_or_else(|| "*".to_owned(), |it| it.to_string())
+        let response = fixture.respond(&request, 1);
+        let format_entry = |entry: &EntryData| {
+            let name = |part: &EntityData| {
+                part.entity_name.as_ref().map_or_else(|| "*".to_owned(), |name| name.to_string())
             };
-            let parts = entry.entity.iter().map(|it| format!("{}={}", it.entity_type, name(it)));
+            let parts =
+                entry.entity.iter().map(|part| format!("{}={}", part.entity_type, name(part)));
             format!("{}:{}", parts.collect::<Vec<_>>().join(","), entry.values.len())
         };
-        let told: Vec<_> = match &response.entries {
-            Some(entries) => entries.iter().map(told).collect(),
+        let actual: Vec<_> = match &response.entries {
+            Some(entries) => entries.iter().map(format_entry).collect(),
             None => vec![response.error_code.to_string()],
         };
-        assert_eq!(told.join(" "), expect);
+        assert_eq!(actual.join(" "), expected);
     }
 
     #[test]
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_that_mean_nothing_are_refused() {
+    fn invalid_filters_are_rejected() {
         check(false, &[("", 0, Some("x"))], "42");
         check(false, &[("group", 0, Some("x"))], "35");
         check(false, &[("user", 0, Some("x")), ("user", 2, None)], "42");

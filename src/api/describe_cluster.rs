@@ -36,14 +36,14 @@ impl ReadRequest for DescribeClusterRequest {
         let (nodes, controller) = match self.endpoint_type {
             BROKERS => brokers(view, self.include_fenced_brokers),
             CONTROLLERS => controllers(view),
-            other => return unsupported(other, view.version),
+            other => return unsupported_type_response(other, view.version),
         };
-        let is_asked = self.include_cluster_authorized_operations;
-        let operations = authorized_operations::on_cluster(&authorizer, is_asked);
-        let known = nodes.iter().any(|node| node.id == controller);
-        let shows_http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG)
+        let is_requested = self.include_cluster_authorized_operations;
+        let operations = authorized_operations::on_cluster(&authorizer, is_requested);
+        let is_listed = nodes.iter().any(|node| node.id == controller);
+        let include_http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG)
             && authorizer.may_also(AclOperation::Describe, AclResource::Cluster);
-        let http = shows_http.then(|| {
+        let http = include_http.then(|| {
             let listeners: Vec<_> =
                 view.settings.yakt_http_listeners.iter().map(ToString::to_string).collect();
             (HTTP_LISTENERS_TAG, listeners.join(",").into())
@@ -52,46 +52,49 @@ impl ReadRequest for DescribeClusterRequest {
             .with_unknown_tagged_fields(http.into_iter().collect())
             .with_endpoint_type(self.endpoint_type)
             .with_cluster_id(view.settings.cluster_id.clone().into())
-            .with_controller_id(if known { controller } else { NO_BROKER })
+            .with_controller_id(if is_listed { controller } else { NO_BROKER })
             .with_brokers(nodes.into_iter().map(|node| row(node, view.version)).collect())
             .with_cluster_authorized_operations(operations)
     }
 }
 
 /// The brokers and the controller, as in a Metadata response.
-fn brokers(view: &ReadContext<'_>, fenced_too: bool) -> (Vec<AdvertisedNode>, BrokerId) {
-    let reach = ReachableBrokers::of(view);
-    let mut shown: Vec<_> = reach.nodes().filter(|it| fenced_too || !it.fenced).cloned().collect();
-    let Some(controller) = client_endpoints::controller_for_clients(view, &reach) else {
-        return (shown, NO_BROKER);
+fn brokers(view: &ReadContext<'_>, include_fenced: bool) -> (Vec<AdvertisedNode>, BrokerId) {
+    let reachable = ReachableBrokers::of(view);
+    let mut nodes: Vec<_> =
+        reachable.nodes().filter(|node| include_fenced || !node.fenced).cloned().collect();
+    let Some(controller) = client_endpoints::controller_for_clients(view, &reachable) else {
+        return (nodes, NO_BROKER);
     };
     let id = controller.id;
-    if !shown.iter().any(|node| node.id == id) {
-        shown.push(controller);
+    if !nodes.iter().any(|node| node.id == id) {
+        nodes.push(controller);
     }
-    (shown, id)
+    (nodes, id)
 }
 
 /// All voters and registered controllers, and the leader.
 fn controllers(view: &ReadContext<'_>) -> (Vec<AdvertisedNode>, BrokerId) {
-    let mut shown = BTreeMap::new();
+    let mut nodes = BTreeMap::new();
     for controller in view.image.controllers() {
         let end_points = &controller.end_points;
-        if let Some(it) = end_points.iter().find(|it| it.name == view.caller.listener) {
-            shown.insert(controller.id, (it.host.clone(), it.port));
+        if let Some(endpoint) =
+            end_points.iter().find(|endpoint| endpoint.name == view.caller.listener)
+        {
+            nodes.insert(controller.id, (endpoint.host.clone(), endpoint.port));
         }
     }
     for voter in view.quorum.voters.iter() {
         if let Some(address) = client_endpoints::voter_address(view, voter.id) {
-            shown.entry(voter.id).or_insert(address);
+            nodes.entry(voter.id).or_insert(address);
         }
     }
     if let Some(leader) = client_endpoints::controller_node(view) {
-        shown.entry(leader.id).or_insert((leader.host, leader.port));
+        nodes.entry(leader.id).or_insert((leader.host, leader.port));
     }
     let node = |(id, (host, port))| AdvertisedNode { id, host, port, rack: None, fenced: false };
     let leader = view.quorum.leader.unwrap_or(NO_BROKER);
-    (shown.into_iter().map(node).collect(), leader)
+    (nodes.into_iter().map(node).collect(), leader)
 }
 
 fn row(node: AdvertisedNode, version: i16) -> DescribeClusterBroker {
@@ -103,7 +106,7 @@ fn row(node: AdvertisedNode, version: i16) -> DescribeClusterBroker {
         .with_is_fenced(node.fenced && version >= 2)
 }
 
-fn unsupported(endpoint_type: i8, version: i16) -> DescribeClusterResponse {
+fn unsupported_type_response(endpoint_type: i8, version: i16) -> DescribeClusterResponse {
     let error = if version == 0 {
         ResponseError::InvalidRequest
     } else {
@@ -118,51 +121,51 @@ fn unsupported(endpoint_type: i8, version: i16) -> DescribeClusterResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{World, broker, fence};
+    use crate::api::testing::{ReadFixture, broker, fence};
 
     /// The nodes as `id@host:port` with `!` if fenced, the controller, the error.
     #[track_caller]
-    fn check(world: &World, version: i16, endpoint_type: i8, fenced: bool, expect: &str) {
+    fn check(fixture: &ReadFixture, version: i16, endpoint_type: i8, fenced: bool, expected: &str) {
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(endpoint_type)
             .with_include_fenced_brokers(fenced);
-        let response = world.answer(&request, version);
-        let node = |it: &DescribeClusterBroker| {
-            let mark = if it.is_fenced { "!" } else { "" };
-            format!("{}@{}:{}{mark}", it.broker_id.0, it.host, it.port)
+        let response = fixture.respond(&request, version);
+        let node = |node: &DescribeClusterBroker| {
+            let mark = if node.is_fenced { "!" } else { "" };
+            format!("{}@{}:{}{mark}", node.broker_id.0, node.host, node.port)
         };
-        let mut told: Vec<_> = response.brokers.iter().map(node).collect();
-        told.push(format!("controller {}", response.controller_id.0));
+        let mut actual: Vec<_> = response.brokers.iter().map(node).collect();
+        actual.push(format!("controller {}", response.controller_id.0));
         if response.error_code != 0 {
-            told.push(format!("error {}", response.error_code));
+            actual.push(format!("error {}", response.error_code));
         }
-        assert_eq!(told.join(" "), expect, "version {version}");
+        assert_eq!(actual.join(" "), expected, "version {version}");
     }
 
     #[test]
-    fn brokers_are_listed_and_fenced_ones_to_those_who_ask() {
-        let world = World::of(vec![broker(1), broker(2), fence(1)]);
+    fn fenced_brokers_are_listed_only_on_request() {
+        let fixture = ReadFixture::from_records(vec![broker(1), broker(2), fence(1)]);
         for version in 0..=2 {
-            check(&world, version, BROKERS, false, "2@host2:9092 controller 2");
+            check(&fixture, version, BROKERS, false, "2@host2:9092 controller 2");
         }
-        check(&world, 2, BROKERS, true, "1@host1:9092! 2@host2:9092 controller 2");
+        check(&fixture, 2, BROKERS, true, "1@host1:9092! 2@host2:9092 controller 2");
     }
 
     #[test]
-    fn yakt_stands_in_while_no_broker_is_live() {
-        let none = World::of(vec![]);
-        check(&none, 1, BROKERS, false, "3000@127.0.0.1:9093 controller 3000");
-        let fenced = World::of(vec![broker(1), fence(1)]);
+    fn controller_is_listed_without_unfenced_brokers() {
+        let no_brokers = ReadFixture::from_records(vec![]);
+        check(&no_brokers, 1, BROKERS, false, "3000@127.0.0.1:9093 controller 3000");
+        let fenced = ReadFixture::from_records(vec![broker(1), fence(1)]);
         check(&fenced, 2, BROKERS, false, "3000@127.0.0.1:9093 controller 3000");
         check(&fenced, 2, BROKERS, true, "1@host1:9092! 3000@127.0.0.1:9093 controller 3000");
     }
 
     #[test]
     fn controllers_are_the_voters() {
-        let mut world = World::of(vec![broker(1)]);
-        check(&world, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller 3000");
-        world.quorum.leader = None;
-        check(&world, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller -1");
-        check(&world, 1, 3, false, "controller -1 error 115");
+        let mut fixture = ReadFixture::from_records(vec![broker(1)]);
+        check(&fixture, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller 3000");
+        fixture.quorum.leader = None;
+        check(&fixture, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller -1");
+        check(&fixture, 1, 3, false, "controller -1 error 115");
     }
 }

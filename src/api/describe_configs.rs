@@ -19,7 +19,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
-use super::alter_configs_shared::{BROKER_LOGGER, owner};
+use super::alter_configs_shared::{BROKER_LOGGER, acl_resource};
 use super::{AnyResponse, EncodedResponse, ReadRequest, message};
 use crate::ids::{ApiKey, BrokerId, ConfigKind, ConfigResource};
 use crate::refusal::{self, Refusal};
@@ -49,12 +49,15 @@ impl ReadRequest for DescribeConfigsRequest {
     }
 
     fn answer_untyped(&self, view: &ReadContext<'_>) -> Box<dyn AnyResponse> {
-        Box::new(EncodedResponse(encoded(self, view)))
+        Box::new(EncodedResponse(encode_response(self, view)))
     }
 }
 
 /// Encodes each result immediately, to save memory.
-fn encoded(request: &DescribeConfigsRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
+fn encode_response(
+    request: &DescribeConfigsRequest,
+    view: &ReadContext<'_>,
+) -> anyhow::Result<Bytes> {
     let (version, count) = (view.version, request.resources.len());
     let is_compact = version >= COMPACT_SINCE;
     let mut body = BytesMut::new();
@@ -79,35 +82,36 @@ fn results(
     bytes_max: usize,
 ) -> impl Iterator<Item = DescribeConfigsResult> {
     let unknown = request.resources.iter().find(|resource| !is_known(resource.resource_type));
-    let whole = unknown.map(|resource| unexpected_type(resource.resource_type));
+    let request_error = unknown.map(|resource| unexpected_type(resource.resource_type));
     let layers = LazyCell::new(|| effective_layers(view));
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
-    let mut told = 0;
+    let mut response_bytes = 0;
     request.resources.iter().map(move |resource| {
-        let described = match &whole {
+        let described = match &request_error {
             Some(refusal) => Err(refusal.clone()),
-            None if told >= bytes_max => Err(too_many()),
+            None if response_bytes >= bytes_max => Err(response_too_large()),
             None => authorizer
                 .check(
                     AclOperation::DescribeConfigs,
-                    owner(resource.resource_type, &resource.resource_name),
+                    acl_resource(resource.resource_type, &resource.resource_name),
                 )
                 .and_then(|()| describe(view, &layers, resource)),
         };
         // Keys that were not requested count as well, because they were looked up.
         let entries = described.iter().flatten();
-        told += entries.map(|it| it.bytes(request.include_synonyms)).sum::<usize>();
+        response_bytes += entries.map(|entry| entry.bytes(request.include_synonyms)).sum::<usize>();
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         match described {
             Ok(entries) => {
                 let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-                let is_asked = |entry: &DescribedConfig| {
+                let is_requested = |entry: &DescribedConfig| {
                     keys.is_empty() || keys.iter().any(|key| **key == *entry.name)
                 };
-                let asked = entries.into_iter().filter(is_asked);
-                let configs = asked.map(|entry| config_response(entry, request.include_synonyms));
+                let requested = entries.into_iter().filter(is_requested);
+                let configs =
+                    requested.map(|entry| config_response(entry, request.include_synonyms));
                 result.with_configs(configs.collect())
             }
             // Without a message the field is empty, not null.
@@ -118,7 +122,7 @@ fn results(
     })
 }
 
-fn too_many() -> Refusal {
+fn response_too_large() -> Refusal {
     Refusal::new(
         ResponseError::PolicyViolation,
         "The response would be too large; describe this resource in another request.",
@@ -149,7 +153,7 @@ impl DescribedConfig {
     fn bytes(&self, with_synonyms: bool) -> usize {
         let pair = |name: &str, value: &str| PAIR_BYTES + name.len() + value.len();
         let synonyms = self.synonyms.iter().filter(|_| with_synonyms);
-        let synonyms: usize = synonyms.map(|it| pair(&it.name, &it.value)).sum();
+        let synonyms: usize = synonyms.map(|synonym| pair(&synonym.name, &synonym.value)).sum();
         pair(&self.name, self.value.as_deref().unwrap_or_default()) + synonyms
     }
 }
@@ -165,14 +169,14 @@ struct DescribedSynonym {
 fn describe<'a>(
     view: &ReadContext<'a>,
     layers: &LazyCell<ConfigLayers<'a>, impl FnOnce() -> ConfigLayers<'a>>,
-    asked: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
-    let name = asked.resource_name.as_str();
-    let Some(kind) = ConfigKind::from_code(asked.resource_type) else {
-        return loggers(view, name);
+    let name = requested.resource_name.as_str();
+    let Some(kind) = ConfigKind::from_code(requested.resource_type) else {
+        return describe_loggers(view, name);
     };
     let resource = ConfigResource { kind, name: name.to_owned() };
-    let set = overrides(view.image, &resource);
+    let configured = overrides(view.image, &resource);
     match kind {
         ConfigKind::Topic => {
             check_topic_name(name)?;
@@ -180,41 +184,41 @@ fn describe<'a>(
                 // Kafka returns no message here (`ConfigHelper.describeConfigs`, 4.3.1).
                 return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, ""));
             }
-            Ok(entries(layers.topic_keys(), &set, ConfigSource::Topic, |key| {
-                below_topic(layers, key)
+            Ok(entries(layers.topic_keys(), &configured, ConfigSource::Topic, |key| {
+                topic_fallback(layers, key)
             }))
         }
         ConfigKind::Broker if name.is_empty() => {
-            Ok(cluster_default(&applied_by_brokers(set, true)))
+            Ok(cluster_default(&applied_by_brokers(configured, true)))
         }
-        ConfigKind::Broker => broker(view, name, set),
+        ConfigKind::Broker => describe_broker(view, name, configured),
         ConfigKind::ClientMetrics if name.is_empty() => {
             Err(refusal::invalid_request("Client metrics subscription name must not be empty"))
         }
         ConfigKind::ClientMetrics => {
             let default = |key: &ConfigKey| (key.default.map(str::to_owned), Vec::new());
-            Ok(entries(CLIENT_METRICS, &set, ConfigSource::ClientMetrics, default))
+            Ok(entries(CLIENT_METRICS, &configured, ConfigSource::ClientMetrics, default))
         }
         ConfigKind::Group if name.is_empty() => {
             Err(refusal::invalid_request("Group name must not be empty"))
         }
         ConfigKind::Group => {
-            Ok(entries(GROUP, &set, ConfigSource::Group, |key| below_group(layers, key)))
+            Ok(entries(GROUP, &configured, ConfigSource::Group, |key| group_fallback(layers, key)))
         }
     }
 }
 
-/// All keys of a table with their values: the one in `set`, or else the one from `below`, with its synonyms.
+/// All keys of a table with their values: the one in `configured`, or else the one from `fallback`, with its synonyms.
 /// Internal keys are included only if a value is set for them.
 fn entries(
     table: &'static [ConfigKey],
-    set: &Overrides<'_>,
+    configured: &Overrides<'_>,
     source: ConfigSource,
-    below: impl Fn(&'static ConfigKey) -> (Option<String>, Vec<DescribedSynonym>),
+    fallback: impl Fn(&'static ConfigKey) -> (Option<String>, Vec<DescribedSynonym>),
 ) -> Vec<DescribedConfig> {
     let entry = |key: &'static ConfigKey| {
-        let (mut value, mut synonyms) = below(key);
-        if let Some(text) = set.get(key.name) {
+        let (mut value, mut synonyms) = fallback(key);
+        if let Some(text) = configured.get(key.name) {
             let text = canonical(key, text);
             synonyms.insert(
                 0,
@@ -230,7 +234,7 @@ fn entries(
     table.iter().filter_map(entry).collect()
 }
 
-fn below_topic(
+fn topic_fallback(
     layers: &ConfigLayers<'_>,
     key: &'static ConfigKey,
 ) -> (Option<String>, Vec<DescribedSynonym>) {
@@ -239,17 +243,18 @@ fn below_topic(
     let mut synonyms = synonyms.unwrap_or_default();
     // The table of broker keys has the defaults of the newest release only.
     if let (true, [_], Some(default)) = (layers.is_kafka_3_9, key.behind, key.default) {
-        let defaults = synonyms.iter_mut().filter(|it| it.source == ConfigSource::Default);
+        let defaults =
+            synonyms.iter_mut().filter(|synonym| synonym.source == ConfigSource::Default);
         defaults.for_each(|synonym| default.clone_into(&mut synonym.value));
     }
     (value, synonyms)
 }
 
-fn below_group(
+fn group_fallback(
     layers: &ConfigLayers<'_>,
     key: &'static ConfigKey,
 ) -> (Option<String>, Vec<DescribedSynonym>) {
-    let (value, mut synonyms) = below_topic(layers, key);
+    let (value, mut synonyms) = topic_fallback(layers, key);
     if let (true, Some(default)) = (key.behind.is_empty(), key.default) {
         let (name, value) = (key.name.to_owned(), default.to_owned());
         synonyms.push(DescribedSynonym { name, value, source: ConfigSource::Default });
@@ -258,9 +263,9 @@ fn below_group(
 }
 
 /// The dynamic default for all brokers, without other sources.
-fn cluster_default(set: &Overrides<'_>) -> Vec<DescribedConfig> {
-    let layers = ConfigLayers { cluster: set.clone(), ..ConfigLayers::default() };
-    let names = set.keys().map(|name| (*name).to_owned());
+fn cluster_default(configured: &Overrides<'_>) -> Vec<DescribedConfig> {
+    let layers = ConfigLayers { cluster: configured.clone(), ..ConfigLayers::default() };
+    let names = configured.keys().map(|name| (*name).to_owned());
     let mut entries: Vec<DescribedConfig> = names.map(|name| broker_entry(&layers, name)).collect();
     for entry in &mut entries {
         entry.synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
@@ -268,21 +273,28 @@ fn cluster_default(set: &Overrides<'_>) -> Vec<DescribedConfig> {
     entries
 }
 
-/// The part of a broker's dynamic configuration, or of the default `for_all` brokers, that brokers apply.
+/// The part of a broker's dynamic configuration, or of the default for all brokers (`is_cluster_wide`), that brokers apply.
 /// They ignore keys that need a restart, invalid values, TLS keys without a listener prefix and, in the
 /// default for all brokers, keys that are set per broker (`DynamicBrokerConfig.fromPersistentProps`, 4.3.1).
-pub(crate) fn applied_by_brokers(set: Overrides<'_>, for_all: bool) -> Overrides<'_> {
+pub(crate) fn applied_by_brokers(
+    configured: Overrides<'_>,
+    is_cluster_wide: bool,
+) -> Overrides<'_> {
     let is_effective = |name: &str, text: &str| {
         if broker_key(name).is_some_and(|key| parse(key, text).is_err()) {
             return false;
         }
         match config_keys::find(BROKER, name).map(|key| key.update) {
             Some(UpdateMode::ReadOnly) => false,
-            Some(UpdateMode::PerBroker) => !for_all && !is_key_of_tls(name),
-            _ => !for_all || of_one_listener(name).is_none_or(|it| FOR_ALL_LISTENERS.contains(&it)),
+            Some(UpdateMode::PerBroker) => !is_cluster_wide && !is_tls_key(name),
+            _ => {
+                !is_cluster_wide
+                    || strip_listener_prefix(name)
+                        .is_none_or(|base_key| FOR_ALL_LISTENERS.contains(&base_key))
+            }
         }
     };
-    set.into_iter().filter(|(name, text)| is_effective(name, text)).collect()
+    configured.into_iter().filter(|(name, text)| is_effective(name, text)).collect()
 }
 
 /// The configuration layers of this node, without dynamic configurations that brokers ignore.
@@ -301,19 +313,19 @@ const FOR_ALL_LISTENERS: [&str; 3] =
 
 /// Whether the key can be changed at runtime only with a listener prefix
 /// (`SslConfigs.RECONFIGURABLE_CONFIGS`, 4.3.1).
-fn is_key_of_tls(name: &str) -> bool {
-    let of_a_store = ["ssl.keystore.", "ssl.truststore."];
-    of_a_store.iter().any(|it| name.starts_with(it)) || name == "ssl.key.password"
+fn is_tls_key(name: &str) -> bool {
+    let store_prefixes = ["ssl.keystore.", "ssl.truststore."];
+    store_prefixes.iter().any(|prefix| name.starts_with(prefix)) || name == "ssl.key.password"
 }
 
 /// A node by its id: this one with its configuration file, or a registered broker with its registration.
-fn broker(
+fn describe_broker(
     view: &ReadContext<'_>,
     name: &str,
     node: Overrides<'_>,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
     let id = BrokerId(broker_id(name)?);
-    let facts = if id == view.settings.node_id {
+    let values = if id == view.settings.node_id {
         values_in_use(view)
     } else if let Some(broker) = view.image.broker(id) {
         let rack = broker.rack.clone().map(|rack| ("broker.rack", rack));
@@ -325,22 +337,25 @@ fn broker(
             view.settings.node_id.0, id.0
         )));
     };
-    let given: Overrides<'_> = facts.iter().map(|(key, text)| (&**key, &**text)).collect();
+    let static_configs: Overrides<'_> =
+        values.iter().map(|(key, text)| (&**key, &**text)).collect();
     let node = applied_by_brokers(node, false);
     let cluster = applied_by_brokers(overrides(view.image, &ConfigResource::cluster()), true);
-    let layers = ConfigLayers { node, cluster, given, ..ConfigLayers::default() };
+    let layers = ConfigLayers { node, cluster, given: static_configs, ..ConfigLayers::default() };
     let public = BROKER.iter().filter(|key| !key.internal).map(|key| key.name);
-    let set = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
-    let names: BTreeSet<&str> = public.chain(set).collect();
+    let configured = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
+    let names: BTreeSet<&str> = public.chain(configured).collect();
     Ok(names.into_iter().map(|name| broker_entry(&layers, name.to_owned())).collect())
 }
 
 /// The values in use on this node: those of its file, and defaults that it computed.
 fn values_in_use(view: &ReadContext<'_>) -> BTreeMap<String, String> {
     let settings = view.settings;
-    let listener = |it: &crate::ids::Endpoint| format!("{}://{}:{}", it.name, it.host, it.port);
+    let listener = |endpoint: &crate::ids::Endpoint| {
+        format!("{}://{}:{}", endpoint.name, endpoint.host, endpoint.port)
+    };
     let listeners: Vec<String> = settings.listeners.iter().map(listener).collect();
-    let mut facts: BTreeMap<String, String> = [
+    let mut values: BTreeMap<String, String> = [
         ("node.id", settings.node_id.0.to_string()),
         ("broker.id", settings.node_id.0.to_string()),
         ("process.roles", "controller".to_owned()),
@@ -350,16 +365,16 @@ fn values_in_use(view: &ReadContext<'_>) -> BTreeMap<String, String> {
     ]
     .map(|(key, text)| (key.to_owned(), text))
     .into();
-    facts.extend(settings.given.clone());
-    facts
+    values.extend(settings.given.clone());
+    values
 }
 
 fn broker_entry(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
     let key = broker_key(&name);
-    let set = layers.layers().into_iter().find_map(|(layer, _)| layer.get(&*name).copied());
-    let value = match (key, set) {
-        (Some(key), set) => set.or(key.default).map(|text| canonical(key, text)),
-        (None, set) => set.map(str::to_owned),
+    let configured = layers.layers().into_iter().find_map(|(layer, _)| layer.get(&*name).copied());
+    let value = match (key, configured) {
+        (Some(key), configured) => configured.or(key.default).map(|text| canonical(key, text)),
+        (None, configured) => configured.map(str::to_owned),
     };
     let row = config_keys::find(BROKER, &name);
     let read_only = row.is_none_or(|row| row.update == UpdateMode::ReadOnly);
@@ -370,13 +385,13 @@ fn broker_entry(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
 /// The definition of a broker key, or of the general key behind one with a listener prefix.
 fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     let general = || broker_synonyms(name).pop().and_then(|key| config_keys::find(BROKER, &key));
-    config_keys::find(BROKER, name).or_else(general).or_else(|| own_key(name))
+    config_keys::find(BROKER, name).or_else(general).or_else(|| yakt_key(name))
 }
 
 /// YAKt's own keys hold no secrets; their type is string.
-fn own_key(name: &str) -> Option<&'static ConfigKey> {
-    const OWN: &ConfigKey = &ConfigKey { name: "yakt.", ..BROKER_TEXT };
-    name.starts_with(OWN.name).then_some(OWN)
+fn yakt_key(name: &str) -> Option<&'static ConfigKey> {
+    const YAKT_KEY: &ConfigKey = &ConfigKey { name: "yakt.", ..BROKER_TEXT };
+    name.starts_with(YAKT_KEY.name).then_some(YAKT_KEY)
 }
 
 const BROKER_TEXT: ConfigKey = ConfigKey {
@@ -432,7 +447,7 @@ fn broker_synonyms(name: &str) -> Vec<Cow<'_, str>> {
     if name == "log.flush.interval.ms" {
         return vec![Cow::Borrowed(name), Cow::Borrowed("log.flush.scheduler.interval.ms")];
     }
-    let Some(base) = of_one_listener(name) else {
+    let Some(base) = strip_listener_prefix(name) else {
         return vec![Cow::Borrowed(name)];
     };
     let general = PER_MECHANISM.iter().find(|key| base.ends_with(**key)).copied();
@@ -440,20 +455,20 @@ fn broker_synonyms(name: &str) -> Vec<Cow<'_, str>> {
 }
 
 /// The key of a single listener: `KEY` in `listener.name.LISTENER.KEY`.
-fn of_one_listener(name: &str) -> Option<&str> {
+fn strip_listener_prefix(name: &str) -> Option<&str> {
     let (_, base) = name.strip_prefix("listener.name.")?.split_once('.')?;
     Some(base)
 }
 
 /// This node has no loggers with adjustable levels.
-fn loggers(view: &ReadContext<'_>, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
+fn describe_loggers(view: &ReadContext<'_>, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
     if name.is_empty() {
         return Err(refusal::invalid_request("Broker id must not be empty"));
     }
-    let (id, own) = (broker_id(name)?, view.settings.node_id.0);
-    if id != own {
+    let (id, node_id) = (broker_id(name)?, view.settings.node_id.0);
+    if id != node_id {
         return Err(refusal::invalid_request(format!(
-            "Unexpected broker id, expected {own} but received {id}"
+            "Unexpected broker id, expected {node_id} but received {id}"
         )));
     }
     Ok(Vec::new())
@@ -467,18 +482,18 @@ fn broker_id(name: &str) -> Result<i32, Refusal> {
 
 fn config_response(entry: DescribedConfig, with_synonyms: bool) -> DescribeConfigsResourceResult {
     let is_sensitive = entry.key.is_none_or(ConfigKey::is_sensitive);
-    let show = |text: String| (!is_sensitive).then(|| StrBytes::from_string(text));
+    let redact = |text: String| (!is_sensitive).then(|| StrBytes::from_string(text));
     let source = entry.synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source);
     let synonym = |synonym: DescribedSynonym| {
         DescribeConfigsSynonym::default()
             .with_name(synonym.name.into())
-            .with_value(show(synonym.value))
+            .with_value(redact(synonym.value))
             .with_source(synonym.source as i8)
     };
     let synonyms = entry.synonyms.into_iter().filter(|_| with_synonyms);
     DescribeConfigsResourceResult::default()
         .with_name(entry.name.into())
-        .with_value(entry.value.and_then(show))
+        .with_value(entry.value.and_then(redact))
         .with_read_only(entry.read_only)
         .with_config_source(source as i8)
         .with_is_sensitive(is_sensitive)

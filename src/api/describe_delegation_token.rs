@@ -6,7 +6,7 @@ use kafka_protocol::messages::describe_delegation_token_response::{
 };
 use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
-use super::create_delegation_token::parts;
+use super::create_delegation_token::split_principal;
 use crate::api::ReadRequest;
 use crate::ids::{ApiKey, Secret};
 use crate::records::DelegationTokenRecord;
@@ -19,10 +19,10 @@ use crate::rules::delegation_tokens::is_shown_to;
 impl ReadRequest for DescribeDelegationTokenRequest {
     /// Owners, renewers and requesters see their own tokens; other callers need permission to describe them.
     fn answer(&self, view: &ReadContext<'_>) -> DescribeDelegationTokenResponse {
-        let answer = DescribeDelegationTokenResponse::default();
+        let response = DescribeDelegationTokenResponse::default();
         match visible_tokens(self, view) {
-            Ok(tokens) => answer.with_tokens(tokens),
-            Err(refusal) => answer.with_error_code(refusal.code()),
+            Ok(tokens) => response.with_tokens(tokens),
+            Err(refusal) => response.with_error_code(refusal.code()),
         }
     }
 }
@@ -34,39 +34,39 @@ fn visible_tokens(
     delegation_tokens::check_caller(view.caller)?;
     let secret_key = delegation_tokens::secret_key(view)?;
     let owners = request.owners.as_ref().map(|owners| {
-        let name = |it: &kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner| {
-            format!("{}:{}", it.principal_type, it.principal_name)
+        let name = |owner: &kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner| {
+            format!("{}:{}", owner.principal_type, owner.principal_name)
         };
         owners.iter().map(name).collect::<Vec<_>>()
     });
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeDelegationToken);
-    let is_asked = |token: &DelegationTokenRecord| {
-        let of = |owner: &String| is_shown_to(token, owner);
-        owners.as_ref().is_none_or(|owners| owners.iter().any(of))
+    let is_requested = |token: &DelegationTokenRecord| {
+        let belongs_to = |owner: &String| is_shown_to(token, owner);
+        owners.as_ref().is_none_or(|owners| owners.iter().any(belongs_to))
     };
     let is_visible = |token: &DelegationTokenRecord| {
         is_shown_to(token, &view.caller.principal)
             || authorizer.may(AclOperation::Describe, AclResource::DelegationToken(&token.token_id))
             || authorizer.may(AclOperation::DescribeTokens, AclResource::User(&token.owner))
     };
-    let tokens = view.image.delegation_tokens().map(|it| &it.value);
-    let tokens = tokens.filter(|it| is_asked(it) && is_visible(it));
-    Ok(tokens.map(|it| described(it, view.version, secret_key)).collect())
+    let tokens = view.image.delegation_tokens().map(|entry| &entry.value);
+    let tokens = tokens.filter(|token| is_requested(token) && is_visible(token));
+    Ok(tokens.map(|token| describe_token(token, view.version, secret_key)).collect())
 }
 
-fn described(
+fn describe_token(
     token: &DelegationTokenRecord,
     version: i16,
     secret_key: &Secret,
 ) -> DescribedDelegationToken {
     let renewer = |name: &String| {
-        let (kind, name) = parts(name);
+        let (kind, name) = split_principal(name);
         DescribedDelegationTokenRenewer::default()
             .with_principal_type(kind)
             .with_principal_name(name)
     };
-    let (kind, name) = parts(&token.owner);
-    let described = DescribedDelegationToken::default()
+    let (kind, name) = split_principal(&token.owner);
+    let description = DescribedDelegationToken::default()
         .with_principal_type(kind)
         .with_principal_name(name)
         .with_issue_timestamp(token.issue_timestamp)
@@ -76,10 +76,10 @@ fn described(
         .with_hmac(delegation_tokens::hmac(secret_key, &token.token_id).into())
         .with_renewers(token.renewers.iter().map(renewer).collect());
     if version < 3 {
-        return described;
+        return description;
     }
-    let (kind, name) = parts(&token.requester);
-    described.with_token_requester_principal_type(kind).with_token_requester_principal_name(name)
+    let (kind, name) = split_principal(&token.requester);
+    description.with_token_requester_principal_type(kind).with_token_requester_principal_name(name)
 }
 
 #[cfg(test)]
@@ -125,27 +125,28 @@ mod tests {
         };
         let owners = owners.map(|owners| owners.iter().map(owner).collect());
         let request = DescribeDelegationTokenRequest::default().with_owners(owners);
-        let answer = crate::api::testing::ask_scene(&mut fixture, &request, version);
-        match answer.error_code {
-            0 => Ok(answer.tokens.iter().map(|it| it.token_id.to_string()).collect()),
+        let response =
+            crate::api::testing::read_with_auto_creation(&mut fixture, &request, version);
+        match response.error_code {
+            0 => Ok(response.tokens.iter().map(|token| token.token_id.to_string()).collect()),
             code => Err(code),
         }
     }
 
     #[test]
-    fn a_caller_gets_only_the_tokens_that_it_may_see() {
+    fn caller_sees_only_authorized_tokens() {
         for version in 1..=3 {
-            let told = |user, owners| token_ids(user, owners, version).map(|ids| ids.concat());
-            assert_eq!(told("User:a", None), Ok("1".to_owned()));
-            assert_eq!(told("User:b", None), Ok("12".to_owned()));
-            assert_eq!(told("User:b", Some(&["c"])), Ok("2".to_owned()));
-            assert_eq!(told("User:b", Some(&[])), Ok(String::new()));
-            assert_eq!(told("User:asked-for-2", None), Ok("2".to_owned()));
-            assert_eq!(told("User:b", Some(&["asked-for-1"])), Ok("1".to_owned()));
-            assert_eq!(told("User:x", None), Ok("1".to_owned()));
-            assert_eq!(told("User:y", None), Ok("2".to_owned()));
-            assert_eq!(told("User:z", None), Ok(String::new()));
-            assert_eq!(told("User:ANONYMOUS", None), Err(64));
+            let visible = |user, owners| token_ids(user, owners, version).map(|ids| ids.concat());
+            assert_eq!(visible("User:a", None), Ok("1".to_owned()));
+            assert_eq!(visible("User:b", None), Ok("12".to_owned()));
+            assert_eq!(visible("User:b", Some(&["c"])), Ok("2".to_owned()));
+            assert_eq!(visible("User:b", Some(&[])), Ok(String::new()));
+            assert_eq!(visible("User:asked-for-2", None), Ok("2".to_owned()));
+            assert_eq!(visible("User:b", Some(&["asked-for-1"])), Ok("1".to_owned()));
+            assert_eq!(visible("User:x", None), Ok("1".to_owned()));
+            assert_eq!(visible("User:y", None), Ok("2".to_owned()));
+            assert_eq!(visible("User:z", None), Ok(String::new()));
+            assert_eq!(visible("User:ANONYMOUS", None), Err(64));
         }
     }
 }

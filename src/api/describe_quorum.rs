@@ -16,12 +16,12 @@ use crate::rules::ReadContext;
 
 impl ReadRequest for DescribeQuorumRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeQuorumResponse {
-        if !asks_for_the_metadata_partition(self) {
-            return echo(self, ResponseError::UnknownTopicOrPartition);
+        if !is_for_metadata_partition(self) {
+            return error_response(self, ResponseError::UnknownTopicOrPartition);
         }
         let quorum = view.quorum;
         if !quorum.leads() {
-            return echo(self, ResponseError::NotLeaderOrFollower);
+            return error_response(self, ResponseError::NotLeaderOrFollower);
         }
         let (voters, observers) = replicas(quorum, view.image.end_offset(), view.version);
         let partition = PartitionData::default()
@@ -43,7 +43,7 @@ impl ReadRequest for DescribeQuorumRequest {
 }
 
 /// The only partition must be `__cluster_metadata`-0, as in Kafka.
-fn asks_for_the_metadata_partition(request: &DescribeQuorumRequest) -> bool {
+fn is_for_metadata_partition(request: &DescribeQuorumRequest) -> bool {
     let [topic] = request.topics.as_slice() else {
         return false;
     };
@@ -54,7 +54,7 @@ fn asks_for_the_metadata_partition(request: &DescribeQuorumRequest) -> bool {
 }
 
 /// The requested partitions, each with this error.
-fn echo(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuorumResponse {
+fn error_response(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuorumResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             PartitionData::default()
@@ -75,8 +75,8 @@ fn replicas(
     version: i16,
 ) -> (Vec<ReplicaState>, Vec<ReplicaState>) {
     let voters = quorum.voters.iter().map(|voter| {
-        let known = quorum.replicas.iter().find(|state| voter.is_replica(state));
-        let mut state = known.cloned().unwrap_or(ids::ReplicaState {
+        let known_state = quorum.replicas.iter().find(|state| voter.is_replica(state));
+        let mut state = known_state.cloned().unwrap_or(ids::ReplicaState {
             id: voter.id,
             directory_id: voter.directory_id,
             end_offset: -1,
@@ -129,7 +129,7 @@ mod tests {
     use kafka_protocol::messages::describe_quorum_request;
 
     use super::*;
-    use crate::api::testing::{World, broker};
+    use crate::api::testing::{ReadFixture, broker};
     use crate::ids::{BrokerId, Uuid};
 
     fn request(topic: &str, partitions: &[i32]) -> DescribeQuorumRequest {
@@ -154,50 +154,59 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_tells_of_voters_and_observers() {
-        let mut world = World::of(vec![broker(1), broker(2)]);
-        let response = world.answer(&request(METADATA_TOPIC, &[0]), 2);
-        let told = &response.topics[0].partitions[0];
-        assert_eq!((told.leader_id.0, told.leader_epoch, told.high_watermark), (3000, 4, 2));
-        assert_eq!((told.current_voters.len(), told.observers.len()), (1, 0));
-        assert_eq!(told.current_voters[0].log_end_offset, 2);
-        assert_eq!(told.current_voters[0].last_fetch_timestamp, -1);
+    fn leader_describes_voters_and_observers() {
+        let mut fixture = ReadFixture::from_records(vec![broker(1), broker(2)]);
+        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 2);
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!(
+            (partition.leader_id.0, partition.leader_epoch, partition.high_watermark),
+            (3000, 4, 2)
+        );
+        assert_eq!((partition.current_voters.len(), partition.observers.len()), (1, 0));
+        assert_eq!(partition.current_voters[0].log_end_offset, 2);
+        assert_eq!(partition.current_voters[0].last_fetch_timestamp, -1);
         assert_eq!(response.nodes.len(), 1);
         assert_eq!(response.nodes[0].listeners[0].port, 9093);
 
         // A node with a voter's id but another directory id is an observer.
-        world.quorum.replicas =
+        fixture.quorum.replicas =
             Arc::new(vec![state(3000, 3000, 2), state(1, 9, 1), state(3000, 5, 0)]);
-        let response = world.answer(&request(METADATA_TOPIC, &[0]), 2);
-        let told = &response.topics[0].partitions[0];
-        let ends = |states: &[ReplicaState]| {
-            states.iter().map(|it| (it.replica_id.0, it.log_end_offset)).collect::<Vec<_>>()
+        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 2);
+        let partition = &response.topics[0].partitions[0];
+        let end_offsets = |states: &[ReplicaState]| {
+            states
+                .iter()
+                .map(|replica| (replica.replica_id.0, replica.log_end_offset))
+                .collect::<Vec<_>>()
         };
-        assert_eq!(ends(&told.current_voters), [(3000, 2)]);
-        assert_eq!(ends(&told.observers), [(1, 1), (3000, 0)]);
-        assert_eq!(told.observers[0].last_caught_up_timestamp, 40);
+        assert_eq!(end_offsets(&partition.current_voters), [(3000, 2)]);
+        assert_eq!(end_offsets(&partition.observers), [(1, 1), (3000, 0)]);
+        assert_eq!(partition.observers[0].last_caught_up_timestamp, 40);
 
-        world.quorum.active = false;
-        let response = world.answer(&request(METADATA_TOPIC, &[0]), 1);
+        fixture.quorum.active = false;
+        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 1);
         assert_eq!(response.topics[0].partitions[0].high_watermark, -1);
-        world.answer(&request(METADATA_TOPIC, &[0]), 0);
+        fixture.respond(&request(METADATA_TOPIC, &[0]), 0);
     }
 
     #[test]
-    fn others_and_other_partitions_are_refused() {
+    fn non_leader_or_unknown_partition_is_rejected() {
         #[track_caller]
-        fn check(world: &World, request: DescribeQuorumRequest, expect: &[i16]) {
-            let response = world.answer(&request, 1);
+        fn check(fixture: &ReadFixture, request: DescribeQuorumRequest, expected: &[i16]) {
+            let response = fixture.respond(&request, 1);
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            assert_eq!(partitions.map(|it| it.error_code).collect::<Vec<_>>(), expect);
+            assert_eq!(
+                partitions.map(|partition| partition.error_code).collect::<Vec<_>>(),
+                expected
+            );
         }
-        let mut world = World::of(vec![]);
-        check(&world, request("orders", &[0]), &[3]);
-        check(&world, request(METADATA_TOPIC, &[0, 1]), &[3, 3]);
-        check(&world, DescribeQuorumRequest::default(), &[]);
-        world.lead(3001, "10.0.0.7");
-        check(&world, request(METADATA_TOPIC, &[0]), &[6]);
-        world.quorum.leader = None;
-        check(&world, request(METADATA_TOPIC, &[0]), &[6]);
+        let mut fixture = ReadFixture::from_records(vec![]);
+        check(&fixture, request("orders", &[0]), &[3]);
+        check(&fixture, request(METADATA_TOPIC, &[0, 1]), &[3, 3]);
+        check(&fixture, DescribeQuorumRequest::default(), &[]);
+        fixture.set_leader(3001, "10.0.0.7");
+        check(&fixture, request(METADATA_TOPIC, &[0]), &[6]);
+        fixture.quorum.leader = None;
+        check(&fixture, request(METADATA_TOPIC, &[0]), &[6]);
     }
 }

@@ -29,21 +29,23 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index),
             None => ("", 0),
         };
-        let asked: BTreeSet<&str> = self.topics.iter().map(|topic| topic.name.as_str()).collect();
-        let is_asked = asked.is_empty() || self.cursor.is_none() || asked.contains(start_topic);
-        if start_index < 0 || !is_asked {
-            return refused(self);
+        let requested: BTreeSet<&str> =
+            self.topics.iter().map(|topic| topic.name.as_str()).collect();
+        let is_cursor_valid =
+            requested.is_empty() || self.cursor.is_none() || requested.contains(start_topic);
+        if start_index < 0 || !is_cursor_valid {
+            return invalid_request_response(self);
         }
         let mut page = TopicPartitionsPage {
             view,
             authorizer: RequestAuthorizer::of(view, ApiKey::DescribeTopicPartitions),
-            reach: ReachableBrokers::of(view),
-            left: usize::try_from(self.response_partition_limit)
+            reachable: ReachableBrokers::of(view),
+            remaining: usize::try_from(self.response_partition_limit)
                 .unwrap_or(0)
                 .clamp(1, PARTITIONS_MAX),
             response: DescribeTopicPartitionsResponse::default(),
         };
-        if asked.is_empty() {
+        if requested.is_empty() {
             for topic in view.image.topics_from(start_topic) {
                 if !page
                     .authorizer
@@ -57,9 +59,9 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
                 }
             }
         } else {
-            for name in asked.range(start_topic..) {
+            for name in requested.range(start_topic..) {
                 let start = if *name == start_topic { start_index } else { 0 };
-                let goes_on = match view.image.topic_by_name(name) {
+                let has_capacity = match view.image.topic_by_name(name) {
                     _ if !page.authorizer.may(AclOperation::Describe, AclResource::Topic(name)) => {
                         page.add_denied(name);
                         true
@@ -67,7 +69,7 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
                     Some(topic) => page.add(topic, start),
                     None => page.add_missing(name),
                 };
-                if !goes_on {
+                if !has_capacity {
                     break;
                 }
             }
@@ -81,7 +83,7 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
         match self.topics.len() {
             0 if authorizer.allows_everything() => 0,
             0 => view.image.counts().topics,
-            asked => asked,
+            count => count,
         }
     }
 }
@@ -90,29 +92,32 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
 struct TopicPartitionsPage<'a> {
     view: &'a ReadContext<'a>,
     authorizer: RequestAuthorizer<'a>,
-    reach: ReachableBrokers,
+    reachable: ReachableBrokers,
     /// Number of partitions that still fit.
-    left: usize,
+    remaining: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl TopicPartitionsPage<'_> {
     /// Adds a topic from this partition on, as far as it fits. Returns `false` if the page is full.
     fn add(&mut self, topic: TopicView<'_>, start: PartitionIndex) -> bool {
-        if self.left == 0 {
+        if self.remaining == 0 {
             self.set_next_cursor(topic.name(), 0);
             return false;
         }
-        let mut rest = topic.partitions().skip_while(|it| it.index() < start);
-        let shown: Vec<_> =
-            rest.by_ref().take(self.left).map(|it| partition(it, self.view, &self.reach)).collect();
-        self.left -= shown.len();
+        let mut rest = topic.partitions().skip_while(|candidate| candidate.index() < start);
+        let partitions: Vec<_> = rest
+            .by_ref()
+            .take(self.remaining)
+            .map(|candidate| partition(candidate, self.view, &self.reachable))
+            .collect();
+        self.remaining -= partitions.len();
         self.response.topics.push(
             DescribeTopicPartitionsResponseTopic::default()
                 .with_name(Some(topic_name(topic.name())))
                 .with_topic_id(topic.id())
                 .with_is_internal(topic_names::is_internal(topic.name()))
-                .with_partitions(shown)
+                .with_partitions(partitions)
                 .with_topic_authorized_operations(authorized_operations::on_topic(
                     &self.authorizer,
                     topic.name(),
@@ -128,7 +133,7 @@ impl TopicPartitionsPage<'_> {
 
     /// Adds an unknown topic name. Returns `false` if the page is full.
     fn add_missing(&mut self, name: &str) -> bool {
-        if self.left == 0 {
+        if self.remaining == 0 {
             self.set_next_cursor(name, 0);
             return false;
         }
@@ -167,9 +172,9 @@ impl TopicPartitionsPage<'_> {
 fn partition(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let leader = partition.leader().filter(|id| reach.get(*id).is_some());
+    let leader = partition.leader().filter(|id| reachable.get(*id).is_some());
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(partition.index())
         .with_leader_id(leader.unwrap_or(NO_BROKER))
@@ -178,11 +183,13 @@ fn partition(
         .with_isr_nodes(partition.isr().to_vec())
         .with_eligible_leader_replicas(Some(partition.elr().to_vec()))
         .with_last_known_elr(Some(partition.last_known_elr().to_vec()))
-        .with_offline_replicas(metadata::offline_replicas(partition, view, reach))
+        .with_offline_replicas(metadata::offline_replicas(partition, view, reachable))
 }
 
 /// INVALID_REQUEST for every requested topic, because the response has no field for a general error.
-fn refused(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+fn invalid_request_response(
+    request: &DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
     let topics = request.topics.iter().map(|topic| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_error_code(ResponseError::InvalidRequest.code())
@@ -199,43 +206,46 @@ mod tests {
     };
 
     use super::*;
-    use crate::api::testing::{World, broker, partition, topic};
+    use crate::api::testing::{ReadFixture, broker, partition, topic};
 
-    fn world() -> World {
+    fn fixture() -> ReadFixture {
         let mut records =
             vec![broker(1), broker(2), topic("a", 10), topic("b", 11), topic("c", 12)];
         records.extend((0..3).map(|index| partition(10, index, &[1, 2])));
         records.extend((0..2).map(|index| partition(12, index, &[2])));
-        World::of(records)
+        ReadFixture::from_records(records)
     }
 
     /// Checks `topic!error:first..last` for each topic, then the cursor.
     #[track_caller]
-    fn check(names: &[&str], limit: i32, cursor: Option<(&str, i32)>, expect: &str) {
-        let named = |name: &&str| TopicRequest::default().with_name(topic_name(name));
+    fn check(names: &[&str], limit: i32, cursor: Option<(&str, i32)>, expected: &str) {
+        let topic_request = |name: &&str| TopicRequest::default().with_name(topic_name(name));
         let start = |(name, index)| {
             Start::default().with_topic_name(topic_name(name)).with_partition_index(index)
         };
         let request = DescribeTopicPartitionsRequest::default()
-            .with_topics(names.iter().map(named).collect())
+            .with_topics(names.iter().map(topic_request).collect())
             .with_response_partition_limit(limit)
             .with_cursor(cursor.map(start));
-        let response = world().answer(&request, 0);
-        let mut told = Vec::new();
+        let response = fixture().respond(&request, 0);
+        let mut actual = Vec::new();
         for topic in &response.topics {
             let name = topic.name.as_ref().expect("a name").as_str();
-            let shown: Vec<_> =
-                topic.partitions.iter().map(|it| it.partition_index.to_string()).collect();
-            told.push(format!("{name}!{}:{}", topic.error_code, shown.join(",")));
+            let indexes: Vec<_> = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.partition_index.to_string())
+                .collect();
+            actual.push(format!("{name}!{}:{}", topic.error_code, indexes.join(",")));
         }
         if let Some(next) = response.next_cursor {
-            told.push(format!("-> {} {}", next.topic_name.as_str(), next.partition_index));
+            actual.push(format!("-> {} {}", next.topic_name.as_str(), next.partition_index));
         }
-        assert_eq!(told.join(" "), expect);
+        assert_eq!(actual.join(" "), expected);
     }
 
     #[test]
-    fn topics_come_page_by_page() {
+    fn topics_are_paginated() {
         check(&[], 2000, None, "a!0:0,1,2 b!0: c!0:0,1");
         check(&[], 2, None, "a!0:0,1 -> a 2");
         check(&[], 2, Some(("a", 2)), "a!0:2 b!0: c!0:0 -> c 1");
@@ -246,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn named_topics_come_in_order_and_the_cursor_is_one_of_them() {
+    fn named_topics_are_sorted_and_cursor_is_validated() {
         check(
             &["c", "nosuch", "a", "bad name"],
             9,
@@ -261,36 +271,39 @@ mod tests {
 
     /// A request that skips many topics without permission must not run on the connection's own task.
     #[test]
-    fn what_has_to_be_looked_through_counts() {
-        let mut world = world();
-        let all = DescribeTopicPartitionsRequest::default();
+    fn item_estimate_includes_topics_to_authorize() {
+        let mut fixture = fixture();
+        let all_topics = DescribeTopicPartitionsRequest::default();
         let topic = TopicRequest::default().with_name(topic_name("a"));
-        let named = DescribeTopicPartitionsRequest::default().with_topics(vec![topic; 7]);
-        let names = |world: &World| {
-            [all.max_items_in_response(&world.view(0)), named.max_items_in_response(&world.view(0))]
+        let named_topics = DescribeTopicPartitionsRequest::default().with_topics(vec![topic; 7]);
+        let max_items = |fixture: &ReadFixture| {
+            [
+                all_topics.max_items_in_response(&fixture.view(0)),
+                named_topics.max_items_in_response(&fixture.view(0)),
+            ]
         };
-        assert_eq!(names(&world), [0, 7]);
-        world.settings.authorizer_is_set = true;
-        assert_eq!(names(&world), [3, 7]);
-        world.settings.super_users.insert("User:ANONYMOUS".to_owned());
-        assert_eq!(names(&world), [0, 7]);
+        assert_eq!(max_items(&fixture), [0, 7]);
+        fixture.settings.authorizer_is_set = true;
+        assert_eq!(max_items(&fixture), [3, 7]);
+        fixture.settings.super_users.insert("User:ANONYMOUS".to_owned());
+        assert_eq!(max_items(&fixture), [0, 7]);
     }
 
     #[test]
-    fn a_partition_tells_all_a_broker_tells() {
+    fn partition_has_same_fields_as_from_broker() {
         let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
-        let response = world().answer(&request, 0);
-        let told = &response.topics[0];
-        assert_eq!((told.topic_authorized_operations, told.is_internal), (3576, false));
+        let response = fixture().respond(&request, 0);
+        let described = &response.topics[0];
+        assert_eq!((described.topic_authorized_operations, described.is_internal), (3576, false));
         let ids =
             |ids: &[i32]| ids.iter().copied().map(kafka_protocol::messages::BrokerId).collect();
-        let expect = DescribeTopicPartitionsResponsePartition::default()
+        let expected = DescribeTopicPartitionsResponsePartition::default()
             .with_leader_id(1.into())
             .with_leader_epoch(7)
             .with_replica_nodes(ids(&[1, 2]))
             .with_isr_nodes(ids(&[1, 2]))
             .with_eligible_leader_replicas(Some(vec![]))
             .with_last_known_elr(Some(vec![]));
-        assert_eq!(told.partitions, [expect]);
+        assert_eq!(described.partitions, [expected]);
     }
 }

@@ -26,19 +26,19 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
                     .with_iterations(credential.iterations),
             );
         }
-        let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, usize> = BTreeMap::new();
         for user in self.users.iter().flatten() {
-            *asked.entry(&user.name).or_default() += 1;
+            *requested.entry(&user.name).or_default() += 1;
         }
-        if asked.is_empty() {
-            asked = credentials.keys().map(|user| (*user, 1)).collect();
+        if requested.is_empty() {
+            requested = credentials.keys().map(|user| (*user, 1)).collect();
         }
-        let results = asked.into_iter().map(|(user, times)| {
+        let results = requested.into_iter().map(|(user, count)| {
             let result = DescribeUserScramCredentialsResult::default()
                 .with_user(user.to_owned().into())
                 .with_error_message(Some("".into()));
             match credentials.remove(user) {
-                _ if times > 1 => refused(
+                _ if count > 1 => with_error(
                     result,
                     ResponseError::DuplicateResource,
                     format!(
@@ -47,7 +47,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
                     ),
                 ),
                 Some(infos) => result.with_credential_infos(infos),
-                None => refused(
+                None => with_error(
                     result,
                     ResponseError::ResourceNotFound,
                     format!("Attempt to describe a user credential that does not exist: {user}"),
@@ -60,7 +60,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
     }
 }
 
-fn refused(
+fn with_error(
     result: DescribeUserScramCredentialsResult,
     error: ResponseError,
     text: String,
@@ -73,12 +73,12 @@ mod tests {
     use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 
     use super::*;
-    use crate::api::testing::World;
+    use crate::api::testing::ReadFixture;
     use crate::records::UserScramCredentialRecord;
 
     /// Checks `user!error:mechanism/iterations` of every user in the response.
     #[track_caller]
-    fn check(users: Option<&[&str]>, expect: &str) {
+    fn check(users: Option<&[&str]>, expected: &str) {
         let credential = |name: &str, mechanism, iterations| {
             let record = UserScramCredentialRecord {
                 name: name.to_owned(),
@@ -88,24 +88,26 @@ mod tests {
             };
             record.into()
         };
-        let world = World::of(vec![
+        let fixture = ReadFixture::from_records(vec![
             credential("frank", 2, 8192),
             credential("alice", 1, 4096),
             credential("alice", 2, 5000),
         ]);
-        let named = |name: &&str| UserName::default().with_name((*name).to_owned().into());
-        let users = users.map(|users| users.iter().map(named).collect());
+        let user_name = |name: &&str| UserName::default().with_name((*name).to_owned().into());
+        let users = users.map(|users| users.iter().map(user_name).collect());
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
-        let told = world.answer(&request, 0).results.into_iter().map(|it| {
-            let infos =
-                it.credential_infos.iter().map(|it| format!("{}/{}", it.mechanism, it.iterations));
-            format!("{}!{}:{}", it.user, it.error_code, infos.collect::<Vec<_>>().join(","))
+        let actual = fixture.respond(&request, 0).results.into_iter().map(|result| {
+            let infos = result
+                .credential_infos
+                .iter()
+                .map(|info| format!("{}/{}", info.mechanism, info.iterations));
+            format!("{}!{}:{}", result.user, result.error_code, infos.collect::<Vec<_>>().join(","))
         });
-        assert_eq!(told.collect::<Vec<_>>().join(" "), expect);
+        assert_eq!(actual.collect::<Vec<_>>().join(" "), expected);
     }
 
     #[test]
-    fn users_and_their_mechanisms() {
+    fn users_are_described_with_their_mechanisms() {
         let all = "alice!0:1/4096,2/5000 frank!0:2/8192";
         check(None, all);
         check(Some(&[]), all);

@@ -26,32 +26,33 @@ impl WriteRequest for ElectLeadersRequest {
         if self.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
             return Ok(Decision::answer(ElectLeadersResponse::default()));
         }
-        let mut work = RequestedElections {
+        let mut elections = RequestedElections {
             ctx,
             eligibility: LeaderEligibility::of(ctx),
             election: election(self.election_type)?,
             records: Vec::new(),
         };
         let results = match &self.topic_partitions {
-            Some(asked) => asked
+            Some(requested) => requested
                 .iter()
-                .map(|topic| work.some(&topic.topic, &topic.partitions))
+                .map(|topic| elections.elect_requested(&topic.topic, &topic.partitions))
                 .collect::<Result<_, _>>()?,
-            None => work.all()?,
+            None => elections.elect_all()?,
         };
         let response = ElectLeadersResponse::default().with_replica_election_results(results);
-        Ok(Decision::write(work.records, response))
+        Ok(Decision::write(elections.records, response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> ElectLeadersResponse {
-        let each = |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
-            let results = same_result(&topic.partitions, Err(refusal.clone()));
-            topic_result(topic.topic.clone(), results)
-        };
-        let asked = self.topic_partitions.iter().flatten();
+        let topic_error =
+            |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
+                let results = same_result(&topic.partitions, Err(refusal.clone()));
+                topic_result(topic.topic.clone(), results)
+            };
+        let requested = self.topic_partitions.iter().flatten();
         ElectLeadersResponse::default()
             .with_error_code(refusal.code())
-            .with_replica_election_results(asked.map(each).collect())
+            .with_replica_election_results(requested.map(topic_error).collect())
     }
 
     fn refuse_untyped(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
@@ -97,7 +98,7 @@ struct RequestedElections<'a> {
 
 impl RequestedElections<'_> {
     /// The requested partitions, each with its result.
-    fn some(
+    fn elect_requested(
         &mut self,
         name: &TopicName,
         partitions: &[PartitionIndex],
@@ -119,23 +120,23 @@ impl RequestedElections<'_> {
 
     /// All topics, with the partitions that needed an election. Stops when all of these are found, which is
     /// often before the first partition.
-    fn all(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
+    fn elect_all(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
         let (image, election) = (self.ctx.view.image, self.election);
         let counts = image.counts();
-        let mut left = match election {
+        let mut remaining = match election {
             Election::Preferred => counts.not_preferred,
             _ => counts.leaderless,
         };
         let mut topics = Vec::new();
         for topic in image.topics() {
             let mut results = Vec::new();
-            let in_need =
+            let candidates =
                 topic.partitions().filter(|partition| needs_election(*partition, election));
-            for partition in in_need.take(left) {
+            for partition in candidates.take(remaining) {
                 let outcome = self.elect(partition);
                 results.push(result(partition.index(), self.add_election(outcome)?));
             }
-            left -= results.len();
+            remaining -= results.len();
             let name = TopicName(topic.name().to_owned().into());
             topics.push(topic_result(name, results));
         }
@@ -205,8 +206,8 @@ fn same_result(
     partitions: &[PartitionIndex],
     outcome: Result<(), Refusal>,
 ) -> Vec<PartitionResult> {
-    let one = result(0, outcome);
-    partitions.iter().map(|index| one.clone().with_partition_id(*index)).collect()
+    let template = result(0, outcome);
+    partitions.iter().map(|index| template.clone().with_partition_id(*index)).collect()
 }
 
 fn topic_result(name: TopicName, results: Vec<PartitionResult>) -> ReplicaElectionResult {
@@ -230,40 +231,42 @@ mod tests {
             .partition("a", 2, &[3, 1], 1, &[])
             .partition("a", 3, &[3], -1, &[])
             .fenced(&[3])
-            .begin()
+            .clear_records()
     }
 
     fn partitions_of(topic: &'static str, partitions: &[i32]) -> Option<Vec<TopicPartitions>> {
         let topic = TopicName(topic.into());
-        let asked = TopicPartitions::default().with_topic(topic);
-        Some(vec![asked.with_partitions(partitions.to_vec())])
+        let requested = TopicPartitions::default().with_topic(topic);
+        Some(vec![requested.with_partitions(partitions.to_vec())])
     }
 
     /// The results as `partition: code`, and the written records.
     #[track_caller]
     fn check(
         election_type: i8,
-        asked: Option<Vec<TopicPartitions>>,
+        requested: Option<Vec<TopicPartitions>>,
         results: &[(i32, i16)],
         written: &[&str],
     ) {
         let mut fixture = fixture();
         let request = ElectLeadersRequest::default()
             .with_election_type(election_type)
-            .with_topic_partitions(asked);
-        let answer = fixture.send(&request, 2);
-        let all = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-        let found: Vec<_> = all.map(|result| (result.partition_id, result.error_code)).collect();
+            .with_topic_partitions(requested);
+        let response = fixture.send(&request, 2);
+        let partitions =
+            response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+        let actual: Vec<_> =
+            partitions.map(|result| (result.partition_id, result.error_code)).collect();
         assert!(
-            answer
+            response
                 .replica_election_results
                 .iter()
                 .flat_map(|topic| &topic.partition_result)
                 .all(|result| (result.error_code == 0) == result.error_message.is_none()),
             "a success has no message"
         );
-        assert_eq!(found, results);
-        assert_eq!(fixture.written(), written);
+        assert_eq!(actual, results);
+        assert_eq!(fixture.take_records(), written);
     }
 
     #[test]
@@ -283,26 +286,27 @@ mod tests {
     }
 
     #[test]
-    fn every_topic_is_listed_and_each_partition_in_need_found() {
+    fn electing_all_lists_topics_and_needed_elections() {
         let mut fixture = TestCluster::new().brokers(2);
         for topic in ["a", "b", "c", "d"] {
             fixture = fixture.topic(topic, &[&[1, 2], &[1, 2], &[1, 2]]);
         }
         fixture = fixture.partition("b", 1, &[1, 2], 2, &[]).partition("c", 2, &[1, 2], 2, &[]);
         for expected in ["a[] b[1] c[2] d[]", "a[] b[] c[] d[]"] {
-            let answer =
+            let response =
                 fixture.send(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
-            let told = |topic: &ReplicaElectionResult| {
-                let found = topic.partition_result.iter().map(|it| it.partition_id);
-                format!("{}{:?}", topic.topic.as_str(), found.collect::<Vec<_>>())
+            let format_topic = |topic: &ReplicaElectionResult| {
+                let indexes = topic.partition_result.iter().map(|result| result.partition_id);
+                format!("{}{:?}", topic.topic.as_str(), indexes.collect::<Vec<_>>())
             };
-            let topics: Vec<_> = answer.replica_election_results.iter().map(told).collect();
+            let topics: Vec<_> =
+                response.replica_election_results.iter().map(format_topic).collect();
             assert_eq!(topics.join(" "), expected);
         }
     }
 
     #[test]
-    fn an_empty_list_asks_for_nothing_whatever_the_type() {
+    fn empty_request_ignores_election_type() {
         check(7, Some(Vec::new()), &[], &[]);
         let request = ElectLeadersRequest::default()
             .with_election_type(7)
@@ -311,26 +315,26 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_type_is_refused_as_a_whole_and_for_each() {
+    fn unknown_election_type_fails_request_and_partitions() {
         let request = ElectLeadersRequest::default()
             .with_election_type(7)
             .with_topic_partitions(partitions_of("a", &[0]));
-        let answer = fixture().send(&request, 2);
-        assert_eq!(answer.error_code, 42);
-        let result = &answer.replica_election_results[0].partition_result[0];
+        let response = fixture().send(&request, 2);
+        assert_eq!(response.error_code, 42);
+        let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(result.error_code, 42);
         assert_eq!(result.error_message.as_deref(), Some("Unknown election type 7"));
     }
 
     /// A request of one megabyte may list 250,000 partitions.
     #[test]
-    fn the_partitions_of_an_unknown_topic_share_a_short_sentence() {
+    fn unknown_topic_partitions_share_short_error_message() {
         let topic = TopicName("x".repeat(32_767).into());
-        let asked = TopicPartitions::default().with_topic(topic).with_partitions(vec![0, 1]);
-        let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![asked]));
+        let requested = TopicPartitions::default().with_topic(topic).with_partitions(vec![0, 1]);
+        let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![requested]));
         let decision = request.decide(&fixture().ctx(2)).expect("an answer");
         let results = &decision.response.replica_election_results[0].partition_result;
-        let texts = results.iter().filter_map(|it| it.error_message.as_ref());
+        let texts = results.iter().filter_map(|result| result.error_message.as_ref());
         let texts: Vec<_> = texts.map(|text| (text.as_ptr(), text.len() < 1_000)).collect();
         assert_eq!(texts, [(texts[0].0, true); 2]);
         // Old versions cannot encode a long message.
@@ -344,13 +348,14 @@ mod tests {
     fn version_0_has_no_code_for_the_whole_request() {
         let request =
             ElectLeadersRequest::default().with_topic_partitions(partitions_of("a", &[0]));
-        let refused = crate::api::erase(request).refuse(&refusal::timed_out());
+        let error_response = crate::api::erase(request).refuse(&refusal::timed_out());
         for (version, code) in [(0, 0), (1, 7), (2, 7)] {
             let mut bytes = BytesMut::new();
-            refused.append_to(&mut bytes, version).expect("it can be said in this version");
-            let answer = ElectLeadersResponse::decode(&mut bytes.freeze(), version).expect("valid");
-            let result = &answer.replica_election_results[0].partition_result[0];
-            assert_eq!((answer.error_code, result.error_code), (code, 7));
+            error_response.append_to(&mut bytes, version).expect("it can be said in this version");
+            let response =
+                ElectLeadersResponse::decode(&mut bytes.freeze(), version).expect("valid");
+            let result = &response.replica_election_results[0].partition_result[0];
+            assert_eq!((response.error_code, result.error_code), (code, 7));
         }
     }
 }

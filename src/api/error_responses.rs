@@ -60,8 +60,8 @@ at_the_top!(
 
 impl RefusableRequest for DescribeQuorumRequest {
     fn error_response(&self, refusal: &Refusal, version: i16) -> DescribeQuorumResponse {
-        let answer = DescribeQuorumResponse::default().with_error_code(refusal.code());
-        if version < 2 { answer } else { answer.with_error_message(message(refusal)) }
+        let response = DescribeQuorumResponse::default().with_error_code(refusal.code());
+        if version < 2 { response } else { response.with_error_message(message(refusal)) }
     }
 }
 
@@ -79,41 +79,41 @@ impl RefusableRequest for FetchRequest {
     /// error.
     fn error_response(&self, refusal: &Refusal, version: i16) -> FetchResponse {
         let code = refusal.code();
-        let answer = FetchResponse::default().with_session_id(self.session_id);
-        let answer = if version < 7 { answer } else { answer.with_error_code(code) };
+        let response = FetchResponse::default().with_session_id(self.session_id);
+        let response = if version < 7 { response } else { response.with_error_code(code) };
         if version >= 13 {
-            return answer;
+            return response;
         }
-        let partition = |it: &fetch_request::FetchPartition| {
+        let partition = |partition: &fetch_request::FetchPartition| {
             PartitionData::default()
-                .with_partition_index(it.partition)
+                .with_partition_index(partition.partition)
                 .with_error_code(code)
                 .with_high_watermark(-1)
                 .with_records(Some(Bytes::new()))
         };
-        let topic = |it: &fetch_request::FetchTopic| {
+        let topic = |topic: &fetch_request::FetchTopic| {
             FetchableTopicResponse::default()
-                .with_topic(it.topic.clone())
-                .with_partitions(it.partitions.iter().map(partition).collect())
+                .with_topic(topic.topic.clone())
+                .with_partitions(topic.partitions.iter().map(partition).collect())
         };
-        answer.with_responses(self.topics.iter().map(topic).collect())
+        response.with_responses(self.topics.iter().map(topic).collect())
     }
 }
 
 impl RefusableRequest for MetadataRequest {
     /// The error is in each requested topic: before version 13, the response has no general error.
     fn error_response(&self, refusal: &Refusal, version: i16) -> MetadataResponse {
-        let topic = |it: &metadata_request::MetadataRequestTopic| {
+        let topic = |topic: &metadata_request::MetadataRequestTopic| {
             // Older clients cannot decode a topic without a name.
-            let name = it.name.clone().or_else(|| (version < 12).then(TopicName::default));
+            let name = topic.name.clone().or_else(|| (version < 12).then(TopicName::default));
             MetadataResponseTopic::default()
                 .with_error_code(refusal.code())
                 .with_name(name)
-                .with_topic_id(it.topic_id)
+                .with_topic_id(topic.topic_id)
         };
-        let answer = MetadataResponse::default()
+        let response = MetadataResponse::default()
             .with_topics(self.topics.iter().flatten().map(topic).collect());
-        if version < 13 { answer } else { answer.with_error_code(refusal.code()) }
+        if version < 13 { response } else { response.with_error_code(refusal.code()) }
     }
 }
 
@@ -126,10 +126,10 @@ impl RefusableRequest for ListPartitionReassignmentsRequest {
         let partition =
             |index: &i32| OngoingPartitionReassignment::default().with_partition_index(*index);
         let topic =
-            |it: &list_partition_reassignments_request::ListPartitionReassignmentsTopics| {
+            |topic: &list_partition_reassignments_request::ListPartitionReassignmentsTopics| {
                 OngoingTopicReassignment::default()
-                    .with_name(it.name.clone())
-                    .with_partitions(it.partition_indexes.iter().map(partition).collect())
+                    .with_name(topic.name.clone())
+                    .with_partitions(topic.partition_indexes.iter().map(partition).collect())
             };
         let topics = self.topics.iter().flatten().map(topic);
         ListPartitionReassignmentsResponse::default()

@@ -21,16 +21,17 @@ use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
 
 impl ReadRequest for FindCoordinatorRequest {
     fn answer(&self, view: &ReadContext<'_>) -> FindCoordinatorResponse {
-        let finder = topic_of(self.key_type, view.version).map(|topic| Finder::of(topic, view));
+        let finder =
+            topic_of(self.key_type, view.version).map(|topic| CoordinatorFinder::new(topic, view));
         let authorizer = RequestAuthorizer::of(view, ApiKey::FindCoordinator);
         let find = |key: &StrBytes| {
             let finder = finder.as_ref().map_err(Clone::clone)?;
-            let (operation, resource) = needs(finder.topic, key);
+            let (operation, resource) = required_acl(finder.topic, key);
             authorizer.check(operation, resource)?;
             finder.find(key)
         };
         if view.version < 4 {
-            return single(coordinator(&self.key, find(&self.key)));
+            return single_key_response(coordinator(&self.key, find(&self.key)));
         }
         let coordinators = self.coordinator_keys.iter().map(|key| coordinator(key, find(key)));
         FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
@@ -40,26 +41,29 @@ impl ReadRequest for FindCoordinatorRequest {
         let Ok(topic) = topic_of(self.key_type, view.version) else {
             return Vec::new();
         };
-        let single = std::slice::from_ref(&self.key);
-        let keys = if view.version < 4 { single } else { &self.coordinator_keys };
+        let single_key = std::slice::from_ref(&self.key);
+        let keys = if view.version < 4 { single_key } else { &self.coordinator_keys };
         // Empty keys are looked up, as in Kafka, although no group or transaction has an empty id.
         let authorizer = RequestAuthorizer::of(view, ApiKey::FindCoordinator);
-        let is_key = |key: &StrBytes| {
-            let (operation, resource) = needs(topic, key);
+        let is_valid_key = |key: &StrBytes| {
+            let (operation, resource) = required_acl(topic, key);
             !key.is_empty()
                 && check_key(topic, key).is_ok()
                 && authorizer.may_also(operation, resource)
         };
         let is_missing = view.image.topic_by_name(topic.name()).is_none();
-        if !is_missing || !keys.iter().any(is_key) || !is_any_live(&ReachableBrokers::of(view)) {
+        if !is_missing
+            || !keys.iter().any(is_valid_key)
+            || !has_unfenced_broker(&ReachableBrokers::of(view))
+        {
             return Vec::new();
         }
-        vec![internal_topics::creatable(topic, view)]
+        vec![internal_topics::creatable_topic(topic, view)]
     }
 }
 
 /// The operation and the resource that the caller needs for this key.
-fn needs(topic: InternalTopic, key: &str) -> (AclOperation, AclResource<'_>) {
+fn required_acl(topic: InternalTopic, key: &str) -> (AclOperation, AclResource<'_>) {
     match topic {
         InternalTopic::Groups => (AclOperation::Describe, AclResource::Group(key)),
         InternalTopic::Transactions => (AclOperation::Describe, AclResource::TransactionalId(key)),
@@ -67,29 +71,30 @@ fn needs(topic: InternalTopic, key: &str) -> (AclOperation, AclResource<'_>) {
     }
 }
 
-fn is_any_live(reach: &ReachableBrokers) -> bool {
-    reach.nodes().any(|node| !node.fenced)
+fn has_unfenced_broker(reachable: &ReachableBrokers) -> bool {
+    reachable.nodes().any(|node| !node.fenced)
 }
 
 /// COORDINATOR_NOT_AVAILABLE: the only error after which clients retry.
-fn unavailable(text: impl Into<std::borrow::Cow<'static, str>>) -> Refusal {
+fn coordinator_not_available(text: impl Into<std::borrow::Cow<'static, str>>) -> Refusal {
     Refusal::new(ResponseError::CoordinatorNotAvailable, text)
 }
 
 /// The leaders of an internal topic's partitions, which are the coordinators of one type.
-struct Finder {
+struct CoordinatorFinder {
     topic: InternalTopic,
     /// By partition index; `None` if the leader is not available.
     leaders: Result<Vec<Option<AdvertisedNode>>, Refusal>,
 }
 
-impl Finder {
-    fn of(topic: InternalTopic, view: &ReadContext<'_>) -> Self {
-        let reach = ReachableBrokers::of(view);
-        let live = |leader| reach.get(leader).filter(|node| !node.fenced).cloned();
-        let found = view.image.topic_by_name(topic.name());
-        let leaders = found.map(|it| it.partitions().map(|it| live(it.leader()?)).collect());
-        Self { topic, leaders: leaders.ok_or_else(|| missing_topic(topic, &reach, view)) }
+impl CoordinatorFinder {
+    fn new(topic: InternalTopic, view: &ReadContext<'_>) -> Self {
+        let reachable = ReachableBrokers::of(view);
+        let unfenced_node = |leader| reachable.get(leader).filter(|node| !node.fenced).cloned();
+        let topic_view = view.image.topic_by_name(topic.name());
+        let leaders = topic_view
+            .map(|view| view.partitions().map(|view| unfenced_node(view.leader()?)).collect());
+        Self { topic, leaders: leaders.ok_or_else(|| missing_topic_error(topic, &reachable, view)) }
     }
 
     /// The coordinator of this key.
@@ -98,7 +103,7 @@ impl Finder {
         let leaders = self.leaders.as_ref().map_err(Clone::clone)?;
         let index = partition_of(key, leaders.len());
         let leader = index.and_then(|index| leaders.get(index)?.clone());
-        leader.ok_or_else(|| unavailable("The coordinator is not available."))
+        leader.ok_or_else(|| coordinator_not_available("The coordinator is not available."))
     }
 }
 
@@ -115,21 +120,23 @@ fn topic_of(key_type: i8, version: i16) -> Result<InternalTopic, Refusal> {
     }
 }
 
-fn missing_topic(
+fn missing_topic_error(
     topic: InternalTopic,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
     view: &ReadContext<'_>,
 ) -> Refusal {
-    if !is_any_live(reach) {
-        return unavailable("No live broker has a listener that this client can reach.");
+    if !has_unfenced_broker(reachable) {
+        return coordinator_not_available(
+            "No live broker has a listener that this client can reach.",
+        );
     }
     let (name, registered) = (topic.name(), view.image.brokers().len());
     match topic.configured_factor(view.settings) {
-        Some(factor) if factor as usize > registered => unavailable(format!(
+        Some(factor) if factor as usize > registered => coordinator_not_available(format!(
             "{name} is created once there are brokers for its {factor} replicas, and there are \
              {registered} now."
         )),
-        _ => unavailable(format!("{name} does not exist yet.")),
+        _ => coordinator_not_available(format!("{name} does not exist yet.")),
     }
 }
 
@@ -167,18 +174,18 @@ fn is_share_partition(key: &str) -> bool {
 }
 
 /// The response for versions with a single key.
-fn single(found: Coordinator) -> FindCoordinatorResponse {
+fn single_key_response(coordinator: Coordinator) -> FindCoordinatorResponse {
     FindCoordinatorResponse::default()
-        .with_node_id(found.node_id)
-        .with_host(found.host)
-        .with_port(found.port)
-        .with_error_code(found.error_code)
-        .with_error_message(found.error_message)
+        .with_node_id(coordinator.node_id)
+        .with_host(coordinator.host)
+        .with_port(coordinator.port)
+        .with_error_code(coordinator.error_code)
+        .with_error_message(coordinator.error_message)
 }
 
-fn coordinator(key: &StrBytes, found: Result<AdvertisedNode, Refusal>) -> Coordinator {
+fn coordinator(key: &StrBytes, result: Result<AdvertisedNode, Refusal>) -> Coordinator {
     let response = Coordinator::default().with_key(key.clone());
-    match found {
+    match result {
         Ok(node) => response
             .with_node_id(node.id)
             .with_host(node.host.into())
@@ -195,7 +202,7 @@ fn coordinator(key: &StrBytes, found: Result<AdvertisedNode, Refusal>) -> Coordi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::ask_scene;
+    use crate::api::testing::read_with_auto_creation;
     use crate::ids::BrokerId;
     use crate::records::RegisterBrokerRecord;
     use crate::rules::Decision;
@@ -215,19 +222,22 @@ mod tests {
         } else {
             request.with_coordinator_keys(keys.iter().map(text).collect())
         };
-        let response = ask_scene(fixture, &request, version);
+        let response = read_with_auto_creation(fixture, &request, version);
         if version < 4 {
-            let told = match response.error_code {
+            let result = match response.error_code {
                 0 => format!("{}@{}:{}", response.node_id.0, response.host, response.port),
                 error => format!("!{error}"),
             };
-            return vec![told];
+            return vec![result];
         }
-        let told = |it: &Coordinator| match it.error_code {
-            0 => format!("{} {}@{}:{}", it.key, it.node_id.0, it.host, it.port),
-            error => format!("{} !{error}", it.key),
+        let format_coordinator = |coordinator: &Coordinator| match coordinator.error_code {
+            0 => format!(
+                "{} {}@{}:{}",
+                coordinator.key, coordinator.node_id.0, coordinator.host, coordinator.port
+            ),
+            error => format!("{} !{error}", coordinator.key),
         };
-        response.coordinators.iter().map(told).collect()
+        response.coordinators.iter().map(format_coordinator).collect()
     }
 
     #[test]
@@ -244,11 +254,11 @@ mod tests {
     }
 
     #[test]
-    fn the_partitions_leader_coordinates() {
+    fn partition_leader_is_coordinator() {
         let fixture =
             TestCluster::new().brokers(2).topic("__consumer_offsets", &[&[1], &[2], &[1]]);
         // 97 mod 3 is 1, 98 mod 3 is 2.
-        let mut fixture = fixture.partition("__consumer_offsets", 2, &[], -1, &[]).begin();
+        let mut fixture = fixture.partition("__consumer_offsets", 2, &[], -1, &[]).clear_records();
         assert_eq!(
             find_coordinators(&mut fixture, 6, 0, &["a", "b"]),
             ["a 2@localhost:9002", "b !15"]
@@ -257,16 +267,19 @@ mod tests {
             assert_eq!(find_coordinators(&mut fixture, version, 0, &["a"]), ["2@localhost:9002"]);
             assert_eq!(find_coordinators(&mut fixture, version, 0, &["b"]), ["!15"]);
         }
-        assert!(fixture.written().is_empty());
+        assert!(fixture.take_records().is_empty());
         let mut fixture = fixture.fenced(&[2]);
         assert_eq!(find_coordinators(&mut fixture, 4, 0, &["a"]), ["a !15"]);
     }
 
     #[test]
-    fn a_missing_topic_is_created_first() {
-        let mut fixture = TestCluster::new().brokers(4).begin();
-        let told = find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]);
-        assert!(told.iter().all(|it| it.contains("@localhost:900")), "{told:?}");
+    fn missing_internal_topic_is_created() {
+        let mut fixture = TestCluster::new().brokers(4).clear_records();
+        let coordinators = find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]);
+        assert!(
+            coordinators.iter().all(|coordinator| coordinator.contains("@localhost:900")),
+            "{coordinators:?}"
+        );
         let topic = fixture.image.topic_by_name("__transaction_state").expect("it was created");
         assert_eq!(topic.partition_count(), 50);
         assert_eq!(topic.partition(0).expect("it is there").replicas().len(), 3);
@@ -278,12 +291,12 @@ mod tests {
         assert_eq!(config("min.insync.replicas").as_deref(), Some("2"));
         assert_eq!(config("segment.bytes").as_deref(), Some("104857600"));
         // The coordinators returned before the topic existed are those that the created topic has.
-        assert_eq!(find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]), told);
+        assert_eq!(find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]), coordinators);
     }
 
     #[test]
-    fn settings_shape_the_topic_and_without_brokers_there_is_none() {
-        let mut fixture = TestCluster::new().brokers(1).begin();
+    fn topic_creation_follows_settings_and_needs_brokers() {
+        let mut fixture = TestCluster::new().brokers(1).clear_records();
         fixture.settings.offsets_topic_num_partitions = 7;
         find_coordinators(&mut fixture, 0, 0, &["g"]);
         let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
@@ -301,32 +314,36 @@ mod tests {
             "three on one do not fit"
         );
 
-        let mut fixture = TestCluster::new().brokers(1).fenced(&[1]).begin();
+        let mut fixture = TestCluster::new().brokers(1).fenced(&[1]).clear_records();
         assert_eq!(find_coordinators(&mut fixture, 6, 0, &["g"]), ["g !15"]);
-        assert!(fixture.written().is_empty());
+        assert!(fixture.take_records().is_empty());
     }
 
     #[test]
-    fn a_question_without_an_answer_creates_nothing() {
-        let mut fixture = TestCluster::new().brokers(1).begin();
-        let good = format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)));
-        let nobody: [&str; 0] = [];
-        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[]), nobody);
+    fn invalid_keys_create_no_topic() {
+        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        let valid_key =
+            format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)));
+        let empty: [&str; 0] = [];
+        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[]), empty);
         assert_eq!(find_coordinators(&mut fixture, 6, 0, &[""]), [" !15"]);
         assert_eq!(find_coordinators(&mut fixture, 3, 1, &[""]), ["!15"]);
         assert_eq!(find_coordinators(&mut fixture, 6, 2, &["bad"]), ["bad !42"]);
-        assert_eq!(find_coordinators(&mut fixture, 5, 2, &[&good]), [format!("{good} !42")]);
+        assert_eq!(
+            find_coordinators(&mut fixture, 5, 2, &[&valid_key]),
+            [format!("{valid_key} !42")]
+        );
         assert_eq!(find_coordinators(&mut fixture, 6, 3, &["g"]), ["g !42"]);
         assert_eq!(find_coordinators(&mut fixture, 3, -1, &["g"]), ["!42"]);
-        assert_eq!(fixture.written(), [""; 0]);
-        let told = find_coordinators(&mut fixture, 6, 2, &["bad", &good]);
-        assert_eq!(told, ["bad !42".to_owned(), format!("{good} 1@localhost:9001")]);
+        assert_eq!(fixture.take_records(), [""; 0]);
+        let coordinators = find_coordinators(&mut fixture, 6, 2, &["bad", &valid_key]);
+        assert_eq!(coordinators, ["bad !42".to_owned(), format!("{valid_key} 1@localhost:9001")]);
         assert!(fixture.image.topic_by_name("__share_group_state").is_some());
     }
 
     /// Sessionless brokers get replicas only if no other broker is unfenced, and may have no address.
     #[test]
-    fn the_topic_is_created_on_brokers_that_can_be_reached() {
+    fn internal_topic_needs_reachable_brokers() {
         let sessionless = |fixture: &mut TestCluster, ids: &[i32]| {
             let sessionless = ids.iter().map(|id| BrokerId(*id)).collect();
             fixture.apply(Decision { sessionless, ..Decision::answer(()) });
@@ -337,7 +354,7 @@ mod tests {
         let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
         assert_eq!(topic.partition(0).expect("it is there").replicas().len(), 1);
 
-        let mut fixture = TestCluster::new().brokers(2).begin();
+        let mut fixture = TestCluster::new().brokers(2).clear_records();
         for id in [1, 2] {
             let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
             fixture.write([RegisterBrokerRecord { end_points: Vec::new(), ..broker.to_record() }]);

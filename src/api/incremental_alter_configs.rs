@@ -23,15 +23,15 @@ use crate::rules::{Decision, DecisionContext};
 
 impl WriteRequest for IncrementalAlterConfigsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(answer))
+        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(build_response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        answer(refuse_all(&self.resources, refusal))
+        build_response(refuse_all(&self.resources, refusal))
     }
 }
 
-fn answer(rows: Vec<AlterConfigsResourceResponse>) -> IncrementalAlterConfigsResponse {
+fn build_response(rows: Vec<AlterConfigsResourceResponse>) -> IncrementalAlterConfigsResponse {
     IncrementalAlterConfigsResponse::default().with_responses(rows)
 }
 
@@ -50,7 +50,7 @@ impl AlteredResource for AlterConfigsResource {
         // If a key is given twice, only the last operation counts, as in Kafka's controller. Brokers refuse
         // such a request before they forward it.
         let last: BTreeMap<&str, &AlterableConfig> =
-            self.configs.iter().map(|it| (&*it.name, it)).collect();
+            self.configs.iter().map(|config| (&*config.name, config)).collect();
         let mut changes = ConfigChanges::default();
         for (key, config) in last {
             changes.named.insert(key, new_value(kind, config, existing.get(key).copied())?);
@@ -59,7 +59,7 @@ impl AlteredResource for AlterConfigsResource {
     }
     /// This node has no loggers with adjustable levels (`RuntimeLoggerManager.applyChangesForResource`,
     /// 4.3.1).
-    fn logger(&self, ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
+    fn check_logger(&self, ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
         RequestAuthorizer::of(ctx, Self::API)
             .check(AclOperation::ClusterAction, authorize::AclResource::Cluster)?;
         let node_id = ctx.settings.node_id.0;
@@ -100,9 +100,9 @@ fn new_value(
     config: &AlterableConfig,
     current: Option<&str>,
 ) -> Result<Option<String>, Refusal> {
-    let given = config.value.as_deref();
+    let operand = config.value.as_deref();
     let operation = match config.config_operation {
-        SET => return Ok(given.map(str::to_owned)),
+        SET => return Ok(operand.map(str::to_owned)),
         DELETE => return Ok(None),
         APPEND => "APPEND",
         SUBTRACT => "SUBTRACT",
@@ -119,21 +119,21 @@ fn new_value(
         let text = format!("Can't {operation} to key {name} because its type is not LIST.");
         return Err(refusal::invalid_config(text));
     };
-    let given = given.ok_or_else(|| {
+    let operand = operand.ok_or_else(|| {
         refusal::invalid_request(format!("Null value not supported for {operation}: {name}"))
     })?;
     let base = current.or(key.default).unwrap_or_default();
     let mut elements: Vec<&str> = base.split(',').filter(|element| !element.is_empty()).collect();
     if config.config_operation == APPEND {
-        let mut there: BTreeSet<&str> = elements.iter().copied().collect();
-        elements.extend(java_split(given).filter(|element| there.insert(element)));
+        let mut present: BTreeSet<&str> = elements.iter().copied().collect();
+        elements.extend(java_split(operand).filter(|element| present.insert(element)));
     } else {
         // Each subtracted element removes one occurrence, the first that is left.
-        let mut unwanted: BTreeMap<&str, usize> = BTreeMap::new();
-        java_split(given).for_each(|element| *unwanted.entry(element).or_default() += 1);
-        elements.retain(|element| match unwanted.get_mut(element) {
-            Some(times) if *times > 0 => {
-                *times -= 1;
+        let mut to_remove: BTreeMap<&str, usize> = BTreeMap::new();
+        java_split(operand).for_each(|element| *to_remove.entry(element).or_default() += 1);
+        elements.retain(|element| match to_remove.get_mut(element) {
+            Some(remaining) if *remaining > 0 => {
+                *remaining -= 1;
                 false
             }
             _ => true,
@@ -152,7 +152,7 @@ fn java_split(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::NAMED_MAX;
+    use crate::api::REQUEST_ELEMENTS_MAX;
     use crate::features::ELR_VERSION;
     use crate::ids::ConfigResource;
     use crate::records::Record;
@@ -161,21 +161,21 @@ mod tests {
     /// `TYPE NAME` (`-` for the empty name), then `key=value` to set, `key+=value` to append, `key-=value` to
     /// subtract, `key!` to delete, `key` to set null, `key?` for an unknown operation.
     fn resource(text: &str) -> AlterConfigsResource {
-        let mut words = text.split(' ');
-        let kind = words.next().unwrap_or_default().parse().unwrap();
-        let name = words.next().unwrap_or_default().trim_start_matches('-');
-        let config = |word: &str| {
-            let (key, operation, value) = if let Some(key) = word.strip_suffix('!') {
+        let mut tokens = text.split(' ');
+        let kind = tokens.next().unwrap_or_default().parse().unwrap();
+        let name = tokens.next().unwrap_or_default().trim_start_matches('-');
+        let config = |token: &str| {
+            let (key, operation, value) = if let Some(key) = token.strip_suffix('!') {
                 (key, DELETE, None)
-            } else if let Some(key) = word.strip_suffix('?') {
+            } else if let Some(key) = token.strip_suffix('?') {
                 (key, 9, None)
-            } else if let Some((key, value)) = word.split_once("+=") {
+            } else if let Some((key, value)) = token.split_once("+=") {
                 (key, APPEND, Some(value))
-            } else if let Some((key, value)) = word.split_once("-=") {
+            } else if let Some((key, value)) = token.split_once("-=") {
                 (key, SUBTRACT, Some(value))
             } else {
-                let (key, value) = word.split_once('=').unzip();
-                (key.unwrap_or(word), SET, value)
+                let (key, value) = token.split_once('=').unzip();
+                (key.unwrap_or(token), SET, value)
             };
             AlterableConfig::default()
                 .with_name(key.to_owned().into())
@@ -185,7 +185,7 @@ mod tests {
         AlterConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name.to_owned().into())
-            .with_configs(words.map(config).collect())
+            .with_configs(tokens.map(config).collect())
     }
 
     fn fixture() -> TestCluster {
@@ -196,16 +196,16 @@ mod tests {
             .config(topic.clone(), "cleanup.policy", "compact")
             .config(topic, "retention.ms", "5")
             .config(ConfigResource::broker(crate::ids::BrokerId(1)), "background.threads", "5")
-            .begin()
+            .clear_records()
     }
 
-    fn line(record: &Record) -> String {
+    fn record_text(record: &Record) -> String {
         match record {
-            Record::Config(it) => {
-                let value = it.value.as_deref().unwrap_or("!");
-                format!("{} {}={value}", it.resource_name, it.name)
+            Record::Config(config) => {
+                let value = config.value.as_deref().unwrap_or("!");
+                format!("{} {}={value}", config.resource_name, config.name)
             }
-            Record::ClearElr(it) => format!("clear {}", it.topic_name),
+            Record::ClearElr(clear_elr) => format!("clear {}", clear_elr.topic_name),
             other => panic!("{other:?}"),
         }
     }
@@ -217,9 +217,9 @@ mod tests {
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
         let decision = request.decide(&fixture.ctx(1)).unwrap();
         let responses = &decision.response.responses;
-        let found: Vec<i16> = responses.iter().map(|it| it.error_code).collect();
-        assert_eq!(found, codes, "{responses:?}");
-        assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), written);
+        let actual: Vec<i16> = responses.iter().map(|result| result.error_code).collect();
+        assert_eq!(actual, codes, "{responses:?}");
+        assert_eq!(decision.records.iter().map(record_text).collect::<Vec<_>>(), written);
         let validated = request.with_validate_only(true).decide(&fixture.ctx(1)).unwrap();
         assert!(validated.records.is_empty() && validated.response == decision.response);
     }
@@ -230,15 +230,17 @@ mod tests {
     }
 
     #[test]
-    fn operations() {
+    fn set_delete_append_and_subtract_work() {
         check("2 t flush.ms=7 retention.ms!", 0, &["t flush.ms=7", "t retention.ms=!"]);
         check("2 t cleanup.policy+=delete", 0, &["t cleanup.policy=compact,delete"]);
         check("2 t cleanup.policy-=compact", 0, &["t cleanup.policy="]);
         let broker = ConfigResource::broker(crate::ids::BrokerId(1));
-        let twice = fixture().config(broker, "log.cleanup.policy", "a,b,a,c,a").begin();
-        let (less, more) = ("4 1 log.cleanup.policy-=a,a,x,c", "4 1 log.cleanup.policy+=d,a,d");
-        check_in(&twice, &[less], &[0], &["1 log.cleanup.policy=b,a"]);
-        check_in(&twice, &[more], &[0], &["1 log.cleanup.policy=a,b,a,c,a,d"]);
+        let with_duplicates =
+            fixture().config(broker, "log.cleanup.policy", "a,b,a,c,a").clear_records();
+        let (subtract, append) =
+            ("4 1 log.cleanup.policy-=a,a,x,c", "4 1 log.cleanup.policy+=d,a,d");
+        check_in(&with_duplicates, &[subtract], &[0], &["1 log.cleanup.policy=b,a"]);
+        check_in(&with_duplicates, &[append], &[0], &["1 log.cleanup.policy=a,b,a,c,a,d"]);
         check(
             "2 t leader.replication.throttled.replicas+=0:1,1:1",
             0,
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn resources() {
+    fn resource_types_and_names_are_validated() {
         check("2 nosuch retention.ms=5", 3, &[]);
         check("2 a/b retention.ms=5", 17, &[]);
         check("2 - retention.ms=5", 42, &[]);
@@ -288,8 +290,8 @@ mod tests {
     }
 
     #[test]
-    fn too_many_resources_are_refused_before_any_is_looked_at() {
-        let groups = vec![resource("32 g"); NAMED_MAX + 1];
+    fn too_many_resources_are_rejected_up_front() {
+        let groups = vec![resource("32 g"); REQUEST_ELEMENTS_MAX + 1];
         let request = IncrementalAlterConfigsRequest::default().with_resources(groups);
         let refusal = request.decide(&fixture().ctx(1)).expect_err("it would write nothing");
         assert_eq!(refusal.code(), 44);
@@ -298,32 +300,32 @@ mod tests {
     #[test]
     fn a_removed_config_key_does_not_block_other_changes() {
         let topic = ConfigResource::topic("t");
-        let fixture = fixture().config(topic, "message.format.version", "2.8").begin();
+        let fixture = fixture().config(topic, "message.format.version", "2.8").clear_records();
         check_in(&fixture, &["2 t flush.ms=7"], &[0], &["t flush.ms=7"]);
         check_in(&fixture, &["2 t message.format.version=3.0"], &[40], &[]);
     }
 
     #[test]
-    fn one_resource_does_not_harm_another() {
+    fn invalid_resource_does_not_block_others() {
         let texts = ["2 t flush.ms=x", "8 1 a=b", "4 - a=1", "77 x", "16 s interval.ms=1", "16 s"];
         check_in(&fixture(), &texts, &[35, 42, 40, 0, 42], &[" a=1"]);
     }
 
     #[test]
-    fn min_insync_replicas_while_eligible_leaders_are_kept() {
+    fn min_isr_changes_are_restricted_with_elr() {
         check("2 t min.insync.replicas=2", 0, &["t min.insync.replicas=2", "clear t"]);
         check("4 - min.insync.replicas=2", 0, &[" min.insync.replicas=2", "clear "]);
         check("4 - min.insync.replicas!", 40, &[]);
         check("4 1 min.insync.replicas=2", 40, &[]);
-        let off = fixture().feature(ELR_VERSION, 0);
-        check_in(&off, &["4 1 min.insync.replicas=2"], &[0], &["1 min.insync.replicas=2"]);
-        check_in(&off, &["4 - min.insync.replicas!"], &[0], &[" min.insync.replicas=!"]);
+        let without_elr = fixture().feature(ELR_VERSION, 0);
+        check_in(&without_elr, &["4 1 min.insync.replicas=2"], &[0], &["1 min.insync.replicas=2"]);
+        check_in(&without_elr, &["4 - min.insync.replicas!"], &[0], &[" min.insync.replicas=!"]);
     }
 
     #[test]
-    fn cordoned_directories() {
+    fn cordoning_requires_forwarded_request() {
         let broker = ConfigResource::broker(crate::ids::BrokerId(1));
-        let mut fixture = fixture().config(broker, "cordoned.log.dirs", "/a,/b").begin();
+        let mut fixture = fixture().config(broker, "cordoned.log.dirs", "/a,/b").clear_records();
         let check = |fixture: &TestCluster, text: &str, code: i16| {
             let request = IncrementalAlterConfigsRequest::default();
             let request = request.with_resources(vec![resource(text)]);
@@ -336,17 +338,17 @@ mod tests {
         check(&fixture, "4 1 cordoned.log.dirs=/b,/c", 40);
         fixture.caller.forwarded = true;
         check(&fixture, "4 1 cordoned.log.dirs=/b,/c", 0);
-        check(&TestCluster::at(29).brokers(1), "4 1 cordoned.log.dirs=", 40);
+        check(&TestCluster::at_version(29).brokers(1), "4 1 cordoned.log.dirs=", 40);
     }
 
     #[test]
-    fn what_brokers_could_not_read_is_refused() {
-        let long = "x".repeat(32_768);
-        check(&format!("4 - a={long}"), 40, &[]);
-        check(&format!("4 - {long}=a"), 40, &[]);
-        check(&format!("32 {long} share.isolation.level=read_committed"), 40, &[]);
+    fn oversized_names_and_values_are_rejected() {
+        let too_long = "x".repeat(32_768);
+        check(&format!("4 - a={too_long}"), 40, &[]);
+        check(&format!("4 - {too_long}=a"), 40, &[]);
+        check(&format!("32 {too_long} share.isolation.level=read_committed"), 40, &[]);
         check(&format!("4 - a={}", "é".repeat(20_000)), 40, &[]);
-        let just = "x".repeat(32_767);
-        check(&format!("4 - a={just}"), 0, &[&format!(" a={just}")]);
+        let longest_allowed = "x".repeat(32_767);
+        check(&format!("4 - a={longest_allowed}"), 0, &[&format!(" a={longest_allowed}")]);
     }
 }

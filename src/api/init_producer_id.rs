@@ -35,8 +35,8 @@ impl WriteRequest for InitProducerIdRequest {
                 "A producer id and its epoch must be set together.",
             ));
         }
-        let own = ctx.soft_state.producer_ids().filter(|block| block.next < block.end);
-        let (block, records) = match own {
+        let current_block = ctx.soft_state.producer_ids().filter(|block| block.next < block.end);
+        let (block, records) = match current_block {
             Some(block) => (block, Vec::new()),
             None => {
                 let epoch = i64::from(ctx.quorum.epoch);
@@ -69,9 +69,9 @@ fn check(
     if let Some(id) = &request.transactional_id {
         return authorizer.check(AclOperation::Write, AclResource::TransactionalId(id));
     }
-    let may = authorizer.may_also(AclOperation::IdempotentWrite, AclResource::Cluster)
+    let is_allowed = authorizer.may_also(AclOperation::IdempotentWrite, AclResource::Cluster)
         || authorizer.may_with_some_topic(AclOperation::Write);
-    if may { Ok(()) } else { Err(AclResource::Cluster.refusal()) }
+    if is_allowed { Ok(()) } else { Err(AclResource::Cluster.refusal()) }
 }
 
 /// Groups and transactions are coordinated by brokers.
@@ -93,25 +93,25 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_taken_once_and_given_out_one_by_one() {
-        let mut fixture = TestCluster::new().begin();
+    fn producer_ids_are_issued_from_allocated_block() {
+        let mut fixture = TestCluster::new().clear_records();
         for id in 0..1_001 {
-            let answer = fixture.send(&request(), 5);
-            assert_eq!((answer.producer_id.0, answer.producer_epoch), (id, 0));
+            let response = fixture.send(&request(), 5);
+            assert_eq!((response.producer_id.0, response.producer_epoch), (id, 0));
         }
         let expected = ["producer ids of 3000 below 1000", "producer ids of 3000 below 2000"];
-        assert_eq!(fixture.written(), expected);
+        assert_eq!(fixture.take_records(), expected);
         // A new leader, on this node or another, does not know the rest of the block.
-        fixture.live = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
+        fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
         assert_eq!(fixture.send(&request(), 5).producer_id.0, 2_000);
     }
 
     #[test]
-    fn transactions_are_for_brokers() {
+    fn transactional_and_invalid_requests_are_rejected() {
         #[track_caller]
         fn check(request: &InitProducerIdRequest, code: i16) {
-            let answer = TestCluster::new().send(request, 5);
-            assert_eq!((answer.error_code, answer.producer_id.0), (code, -1));
+            let response = TestCluster::new().send(request, 5);
+            assert_eq!((response.error_code, response.producer_id.0), (code, -1));
         }
         let id = |id: &'static str| Some(TransactionalId(id.into()));
         check(&request().with_transactional_id(id("t")), 16);

@@ -2,7 +2,7 @@
 //!
 //! A broker creates such a topic when a client first looks for a coordinator, with a replication factor from
 //! its own configuration (`DefaultAutoTopicCreationManager.creatableTopic`, 4.3.1). YAKt does so for clients
-//! that send the request here ([`creatable`]), but has that configuration only if it is set on the
+//! that send the request here ([`creatable_topic`]), but has that configuration only if it is set on the
 //! controllers. Otherwise the topic gets three replicas if three brokers are registered, so that
 //! `min.insync.replicas` protects it while some are down, or else as many as there are unfenced brokers. A topic
 //! with fewer replicas than intended is marked, and gets the others when more brokers register
@@ -36,7 +36,7 @@ const REPLICATION_FACTOR: i16 = 3;
 /// If this topic configuration is set to an empty value, the topic was created with too few replicas. Brokers
 /// never set it on such a topic, it has no effect, and operators can see it. `kafka-reassign-partitions
 /// --verify` removes it after a manual reassignment, whose replicas are then final.
-const MARK: &str = "follower.replication.throttled.replicas";
+const MARKER_CONFIG: &str = "follower.replication.throttled.replicas";
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -52,8 +52,8 @@ impl InternalTopic {
     const ALL: [Self; 3] = [Self::Groups, Self::Transactions, Self::ShareGroups];
 
     /// The internal topic with this name.
-    pub(super) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.name() == name)
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|topic| topic.name() == name)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -66,7 +66,7 @@ impl InternalTopic {
 
     /// The configured replication factor, if any.
     pub(super) fn configured_factor(self, settings: &Settings) -> Option<i16> {
-        InternalTopicSettings::of(self, settings).replication_factor
+        InternalTopicSettings::new(self, settings).replication_factor
     }
 }
 
@@ -79,7 +79,7 @@ struct InternalTopicSettings {
 }
 
 impl InternalTopicSettings {
-    fn of(topic: InternalTopic, settings: &Settings) -> Self {
+    fn new(topic: InternalTopic, settings: &Settings) -> Self {
         match topic {
             InternalTopic::Groups => Self {
                 partitions: settings.offsets_topic_num_partitions,
@@ -109,24 +109,27 @@ impl InternalTopicSettings {
 }
 
 /// The CreateTopics entry for an internal topic that is missing.
-pub(super) fn creatable(topic: InternalTopic, view: &ReadContext<'_>) -> CreatableTopic {
-    let wanted = InternalTopicSettings::of(topic, view.settings);
-    let living = new_partitions::unfenced_racks(view.image).unfenced();
-    let has_all =
+pub(super) fn creatable_topic(topic: InternalTopic, view: &ReadContext<'_>) -> CreatableTopic {
+    let topic_settings = InternalTopicSettings::new(topic, view.settings);
+    let unfenced_count = new_partitions::unfenced_racks(view.image).unfenced();
+    let has_enough =
         new_partitions::count_usable_with_session(view.image) >= REPLICATION_FACTOR as usize;
-    let at_hand =
-        if has_all { REPLICATION_FACTOR } else { living.min(REPLICATION_FACTOR as usize) as i16 };
-    let replication_factor = wanted.replication_factor.unwrap_or(at_hand);
-    let mut configs = configs(topic, &wanted, replication_factor);
-    if wanted.replication_factor.is_none() && at_hand < REPLICATION_FACTOR {
-        configs.push((MARK, String::new()));
+    let available = if has_enough {
+        REPLICATION_FACTOR
+    } else {
+        unfenced_count.min(REPLICATION_FACTOR as usize) as i16
+    };
+    let replication_factor = topic_settings.replication_factor.unwrap_or(available);
+    let mut configs = configs(topic, &topic_settings, replication_factor);
+    if topic_settings.replication_factor.is_none() && available < REPLICATION_FACTOR {
+        configs.push((MARKER_CONFIG, String::new()));
     }
     let config = |(name, value): (&'static str, String)| {
         CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
     };
     CreatableTopic::default()
         .with_name(TopicName(topic.name().into()))
-        .with_num_partitions(wanted.partitions)
+        .with_num_partitions(topic_settings.partitions)
         .with_replication_factor(replication_factor)
         .with_configs(configs.into_iter().map(config).collect())
 }
@@ -134,10 +137,10 @@ pub(super) fn creatable(topic: InternalTopic, view: &ReadContext<'_>) -> Creatab
 /// The configuration that the coordinators need (`groupMetadataTopicConfigs` and the like, 4.3.1).
 fn configs(
     topic: InternalTopic,
-    wanted: &InternalTopicSettings,
+    topic_settings: &InternalTopicSettings,
     replication_factor: i16,
 ) -> Vec<(&'static str, String)> {
-    let min_isr = wanted.min_isr(replication_factor).to_string();
+    let min_isr = topic_settings.min_isr(replication_factor).to_string();
     let mut configs = match topic {
         InternalTopic::Groups => vec![
             ("cleanup.policy", "compact".to_owned()),
@@ -156,7 +159,7 @@ fn configs(
             ("retention.ms", "-1".to_owned()),
         ],
     };
-    configs.push(("segment.bytes", wanted.segment_bytes.to_string()));
+    configs.push(("segment.bytes", topic_settings.segment_bytes.to_string()));
     configs
 }
 
@@ -164,44 +167,47 @@ fn configs(
 /// Replicas are only added, so no broker deletes data.
 pub fn complete(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
     // Sessionless brokers replicate nothing, so the reassignment would never end.
-    let copies =
+    let can_replicate =
         |broker: &BrokerRegistration| !broker.fenced && !ctx.image.is_sessionless(broker.id);
-    if !ctx.soft_state.is_followed(ctx.image) || !ctx.image.brokers().any(copies) {
+    if !ctx.soft_state.is_followed(ctx.image) || !ctx.image.brokers().any(can_replicate) {
         return None;
     }
     InternalTopic::ALL.into_iter().find_map(|topic| {
         let view = ctx.view.image.topic_by_name(topic.name())?;
         let resource = ConfigResource::topic(topic.name());
-        let is_marked = ctx.image.config_value(&resource, MARK) == Some("");
-        if !is_marked || view.partitions().any(|it| it.is_reassigning()) {
+        let is_marked = ctx.image.config_value(&resource, MARKER_CONFIG) == Some("");
+        if !is_marked || view.partitions().any(|partition| partition.is_reassigning()) {
             return None;
         }
-        let wanted = InternalTopicSettings::of(topic, ctx.settings);
-        let factor = wanted.replication_factor.unwrap_or(REPLICATION_FACTOR);
-        let fewest = view.partitions().map(|it| it.replicas().len()).min()?;
-        if fewest >= factor as usize {
-            return Some(finish(topic, &wanted, ctx));
+        let topic_settings = InternalTopicSettings::new(topic, ctx.settings);
+        let factor = topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR);
+        let min_replicas = view.partitions().map(|partition| partition.replicas().len()).min()?;
+        if min_replicas >= factor as usize {
+            return Some(remove_marker(topic, &topic_settings, ctx));
         }
-        let living = new_partitions::unfenced_racks(ctx.image);
-        let at_hand = living.unfenced().min(factor as usize);
-        if at_hand > fewest { grow(view, &living, at_hand, ctx) } else { None }
+        let racks = new_partitions::unfenced_racks(ctx.image);
+        let available = racks.unfenced().min(factor as usize);
+        if available > min_replicas { add_replicas(view, &racks, available, ctx) } else { None }
     })
 }
 
 /// Adds replicas up to `factor` with a reassignment. The placement also chooses new preferred leaders, so
 /// that the coordinators are distributed over all brokers.
-fn grow(
+fn add_replicas(
     topic: TopicView<'_>,
-    living: &Racks,
+    racks: &Racks,
     factor: usize,
     ctx: &DecisionContext<'_>,
 ) -> Option<Decision<()>> {
-    let placed = living.place(topic.partition_count(), factor as i16, ctx.random).ok()?;
-    let short = topic.partitions().zip(placed).filter(|(it, _)| it.replicas().len() < factor);
-    let partitions = short.map(|(partition, placed)| {
+    let placement = racks.place(topic.partition_count(), factor as i16, ctx.random).ok()?;
+    let too_few_replicas = topic
+        .partitions()
+        .zip(placement)
+        .filter(|(partition, _)| partition.replicas().len() < factor);
+    let partitions = too_few_replicas.map(|(partition, placement)| {
         ReassignablePartition::default()
             .with_partition_index(partition.index())
-            .with_replicas(Some(with_all(placed, &partition.replicas())))
+            .with_replicas(Some(keep_current_replicas(placement, &partition.replicas())))
     });
     let topics = vec![
         ReassignableTopic::default()
@@ -215,21 +221,26 @@ fn grow(
 
 /// The placed brokers, with some replaced so that all current replicas are included; their number stays the
 /// same.
-fn with_all(placed: Vec<BrokerId>, held: &[BrokerId]) -> Vec<BrokerId> {
-    let missing = held.iter().filter(|it| !placed.contains(it)).count();
-    let spare: BTreeSet<BrokerId> =
-        placed.iter().rev().filter(|it| !held.contains(it)).take(missing).copied().collect();
+fn keep_current_replicas(placement: Vec<BrokerId>, current: &[BrokerId]) -> Vec<BrokerId> {
+    let missing = current.iter().filter(|broker| !placement.contains(broker)).count();
+    let replaced: BTreeSet<BrokerId> = placement
+        .iter()
+        .rev()
+        .filter(|broker| !current.contains(broker))
+        .take(missing)
+        .copied()
+        .collect();
     let mut replicas: Vec<BrokerId> =
-        placed.iter().filter(|it| !spare.contains(*it)).copied().collect();
-    replicas.extend(held.iter().filter(|it| !placed.contains(it)));
+        placement.iter().filter(|broker| !replaced.contains(*broker)).copied().collect();
+    replicas.extend(current.iter().filter(|broker| !placement.contains(broker)));
     replicas
 }
 
 /// All replicas exist: removes the mark, and sets min.insync.replicas as for a topic created with all
 /// replicas.
-fn finish(
+fn remove_marker(
     topic: InternalTopic,
-    wanted: &InternalTopicSettings,
+    topic_settings: &InternalTopicSettings,
     ctx: &DecisionContext<'_>,
 ) -> Decision<()> {
     const SET: i8 = 0;
@@ -241,10 +252,11 @@ fn finish(
             .with_value(value.map(StrBytes::from_string))
     };
     let resource = ConfigResource::topic(topic.name());
-    let is_alone = ctx.image.config_value(&resource, MIN_ISR) == Some("1");
-    let mut configs = vec![config(MARK, DELETE, None)];
-    if is_alone {
-        let min_isr = wanted.min_isr(wanted.replication_factor.unwrap_or(REPLICATION_FACTOR));
+    let is_min_isr_one = ctx.image.config_value(&resource, MIN_ISR) == Some("1");
+    let mut configs = vec![config(MARKER_CONFIG, DELETE, None)];
+    if is_min_isr_one {
+        let min_isr =
+            topic_settings.min_isr(topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR));
         configs.push(config(MIN_ISR, SET, Some(min_isr.to_string())));
     }
     let resource = AlterConfigsResource::default()
@@ -260,38 +272,38 @@ mod tests {
     use kafka_protocol::messages::FindCoordinatorRequest;
 
     use super::*;
-    use crate::api::testing::ask_scene;
+    use crate::api::testing::read_with_auto_creation;
     use crate::rules::test_cluster::TestCluster;
 
     /// A cluster of one broker in which a client has looked for a coordinator of this type.
-    fn asked_early(key_type: i8) -> TestCluster {
-        let mut fixture = TestCluster::new().brokers(1).begin();
+    fn cluster_with_undersized_topic(key_type: i8) -> TestCluster {
+        let mut fixture = TestCluster::new().brokers(1).clear_records();
         let request = FindCoordinatorRequest::default()
             .with_key_type(key_type)
             .with_coordinator_keys(vec!["a".into()]);
-        ask_scene(&mut fixture, &request, 4);
+        read_with_auto_creation(&mut fixture, &request, 4);
         fixture
     }
 
-    fn topics_to_create(fixture: &mut TestCluster) -> Vec<String> {
-        fixture.written();
+    fn run_completion_step(fixture: &mut TestCluster) -> Vec<String> {
+        fixture.take_records();
         if let Some(decision) = complete(&fixture.ctx(0)) {
             fixture.apply(decision);
         }
-        fixture.written()
+        fixture.take_records()
     }
 
     /// Completes all reassignments.
-    fn catch_up(fixture: &mut TestCluster, name: &str) {
+    fn complete_reassignments(fixture: &mut TestCluster, name: &str) {
         let topic = fixture.image.topic_by_name(name).expect("it is there");
-        let moved = topic.partitions().map(|it| {
-            let mut record = it.to_owned().to_record();
+        let completed = topic.partitions().map(|partition| {
+            let mut record = partition.to_owned().to_record();
             record.isr = record.replicas.clone();
             (record.adding_replicas, record.removing_replicas) = (Vec::new(), Vec::new());
             record
         });
-        let moved: Vec<_> = moved.collect();
-        fixture.write(moved);
+        let completed: Vec<_> = completed.collect();
+        fixture.write(completed);
     }
 
     /// The number of partitions by number of replicas, the number of distinct preferred leaders, and the
@@ -302,75 +314,80 @@ mod tests {
         key: &str,
     ) -> (Vec<usize>, usize, Option<String>) {
         let topic = fixture.image.topic_by_name(name).expect("it is there");
-        let sizes: BTreeSet<usize> = topic.partitions().map(|it| it.replicas().len()).collect();
-        let first: BTreeSet<_> =
-            topic.partitions().filter_map(|it| it.preferred_leader()).collect();
+        let sizes: BTreeSet<usize> =
+            topic.partitions().map(|partition| partition.replicas().len()).collect();
+        let preferred_leaders: BTreeSet<_> =
+            topic.partitions().filter_map(|partition| partition.preferred_leader()).collect();
         let value = fixture.image.config_value(&ConfigResource::topic(name), key);
-        (sizes.into_iter().collect(), first.len(), value.map(str::to_owned))
+        (sizes.into_iter().collect(), preferred_leaders.len(), value.map(str::to_owned))
     }
 
     #[test]
-    fn what_was_made_too_small_grows_as_brokers_come() {
+    fn undersized_topic_gains_replicas_as_brokers_join() {
         let name = "__transaction_state";
-        let mut fixture = asked_early(1);
+        let mut fixture = cluster_with_undersized_topic(1);
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![1], 1, Some("1".to_owned())));
-        assert_eq!(topics_to_create(&mut fixture), [""; 0], "there is nobody else");
+        assert_eq!(run_completion_step(&mut fixture), [""; 0], "there is nobody else");
 
         fixture.add_broker(2, None);
-        let written = topics_to_create(&mut fixture);
+        let written = run_completion_step(&mut fixture);
         assert_eq!(written.len(), 50);
-        assert!(written.iter().all(|it| it.contains("adding=[2]")), "{written:?}");
-        assert!(!written.iter().any(|it| it.contains("isr=") || it.contains("leader=")));
-        assert_eq!(topics_to_create(&mut fixture), [""; 0], "it is under way");
-        catch_up(&mut fixture, name);
+        assert!(written.iter().all(|record| record.contains("adding=[2]")), "{written:?}");
+        assert!(
+            !written.iter().any(|record| record.contains("isr=") || record.contains("leader="))
+        );
+        assert_eq!(run_completion_step(&mut fixture), [""; 0], "it is under way");
+        complete_reassignments(&mut fixture, name);
 
         fixture.add_broker(3, None);
         fixture.add_broker(4, None);
-        assert_eq!(topics_to_create(&mut fixture).len(), 50);
-        catch_up(&mut fixture, name);
+        assert_eq!(run_completion_step(&mut fixture).len(), 50);
+        complete_reassignments(&mut fixture, name);
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 4, Some("1".to_owned())));
 
-        assert!(!topics_to_create(&mut fixture).is_empty());
+        assert!(!run_completion_step(&mut fixture).is_empty());
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 4, Some("2".to_owned())));
-        assert_eq!(topic_layout(&fixture, name, MARK).2, None);
-        assert_eq!(topics_to_create(&mut fixture), [""; 0]);
+        assert_eq!(topic_layout(&fixture, name, MARKER_CONFIG).2, None);
+        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
     }
 
     /// With one replica, a single broker would acknowledge transactions that Kafka rejects.
     #[test]
     fn brokers_that_are_down_do_not_lower_the_replication_factor_or_min_isr() {
         let name = "__transaction_state";
-        let mut fixture = TestCluster::new().brokers(3).fenced(&[2, 3]).begin();
+        let mut fixture = TestCluster::new().brokers(3).fenced(&[2, 3]).clear_records();
         let request = FindCoordinatorRequest::default().with_key_type(1);
-        ask_scene(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
+        read_with_auto_creation(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 1, Some("2".to_owned())));
-        assert_eq!(topic_layout(&fixture, name, MARK).2, None);
+        assert_eq!(topic_layout(&fixture, name, MARKER_CONFIG).2, None);
     }
 
     #[test]
-    fn what_is_wanted_so_stays_so() {
-        let mut fixture = asked_early(0);
+    fn intended_replication_factor_is_kept() {
+        let mut fixture = cluster_with_undersized_topic(0);
         fixture.add_broker(2, None);
         fixture.settings.offsets_topic_replication_factor = Some(1);
-        assert_eq!(topics_to_create(&mut fixture).len(), 1, "only the mark goes");
+        assert_eq!(run_completion_step(&mut fixture).len(), 1, "only the mark goes");
         fixture.settings.offsets_topic_replication_factor = None;
-        assert_eq!(topics_to_create(&mut fixture), [""; 0]);
+        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
 
         // The topic as a broker or an operator creates it.
-        let mut fixture =
-            TestCluster::new().brokers(3).topic("__consumer_offsets", &[&[1], &[2]]).begin();
-        assert_eq!(topics_to_create(&mut fixture), [""; 0]);
+        let mut fixture = TestCluster::new()
+            .brokers(3)
+            .topic("__consumer_offsets", &[&[1], &[2]])
+            .clear_records();
+        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
         let throttled = ConfigResource::topic("__consumer_offsets");
-        let mut fixture = fixture.config(throttled, MARK, "0:1");
-        assert_eq!(topics_to_create(&mut fixture), [""; 0]);
+        let mut fixture = fixture.config(throttled, MARKER_CONFIG, "0:1");
+        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
     }
 
     #[test]
-    fn a_broker_that_holds_a_replica_keeps_it() {
+    fn current_replicas_are_kept() {
         #[track_caller]
-        fn check(placed: &[i32], held: &[i32], expected: &[i32]) {
-            use crate::rules::test_cluster::{ids, numbers};
-            assert_eq!(numbers(&with_all(ids(placed), &ids(held))), expected);
+        fn check(placement: &[i32], current: &[i32], expected: &[i32]) {
+            use crate::rules::test_cluster::{ids, raw_ids};
+            assert_eq!(raw_ids(&keep_current_replicas(ids(placement), &ids(current))), expected);
         }
         check(&[2, 1, 3], &[1], &[2, 1, 3]);
         check(&[2, 3, 4], &[1], &[2, 3, 1]);

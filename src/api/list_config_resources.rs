@@ -23,15 +23,15 @@ const TYPES: [i8; 5] = [
 impl ReadRequest for ListConfigResourcesRequest {
     /// Empty `resource_types` mean all types; v0 lists client metrics subscriptions only.
     fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
-        let known: &[i8] = if view.version == 0 { &TYPES[1..2] } else { &TYPES };
-        let answer = ListConfigResourcesResponse::default();
-        if self.resource_types.iter().any(|asked| !known.contains(asked)) {
-            return answer.with_error_code(ResponseError::UnsupportedVersion.code());
+        let supported: &[i8] = if view.version == 0 { &TYPES[1..2] } else { &TYPES };
+        let response = ListConfigResourcesResponse::default();
+        if self.resource_types.iter().any(|kind| !supported.contains(kind)) {
+            return response.with_error_code(ResponseError::UnsupportedVersion.code());
         }
-        let is_asked =
+        let is_requested =
             |kind: &&i8| self.resource_types.is_empty() || self.resource_types.contains(kind);
-        let listed = known.iter().filter(is_asked).flat_map(|kind| resources(view, *kind));
-        answer.with_config_resources(listed.collect())
+        let listed = supported.iter().filter(is_requested).flat_map(|kind| resources(view, *kind));
+        response.with_config_resources(listed.collect())
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
@@ -44,11 +44,11 @@ fn resources(view: &ReadContext<'_>, kind: i8) -> Vec<ListedResource> {
     let names: Vec<String> = if kind == ConfigKind::Topic as i8 {
         image.topics().map(|topic| topic.name().to_owned()).collect()
     } else if kind == ConfigKind::Broker as i8 || kind == BROKER_LOGGER {
-        let live = image.brokers().filter(|broker| !broker.fenced);
-        live.map(|broker| broker.id.0.to_string()).collect()
+        let unfenced = image.brokers().filter(|broker| !broker.fenced);
+        unfenced.map(|broker| broker.id.0.to_string()).collect()
     } else {
-        let set = image.configs().filter(|(resource, _)| resource.kind as i8 == kind);
-        set.map(|(resource, _)| resource.name.clone()).collect()
+        let configured = image.configs().filter(|(resource, _)| resource.kind as i8 == kind);
+        configured.map(|(resource, _)| resource.name.clone()).collect()
     };
     let entry = |name: String| {
         ListedResource::default().with_resource_name(name.into()).with_resource_type(kind)
@@ -63,7 +63,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn what_is_listed() {
+    fn resources_are_listed_by_type() {
         let resource = |kind, name: &str| ConfigResource { kind, name: name.to_owned() };
         let fixture = TestCluster::new()
             .brokers(2)
@@ -73,11 +73,13 @@ mod tests {
             .config(resource(ConfigKind::ClientMetrics, "s"), "interval.ms", "100");
         let check = |version: i16, types: &[i8], expected: &[&str]| {
             let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
-            let answer = request.answer(&fixture.ctx(version));
-            let line = |it: &ListedResource| format!("{} {}", it.resource_type, it.resource_name);
-            let found: Vec<String> = answer.config_resources.iter().map(line).collect();
-            assert_eq!(found, expected, "{types:?}");
-            answer.error_code
+            let response = request.answer(&fixture.ctx(version));
+            let line = |resource: &ListedResource| {
+                format!("{} {}", resource.resource_type, resource.resource_name)
+            };
+            let actual: Vec<String> = response.config_resources.iter().map(line).collect();
+            assert_eq!(actual, expected, "{types:?}");
+            response.error_code
         };
         assert_eq!(check(1, &[], &["32 g", "16 s", "8 1", "4 1", "2 t"]), 0);
         assert_eq!(check(1, &[2, 4], &["4 1", "2 t"]), 0);

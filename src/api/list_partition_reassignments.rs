@@ -19,14 +19,14 @@ impl ReadRequest for ListPartitionReassignmentsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
         let image = view.image;
         let topics = match &self.topics {
-            None => all(image),
-            Some(asked) => asked
+            None => all_reassignments(image),
+            Some(requested) => requested
                 .iter()
-                .filter_map(|asked| {
-                    let topic = image.topic_by_name(&asked.name)?;
-                    let indexes = asked.partition_indexes.iter();
+                .filter_map(|requested| {
+                    let topic = image.topic_by_name(&requested.name)?;
+                    let indexes = requested.partition_indexes.iter();
                     let partitions = indexes.filter_map(|index| topic.partition(*index));
-                    ongoing(topic.name(), partitions)
+                    ongoing_reassignments(topic.name(), partitions)
                 })
                 .collect(),
         };
@@ -34,22 +34,25 @@ impl ReadRequest for ListPartitionReassignmentsRequest {
     }
 }
 
-fn all(image: &Image) -> Vec<OngoingTopicReassignment> {
+fn all_reassignments(image: &Image) -> Vec<OngoingTopicReassignment> {
     let mut by_topic: BTreeMap<&str, Vec<PartitionView<'_>>> = BTreeMap::new();
     for partition in image.reassigning() {
         let partitions = by_topic.entry(partition.topic_name()).or_default();
         partitions.push(partition);
     }
-    by_topic.into_iter().filter_map(|(name, partitions)| ongoing(name, partitions)).collect()
+    by_topic
+        .into_iter()
+        .filter_map(|(name, partitions)| ongoing_reassignments(name, partitions))
+        .collect()
 }
 
 /// The partitions of a topic with a reassignment in progress; `None` if there are none.
-fn ongoing<'a>(
+fn ongoing_reassignments<'a>(
     topic: &str,
     partitions: impl IntoIterator<Item = PartitionView<'a>>,
 ) -> Option<OngoingTopicReassignment> {
-    let moving = partitions.into_iter().filter(|it| it.is_reassigning());
-    let partitions: Vec<_> = moving
+    let reassigning = partitions.into_iter().filter(|partition| partition.is_reassigning());
+    let partitions: Vec<_> = reassigning
         .map(|partition| {
             OngoingPartitionReassignment::default()
                 .with_partition_index(partition.index())
@@ -70,17 +73,17 @@ mod tests {
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 
     use super::*;
-    use crate::api::testing::{World, broker, directory, partition, topic};
+    use crate::api::testing::{ReadFixture, broker, directory, partition, topic};
     use crate::records::PartitionChangeRecord;
     use crate::rules::test_cluster::ids;
 
     /// Checks the listed partitions as `topic-index replicas adding removing`.
     #[track_caller]
     fn check(topics: Option<&[(&'static str, &[i32])]>, expected: &[&str]) {
-        let mut world = World::of((1..=3).map(broker).collect());
-        world.write(vec![topic("b", 2), topic("a", 1)]);
-        world.write(vec![partition(2, 0, &[1]), partition(2, 1, &[1]), partition(1, 0, &[1, 2])]);
-        let moved =
+        let mut fixture = ReadFixture::from_records((1..=3).map(broker).collect());
+        fixture.write(vec![topic("b", 2), topic("a", 1)]);
+        fixture.write(vec![partition(2, 0, &[1]), partition(2, 1, &[1]), partition(1, 0, &[1, 2])]);
+        let reassignment =
             |topic: u128, partition_id, replicas: &[i32], adding: &[i32], removing: &[i32]| {
                 PartitionChangeRecord {
                     topic_id: crate::ids::Uuid::from_u128(topic),
@@ -93,41 +96,44 @@ mod tests {
                 }
                 .into()
             };
-        world.write(vec![moved(2, 1, &[3, 2, 1], &[2, 3], &[1]), moved(1, 0, &[1, 2], &[], &[2])]);
-        let asked = topics.map(|topics| {
-            let asked = |(name, indexes): &(&'static str, &[i32])| {
+        fixture.write(vec![
+            reassignment(2, 1, &[3, 2, 1], &[2, 3], &[1]),
+            reassignment(1, 0, &[1, 2], &[], &[2]),
+        ]);
+        let requested = topics.map(|topics| {
+            let topic_filter = |(name, indexes): &(&'static str, &[i32])| {
                 ListPartitionReassignmentsTopics::default()
                     .with_name(TopicName((*name).into()))
                     .with_partition_indexes(indexes.to_vec())
             };
-            topics.iter().map(asked).collect()
+            topics.iter().map(topic_filter).collect()
         });
-        let request = ListPartitionReassignmentsRequest::default().with_topics(asked);
-        let answer = world.answer(&request, 0);
-        let listed: Vec<String> = answer
+        let request = ListPartitionReassignmentsRequest::default().with_topics(requested);
+        let response = fixture.respond(&request, 0);
+        let listed: Vec<String> = response
             .topics
             .iter()
             .flat_map(|topic| {
-                topic.partitions.iter().map(|it| {
+                topic.partitions.iter().map(|partition| {
                     let numbers =
-                        |list: &[_]| format!("{:?}", crate::rules::test_cluster::numbers(list));
+                        |list: &[_]| format!("{:?}", crate::rules::test_cluster::raw_ids(list));
                     format!(
                         "{}-{} {} {} {}",
                         topic.name.as_str(),
-                        it.partition_index,
-                        numbers(&it.replicas),
-                        numbers(&it.adding_replicas),
-                        numbers(&it.removing_replicas)
+                        partition.partition_index,
+                        numbers(&partition.replicas),
+                        numbers(&partition.adding_replicas),
+                        numbers(&partition.removing_replicas)
                     )
                 })
             })
             .collect();
         assert_eq!(listed, expected);
-        assert_eq!((answer.error_code, answer.error_message), (0, None));
+        assert_eq!((response.error_code, response.error_message), (0, None));
     }
 
     #[test]
-    fn what_is_moving_is_listed() {
+    fn ongoing_reassignments_are_listed() {
         let (a, b) = ("a-0 [1, 2] [] [2]", "b-1 [3, 2, 1] [2, 3] [1]");
         check(None, &[a, b]);
         check(Some(&[("b", &[0, 1, 9]), ("a", &[0]), ("no", &[0])]), &[b, a]);

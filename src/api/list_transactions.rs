@@ -31,13 +31,13 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::api::testing::answer;
+    use crate::api::testing::respond;
 
     #[test]
     fn unknown_state_filters_are_named() {
         let request = ListTransactionsRequest::default()
             .with_state_filters(vec!["Ongoing".into(), "Sleeping".into()]);
-        let response = answer(&request, 2);
+        let response = respond(&request, 2);
         assert_eq!(response.error_code, 0);
         assert_eq!(response.unknown_state_filters, ["Sleeping"].map(StrBytes::from));
         assert!(response.transaction_states.is_empty());

@@ -21,7 +21,7 @@ mod schema_test;
 #[cfg(test)]
 pub(super) mod tests;
 
-use request_bodies::SHAPES;
+use request_bodies::REQUEST_SCHEMAS;
 
 pub use broker_responses::{CONFIGS_RESPONSE, LOG_DIRS_RESPONSE};
 pub use response_bodies::ANSWERS;
@@ -34,7 +34,7 @@ const STRUCT_BYTES: usize = 192;
 /// Memory of one decoded string in an array (its bytes stay in the frame).
 const STRING_BYTES: usize = 32;
 /// Memory of the response's element for one element of the request, such as a partition of ElectLeaders.
-const ANSWER_BYTES: usize = 192;
+const RESPONSE_ELEMENT_BYTES: usize = 192;
 /// Memory of one tagged field that the decoder does not know: at worst, the first node of a map.
 const UNKNOWN_TAG_BYTES: usize = 512;
 
@@ -61,7 +61,7 @@ pub struct SchemaField {
     /// Its tag, if it is a tagged field.
     pub tag: Option<u32>,
     /// A list whose elements have no elements of their own in the response.
-    is_one: bool,
+    has_no_response_elements: bool,
 }
 
 /// The type of a field.
@@ -149,41 +149,47 @@ pub enum SchemaViolation {
 /// Checks a request body. Returns the maximum memory of the decoded request and its response, in bytes beyond
 /// the frame itself. Responses with more elements than the request are not fully counted.
 pub fn check_body(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, MalformedBody> {
-    walk_to_end(key, version, body).map(|(decoded, _)| decoded)
+    walk_to_end(key, version, body).map(|(decoded_bytes, _)| decoded_bytes)
 }
 
 /// The same, with the size of all fields in bytes.
 fn walk_to_end(key: ApiKey, version: i16, body: &[u8]) -> Result<(usize, usize), MalformedBody> {
-    let nowhere = MalformedBody { field: "request", offset: 0, what: SchemaViolation::UnknownApi };
-    walk(find(key).ok_or(nowhere)?, version, body)
+    let unknown_api =
+        MalformedBody { field: "request", offset: 0, what: SchemaViolation::UnknownApi };
+    walk(find(key).ok_or(unknown_api)?, version, body)
 }
 
 /// Checks the body of a broker's response in the same way.
 pub fn check_response(
-    shape: &MessageSchema,
+    schema: &MessageSchema,
     version: i16,
     body: &[u8],
 ) -> Result<usize, MalformedBody> {
-    walk(shape, version, body).map(|(decoded, _)| decoded)
+    walk(schema, version, body).map(|(decoded_bytes, _)| decoded_bytes)
 }
 
-fn walk(shape: &MessageSchema, version: i16, body: &[u8]) -> Result<(usize, usize), MalformedBody> {
-    let flexible = version >= shape.flexible_since;
+fn walk(
+    schema: &MessageSchema,
+    version: i16,
+    body: &[u8],
+) -> Result<(usize, usize), MalformedBody> {
+    let flexible = version >= schema.flexible_since;
     let mut walker =
-        Walker { rest: body, field: "request", version, flexible, decoded: STRUCT_BYTES };
-    let walked = walker.fields(shape.fields);
+        Walker { rest: body, field: "request", version, flexible, decoded_bytes: STRUCT_BYTES };
+    let result = walker.fields(schema.fields);
     let offset = body.len().saturating_sub(walker.rest.len());
-    walked.map(|()| (walker.decoded, offset)).map_err(|what| MalformedBody {
+    result.map(|()| (walker.decoded_bytes, offset)).map_err(|violation| MalformedBody {
         field: walker.field,
         offset,
-        what,
+        what: violation,
     })
 }
 
 /// The schema of this API's requests.
 pub fn find(key: ApiKey) -> Option<&'static MessageSchema> {
-    let place = SHAPES.binary_search_by_key(&(key as i16), |shape| shape.key as i16).ok()?;
-    SHAPES.get(place)
+    let index =
+        REQUEST_SCHEMAS.binary_search_by_key(&(key as i16), |schema| schema.key as i16).ok()?;
+    REQUEST_SCHEMAS.get(index)
 }
 
 struct Walker<'a> {
@@ -191,7 +197,7 @@ struct Walker<'a> {
     field: &'static str,
     version: i16,
     flexible: bool,
-    decoded: usize,
+    decoded_bytes: usize,
 }
 
 impl Walker<'_> {
@@ -201,7 +207,7 @@ impl Walker<'_> {
                 self.field(field)?;
             }
         }
-        if self.flexible { self.tagged(fields) } else { Ok(()) }
+        if self.flexible { self.tagged_fields(fields) } else { Ok(()) }
     }
 
     fn field(&mut self, field: &SchemaField) -> Result<(), SchemaViolation> {
@@ -217,7 +223,7 @@ impl Walker<'_> {
             }
             FieldType::Bytes => match self.length(4)? {
                 Some(length) => self.skip(length),
-                None => null(nullable),
+                None => check_null(nullable),
             },
             FieldType::Struct(fields) if nullable => match self.byte()? {
                 1 => self.fields(fields),
@@ -227,12 +233,12 @@ impl Walker<'_> {
             FieldType::Struct(fields) => self.fields(fields),
             FieldType::Array(item) => match self.length(4)? {
                 Some(count) => {
-                    if !field.is_one {
-                        self.remember(count, ANSWER_BYTES);
+                    if !field.has_no_response_elements {
+                        self.add_memory(count, RESPONSE_ELEMENT_BYTES);
                     }
                     self.items(count, item)
                 }
-                None => null(nullable),
+                None => check_null(nullable),
             },
         }
     }
@@ -244,36 +250,36 @@ impl Walker<'_> {
         }
         match item {
             ElementType::Fixed(width) => {
-                self.remember(count, width);
+                self.add_memory(count, width);
                 self.skip(count.saturating_mul(width))
             }
             ElementType::String => {
-                self.remember(count, STRING_BYTES);
+                self.add_memory(count, STRING_BYTES);
                 (0..count).try_for_each(|_| {
                     let length = self.length(2)?;
                     self.string(length, false)
                 })
             }
             ElementType::Struct(fields) => {
-                self.remember(count, STRUCT_BYTES);
+                self.add_memory(count, STRUCT_BYTES);
                 (0..count).try_for_each(|_| self.fields(fields))
             }
         }
     }
 
-    fn tagged(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaViolation> {
+    fn tagged_fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaViolation> {
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
             let length = self.varint()? as usize;
-            let known = fields.iter().find(|field| field.tag == Some(tag));
-            match known {
+            let known_field = fields.iter().find(|field| field.tag == Some(tag));
+            match known_field {
                 Some(field) if field.is_in(self.version) => self.known_tag(field, length)?,
                 Some(field) => {
                     self.field = field.name;
                     return Err(SchemaViolation::Tag);
                 }
                 None => {
-                    self.remember(1, UNKNOWN_TAG_BYTES);
+                    self.add_memory(1, UNKNOWN_TAG_BYTES);
                     self.skip(length)?;
                 }
             }
@@ -295,7 +301,7 @@ impl Walker<'_> {
         match length {
             Some(length) if length > STRING_BYTES_MAX => Err(SchemaViolation::LongString),
             Some(length) => self.skip(length),
-            None => null(nullable),
+            None => check_null(nullable),
         }
     }
 
@@ -329,9 +335,9 @@ impl Walker<'_> {
     }
 
     fn take<const N: usize>(&mut self) -> Result<[u8; N], SchemaViolation> {
-        let (taken, rest) = self.rest.split_first_chunk().ok_or(SchemaViolation::TooShort)?;
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or(SchemaViolation::TooShort)?;
         self.rest = rest;
-        Ok(*taken)
+        Ok(*bytes)
     }
 
     fn skip(&mut self, length: usize) -> Result<(), SchemaViolation> {
@@ -339,11 +345,11 @@ impl Walker<'_> {
         Ok(())
     }
 
-    fn remember(&mut self, count: usize, each: usize) {
-        self.decoded = self.decoded.saturating_add(count.saturating_mul(each));
+    fn add_memory(&mut self, count: usize, bytes_each: usize) {
+        self.decoded_bytes = self.decoded_bytes.saturating_add(count.saturating_mul(bytes_each));
     }
 }
 
-fn null(allowed: bool) -> Result<(), SchemaViolation> {
+fn check_null(allowed: bool) -> Result<(), SchemaViolation> {
     if allowed { Ok(()) } else { Err(SchemaViolation::Null) }
 }

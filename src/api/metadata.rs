@@ -34,7 +34,7 @@ use crate::rules::leader_eligibility::is_online;
 use crate::rules::{ReadContext, topic_names};
 
 /// A request for more topics than this counts as long, whatever their number of partitions.
-const LOOKED_UP_MAX: usize = 10_000;
+const TOPIC_LOOKUPS_MAX: usize = 10_000;
 
 /// Most partitions that are created for one request, except for a single topic with more. Clients retry,
 /// which creates the remaining topics.
@@ -49,64 +49,70 @@ const COMPACT_SINCE: i16 = 9;
 
 impl ReadRequest for MetadataRequest {
     fn answer(&self, view: &ReadContext<'_>) -> MetadataResponse {
-        if let Some(refused) = refused(self, view.version) {
-            return refused;
+        if let Some(error_response) = reject_topic_ids(self, view.version) {
+            return error_response;
         }
-        let reach = ReachableBrokers::of(view);
-        let topics = topics(self, view, &reach, RESPONSE_PARTITIONS_MAX);
-        without_topics(self, view, &reach).with_topics(topics.collect())
+        let reachable = ReachableBrokers::of(view);
+        let topics = topics(self, view, &reachable, RESPONSE_PARTITIONS_MAX);
+        response_without_topics(self, view, &reachable).with_topics(topics.collect())
     }
 
     /// Encodes the response at once: the structs of a million topics would take many times as much memory.
     fn answer_untyped(&self, view: &ReadContext<'_>) -> Box<dyn AnyResponse> {
-        match refused(self, view.version) {
-            Some(refused) => Box::new(refused),
-            None => Box::new(EncodedResponse(encoded(self, view))),
+        match reject_topic_ids(self, view.version) {
+            Some(error_response) => Box::new(error_response),
+            None => Box::new(EncodedResponse(encode_response(self, view))),
         }
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        let Some(asked) = requested_topics(self, view.version) else {
+        let Some(requested) = requested_topics(self, view.version) else {
             return view.image.counts().partitions;
         };
-        let found = asked.iter().take(LOOKED_UP_MAX).filter_map(|it| match &it.name {
-            Some(name) if it.topic_id.is_nil() => view.image.topic_by_name(name),
-            _ => view.image.topic(it.topic_id),
-        });
-        asked.len() + found.map(TopicView::partition_count).sum::<usize>()
+        let existing =
+            requested.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| match &topic.name {
+                Some(name) if topic.topic_id.is_nil() => view.image.topic_by_name(name),
+                _ => view.image.topic(topic.topic_id),
+            });
+        requested.len() + existing.map(TopicView::partition_count).sum::<usize>()
     }
 
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
-        let asked = requested_topics(self, view.version).unwrap_or_default();
+        let requested = requested_topics(self, view.version).unwrap_or_default();
         let may_create = self.allow_auto_topic_creation && view.settings.auto_create_topics_enable;
-        let by_name = asked.iter().all(|it| it.topic_id.is_nil());
+        let by_name = requested.iter().all(|topic| topic.topic_id.is_nil());
         if !may_create || !by_name || !view.image.brokers().any(|broker| !broker.fenced) {
             return Vec::new();
         }
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
-        let names = asked.iter().take(LOOKED_UP_MAX).filter_map(|it| it.name.as_deref());
+        let names =
+            requested.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| topic.name.as_deref());
         let missing: BTreeSet<&str> = names
-            .map(|it| &**it)
+            .map(|name| &**name)
             .filter(|name| view.image.topic_by_name(name).is_none())
             .filter(|name| *name != METADATA_TOPIC && topic_names::check_topic_name(name).is_ok())
             .filter(|name| {
-                let may = |operation, resource| authorizer.may_also(operation, resource);
+                let is_allowed = |operation, resource| authorizer.may_also(operation, resource);
                 let topic = AclResource::Topic(name);
-                may(AclOperation::Describe, topic)
-                    && (may(AclOperation::Create, AclResource::Cluster)
-                        || may(AclOperation::Create, topic))
+                is_allowed(AclOperation::Describe, topic)
+                    && (is_allowed(AclOperation::Create, AclResource::Cluster)
+                        || is_allowed(AclOperation::Create, topic))
             })
             .collect();
-        let at_once = CREATED_PARTITIONS_MAX / view.settings.num_partitions.max(1) as usize;
-        missing.into_iter().take(at_once.max(1)).map(|name| creatable(name, view)).collect()
+        let topics_max = CREATED_PARTITIONS_MAX / view.settings.num_partitions.max(1) as usize;
+        missing
+            .into_iter()
+            .take(topics_max.max(1))
+            .map(|name| creatable_topic(name, view))
+            .collect()
     }
 }
 
 /// The topic as a broker would create it for a client (`DefaultAutoTopicCreationManager.creatableTopic`,
 /// 4.3.1), except that the controller's configuration determines the number of partitions and replicas.
-fn creatable(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
-    if let Some(topic) = InternalTopic::named(name) {
-        return internal_topics::creatable(topic, view);
+fn creatable_topic(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
+    if let Some(topic) = InternalTopic::from_name(name) {
+        return internal_topics::creatable_topic(topic, view);
     }
     CreatableTopic::default()
         .with_name(topic_name(name))
@@ -115,26 +121,26 @@ fn creatable(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
 }
 
 /// Versions 10 and 11 have a field for topic ids, but Kafka accepts only names before version 12.
-fn refused(request: &MetadataRequest, version: i16) -> Option<MetadataResponse> {
-    let asked = request.topics.as_deref().unwrap_or_default();
-    let fits = |topic: &MetadataRequestTopic| topic.name.is_some() && topic.topic_id.is_nil();
-    if version >= 12 || asked.iter().all(fits) {
+fn reject_topic_ids(request: &MetadataRequest, version: i16) -> Option<MetadataResponse> {
+    let requested = request.topics.as_deref().unwrap_or_default();
+    let is_by_name = |topic: &MetadataRequestTopic| topic.name.is_some() && topic.topic_id.is_nil();
+    if version >= 12 || requested.iter().all(is_by_name) {
         return None;
     }
-    let topics = asked.iter().map(|topic| {
+    let topics = requested.iter().map(|topic| {
         let name = topic.name.clone().unwrap_or_default();
-        unknown(ResponseError::InvalidRequest, Some(name)).with_topic_id(topic.topic_id)
+        topic_error(ResponseError::InvalidRequest, Some(name)).with_topic_id(topic.topic_id)
     });
     Some(MetadataResponse::default().with_topics(topics.collect()))
 }
 
 /// The available brokers, and the controller unless it is one of them.
-fn live_nodes<'a>(
-    reach: &'a ReachableBrokers,
+fn available_nodes<'a>(
+    reachable: &'a ReachableBrokers,
     controller: Option<&'a AdvertisedNode>,
 ) -> impl Iterator<Item = &'a AdvertisedNode> {
-    let live = reach.nodes().filter(|node| !node.fenced);
-    live.chain(controller.filter(|node| !reach.is_live(node.id)))
+    let unfenced = reachable.nodes().filter(|node| !node.fenced);
+    unfenced.chain(controller.filter(|node| !reachable.is_live(node.id)))
 }
 
 fn broker(node: &AdvertisedNode) -> MetadataResponseBroker {
@@ -147,26 +153,26 @@ fn broker(node: &AdvertisedNode) -> MetadataResponseBroker {
 
 /// The topics in the request; `None` if it requests all.
 fn requested_topics(request: &MetadataRequest, version: i16) -> Option<&[MetadataRequestTopic]> {
-    request.topics.as_deref().filter(|asked| version > 0 || !asked.is_empty())
+    request.topics.as_deref().filter(|requested| version > 0 || !requested.is_empty())
 }
 
 /// The response without topics.
-fn without_topics(
+fn response_without_topics(
     request: &MetadataRequest,
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
 ) -> MetadataResponse {
     // YAKt's own commands look for the active controller.
     let is_command = view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID);
     let controller = if is_command {
         client_endpoints::controller_node(view)
     } else {
-        client_endpoints::controller_for_clients(view, reach)
+        client_endpoints::controller_for_clients(view, reachable)
     };
     let response = MetadataResponse::default()
         .with_cluster_id(Some(view.settings.cluster_id.clone().into()))
         .with_controller_id(controller.as_ref().map_or(NO_BROKER, |node| node.id))
-        .with_brokers(live_nodes(reach, controller.as_ref()).map(broker).collect());
+        .with_brokers(available_nodes(reachable, controller.as_ref()).map(broker).collect());
     // Only versions 8 to 10 have the field in the request, so it is false in all others.
     if request.include_cluster_authorized_operations {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
@@ -177,17 +183,17 @@ fn without_topics(
 }
 
 /// Encodes each topic immediately, to save memory.
-fn encoded(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
-    let (version, reach) = (view.version, ReachableBrokers::of(view));
+fn encode_response(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
+    let (version, reachable) = (view.version, ReachableBrokers::of(view));
     let is_compact = version >= COMPACT_SINCE;
     let mut body = BytesMut::new();
-    without_topics(request, view, &reach).encode(&mut body, version)?;
+    response_without_topics(request, view, &reachable).encode(&mut body, version)?;
     // After the topics: the cluster's authorized operations, the general error, and the empty tagged section.
     let operations = if (8..=10).contains(&version) { 4 } else { 0 };
-    let behind = operations + if version >= 13 { 2 } else { 0 } + usize::from(is_compact);
-    let behind = body.split_off(body.len().saturating_sub(behind));
+    let trailer_len = operations + if version >= 13 { 2 } else { 0 } + usize::from(is_compact);
+    let trailer = body.split_off(body.len().saturating_sub(trailer_len));
     body.truncate(body.len().saturating_sub(if is_compact { 1 } else { 4 })); // that there are none
-    let topics = topics(request, view, &reach, RESPONSE_PARTITIONS_MAX);
+    let topics = topics(request, view, &reachable, RESPONSE_PARTITIONS_MAX);
     if is_compact {
         put_length(&mut body, topics.len());
     } else {
@@ -196,32 +202,32 @@ fn encoded(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<
     for topic in topics {
         topic.encode(&mut body, version)?;
     }
-    body.extend_from_slice(&behind);
+    body.extend_from_slice(&trailer);
     Ok(body.freeze())
 }
 
-/// The requested topics without duplicates. After `told_max` partitions, topics have an error instead of
+/// The requested topics without duplicates. After `partitions_max` partitions, topics have an error instead of
 /// partitions.
 fn topics<'a>(
     request: &'a MetadataRequest,
     view: &'a ReadContext<'_>,
-    reach: &'a ReachableBrokers,
-    told_max: usize,
+    reachable: &'a ReachableBrokers,
+    partitions_max: usize,
 ) -> impl ExactSizeIterator<Item = MetadataResponseTopic> {
     let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
-    let mut told = 0;
-    found(request, view, &authorizer).into_iter().map(move |found| {
-        let topic = match found {
+    let mut partition_count = 0;
+    lookup_topics(request, view, &authorizer).into_iter().map(move |lookup| {
+        let topic = match lookup {
             Ok(topic) => topic,
-            Err(not_there) => return *not_there,
+            Err(error_row) => return *error_row,
         };
         let operations = request.include_topic_authorized_operations;
         let operations = authorized_operations::on_topic(&authorizer, topic.name(), operations);
-        let row = if told < told_max {
-            told += topic.partition_count();
-            described(topic, view, reach)
+        let row = if partition_count < partitions_max {
+            partition_count += topic.partition_count();
+            describe_topic(topic, view, reachable)
         } else {
-            unknown(ResponseError::PolicyViolation, Some(topic_name(topic.name())))
+            topic_error(ResponseError::PolicyViolation, Some(topic_name(topic.name())))
                 .with_topic_id(topic.id())
                 .with_is_internal(topic_names::is_internal(topic.name()))
         };
@@ -235,51 +241,52 @@ type TopicOrError<'a> = Result<TopicView<'a>, Box<MetadataResponseTopic>>;
 /// All topics, or those with the requested ids if there are any ids, or else those with the requested names.
 /// If the caller may not describe a topic, the response shows neither whether a name exists nor the name of
 /// an id.
-fn found<'a>(
+fn lookup_topics<'a>(
     request: &MetadataRequest,
     view: &'a ReadContext<'_>,
     authorizer: &RequestAuthorizer<'_>,
 ) -> Vec<TopicOrError<'a>> {
-    let Some(asked) = requested_topics(request, view.version) else {
-        let may = |it: &TopicView<'_>| {
-            authorizer.may_also(AclOperation::Describe, AclResource::Topic(it.name()))
+    let Some(requested) = requested_topics(request, view.version) else {
+        let may_describe = |topic: &TopicView<'_>| {
+            authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic.name()))
         };
-        return view.image.topics().filter(may).map(Ok).collect();
+        return view.image.topics().filter(may_describe).map(Ok).collect();
     };
-    let may = |name: &str| authorizer.may(AclOperation::Describe, AclResource::Topic(name));
+    let may_describe =
+        |name: &str| authorizer.may(AclOperation::Describe, AclResource::Topic(name));
     let denied = ResponseError::TopicAuthorizationFailed;
     let ids: BTreeSet<Uuid> =
-        asked.iter().map(|it| it.topic_id).filter(|it| !it.is_nil()).collect();
+        requested.iter().map(|entry| entry.topic_id).filter(|entry| !entry.is_nil()).collect();
     if !ids.is_empty() {
         let by_id = ids.into_iter().map(|id| {
             let error = match view.image.topic(id) {
-                Some(topic) if may(topic.name()) => return Ok(topic),
+                Some(topic) if may_describe(topic.name()) => return Ok(topic),
                 Some(_) => denied,
                 None => ResponseError::UnknownTopicId,
             };
-            Err(Box::new(unknown(error, None).with_topic_id(id)))
+            Err(Box::new(topic_error(error, None).with_topic_id(id)))
         });
         return by_id.collect();
     }
     let names: BTreeSet<&str> =
-        asked.iter().filter_map(|it| it.name.as_deref()).map(|it| &**it).collect();
+        requested.iter().filter_map(|entry| entry.name.as_deref()).map(|entry| &**entry).collect();
     let may_create_all =
         LazyCell::new(|| authorizer.may_also(AclOperation::Create, AclResource::Cluster));
-    let creates = request.allow_auto_topic_creation && view.settings.auto_create_topics_enable;
+    let auto_creates = request.allow_auto_topic_creation && view.settings.auto_create_topics_enable;
     let may_create =
         |name| *may_create_all || authorizer.may(AclOperation::Create, AclResource::Topic(name));
     let by_name = names.into_iter().map(|name| {
         Err(Box::new(match view.image.topic_by_name(name) {
-            _ if !may(name) => unknown(denied, Some(topic_name(name))),
+            _ if !may_describe(name) => topic_error(denied, Some(topic_name(name))),
             Some(topic) => return Ok(topic),
-            None if creates && !may_create(name) => {
+            None if auto_creates && !may_create(name) => {
                 let is_internal = topic_names::is_internal(name);
-                unknown(denied, Some(topic_name(name))).with_is_internal(is_internal)
+                topic_error(denied, Some(topic_name(name))).with_is_internal(is_internal)
             }
             None => {
                 let operations = request.include_topic_authorized_operations;
                 let operations = authorized_operations::on_topic(authorizer, name, operations);
-                missing(name).with_topic_authorized_operations(operations)
+                missing_topic_row(name).with_topic_authorized_operations(operations)
             }
         }))
     });
@@ -287,13 +294,13 @@ fn found<'a>(
 }
 
 /// The error for an unknown or invalid name.
-fn missing(name: &str) -> MetadataResponseTopic {
+fn missing_topic_row(name: &str) -> MetadataResponseTopic {
     let error = topic_names::check_topic_name(name)
         .map_or_else(|refusal| refusal.code, |()| ResponseError::UnknownTopicOrPartition);
-    unknown(error, Some(topic_name(name))).with_is_internal(topic_names::is_internal(name))
+    topic_error(error, Some(topic_name(name))).with_is_internal(topic_names::is_internal(name))
 }
 
-fn unknown(error: ResponseError, name: Option<TopicName>) -> MetadataResponseTopic {
+fn topic_error(error: ResponseError, name: Option<TopicName>) -> MetadataResponseTopic {
     MetadataResponseTopic::default().with_error_code(error.code()).with_name(name)
 }
 
@@ -301,34 +308,39 @@ pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
 }
 
-fn described(
+fn describe_topic(
     topic: TopicView<'_>,
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
 ) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(topic.name())))
         .with_topic_id(topic.id())
         .with_is_internal(topic_names::is_internal(topic.name()))
-        .with_partitions(topic.partitions().map(|it| partition(it, view, reach)).collect())
+        .with_partitions(
+            topic
+                .partitions()
+                .map(|partition_view| partition(partition_view, view, reachable))
+                .collect(),
+        )
 }
 
 fn partition(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
 ) -> MetadataResponsePartition {
     let (mut replicas, mut isr) = (partition.replicas().to_vec(), partition.isr().to_vec());
     if view.version == 0 {
-        replicas.retain(|id| reach.is_live(*id));
-        isr.retain(|id| reach.is_live(*id));
+        replicas.retain(|id| reachable.is_live(*id));
+        isr.retain(|id| reachable.is_live(*id));
     }
-    let all_shown =
+    let all_available =
         replicas.len() == partition.replicas().len() && isr.len() == partition.isr().len();
-    let leader = partition.leader().filter(|id| reach.get(*id).is_some());
+    let leader = partition.leader().filter(|id| reachable.get(*id).is_some());
     let leader_is_registered = partition.leader().is_some_and(|id| view.image.broker(id).is_some());
     let error = match leader {
-        Some(_) if all_shown => 0,
+        Some(_) if all_available => 0,
         Some(_) => ResponseError::ReplicaNotAvailable.code(),
         None if leader_is_registered && view.version >= 6 => ResponseError::ListenerNotFound.code(),
         None => ResponseError::LeaderNotAvailable.code(),
@@ -340,7 +352,7 @@ fn partition(
         .with_leader_epoch(partition.leader_epoch())
         .with_replica_nodes(replicas)
         .with_isr_nodes(isr)
-        .with_offline_replicas(offline_replicas(partition, view, reach))
+        .with_offline_replicas(offline_replicas(partition, view, reachable))
 }
 
 /// The replicas whose broker is unregistered, fenced or without a matching listener, or whose log directory
@@ -348,13 +360,14 @@ fn partition(
 pub(super) fn offline_replicas(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    reachable: &ReachableBrokers,
 ) -> Vec<BrokerId> {
     let (replicas, directories) = (partition.replicas(), partition.directories());
     let mut offline = Vec::new();
     for (id, directory) in replicas.iter().zip(directories.iter()) {
-        let kept = view.image.broker(*id).is_some_and(|broker| is_online(broker, *directory));
-        if !kept || !reach.is_live(*id) {
+        let is_dir_online =
+            view.image.broker(*id).is_some_and(|broker| is_online(broker, *directory));
+        if !is_dir_online || !reachable.is_live(*id) {
             offline.push(*id);
         }
     }

@@ -153,24 +153,24 @@ fn check_records<T>(records: &[T]) -> Result<(), Refusal> {
 
 /// Most elements of a request that are checked one by one. It is ten times the limit of records, because
 /// tools also send elements that exist already.
-const NAMED_MAX: usize = 10 * RECORDS_PER_DECISION_MAX;
+const REQUEST_ELEMENTS_MAX: usize = 10 * RECORDS_PER_DECISION_MAX;
 
 /// Refuses a request with too many elements before any is checked: even if it writes nothing, it blocks the
 /// controller for all others.
-fn check_count(named: usize) -> Result<(), Refusal> {
-    if named > NAMED_MAX { Err(refusal::too_many_records()) } else { Ok(()) }
+fn check_count(count: usize) -> Result<(), Refusal> {
+    if count > REQUEST_ELEMENTS_MAX { Err(refusal::too_many_records()) } else { Ok(()) }
 }
 
 /// How often each topic is listed, ordered by name. Duplicates are refused.
-fn times_named<'a>(names: impl Iterator<Item = &'a TopicName>) -> BTreeMap<&'a TopicName, u32> {
-    let mut times = BTreeMap::new();
-    names.for_each(|name| *times.entry(name).or_default() += 1);
-    times
+fn count_names<'a>(names: impl Iterator<Item = &'a TopicName>) -> BTreeMap<&'a TopicName, u32> {
+    let mut counts = BTreeMap::new();
+    names.for_each(|name| *counts.entry(name).or_default() += 1);
+    counts
 }
 
 /// Whether any topic is listed exactly once.
-fn any_named_once<'a>(names: impl Iterator<Item = &'a TopicName>) -> bool {
-    times_named(names).into_values().any(|times| times == 1)
+fn has_unique_name<'a>(names: impl Iterator<Item = &'a TopicName>) -> bool {
+    count_names(names).into_values().any(|count| count == 1)
 }
 
 /// A [`ReadRequest`] of any type.
@@ -223,7 +223,7 @@ pub trait AnyResponse: Any + Send {
 
 impl<T: Message + Encodable + Any + Send> AnyResponse for T {
     fn append_to(&self, out: &mut BytesMut, version: i16) -> anyhow::Result<()> {
-        Encodable::encode(self, out, known::<T>(version))
+        Encodable::encode(self, out, codec_version::<T>(version))
     }
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
@@ -296,22 +296,23 @@ pub fn erase<R: WriteRequest>(request: R) -> Box<dyn AnyWriteRequest> {
 /// Decodes a request body; extra bytes are ignored, as in Kafka. Check the body against its schema first: the
 /// decoder trusts every length.
 pub fn decode<R: Request>(body: Bytes, version: i16) -> anyhow::Result<R> {
-    let mut body = newer_versions::as_known(R::KEY, version, body)?;
-    R::decode(&mut body, known::<R>(version))
+    let mut body = newer_versions::downgrade_body(R::KEY, version, body)?;
+    R::decode(&mut body, codec_version::<R>(version))
 }
 
 /// The version that kafka-protocol uses for this one.
-fn known<M: Message>(version: i16) -> i16 {
-    newer_versions::known(version, M::VERSIONS.max)
+fn codec_version<M: Message>(version: i16) -> i16 {
+    newer_versions::codec_version(version, M::VERSIONS.max)
 }
 
 /// The message of an error for the response; null if there is none, and if Kafka has none because the error
 /// code is sufficient.
 pub fn message(refusal: &Refusal) -> Option<StrBytes> {
     use ResponseError::{NoReassignmentInProgress, ThrottlingQuotaExceeded};
-    let by_code = matches!(refusal.code, NoReassignmentInProgress | ThrottlingQuotaExceeded);
-    let says_more = !by_code && !refusal.text.is_empty();
-    says_more.then(|| match &refusal.text {
+    let is_code_sufficient =
+        matches!(refusal.code, NoReassignmentInProgress | ThrottlingQuotaExceeded);
+    let needs_message = !is_code_sufficient && !refusal.text.is_empty();
+    needs_message.then(|| match &refusal.text {
         Cow::Borrowed(text) => StrBytes::from_static_str(text),
         Cow::Owned(text) => StrBytes::from_string(text.clone()),
     })

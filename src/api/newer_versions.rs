@@ -13,20 +13,20 @@ use crate::ids::ApiKey;
 use crate::ids::header::take_varint;
 
 /// The version for kafka-protocol, if `newest` is the newest that it knows.
-pub(super) fn known(version: i16, newest: i16) -> i16 {
+pub(super) fn codec_version(version: i16, newest: i16) -> i16 {
     version.min(newest)
 }
 
 /// The body converted to the version that kafka-protocol knows.
-pub(super) fn as_known(key: i16, version: i16, body: Bytes) -> anyhow::Result<Bytes> {
+pub(super) fn downgrade_body(key: i16, version: i16, body: Bytes) -> anyhow::Result<Bytes> {
     if key == ApiKey::AddRaftVoter as i16 && version == 1 {
-        let place = place_of_ack_when_committed(&body);
-        let place = place.ok_or_else(|| anyhow::anyhow!("ack_when_committed is missing"))?;
-        return Ok(without_byte(&body, place));
+        let position = ack_when_committed_position(&body);
+        let position = position.ok_or_else(|| anyhow::anyhow!("ack_when_committed is missing"))?;
+        return Ok(without_byte(&body, position));
     }
     if key == ApiKey::ApiVersions as i16 && version == 5 {
-        let read = without_cluster_and_node_id(&body);
-        return read.ok_or_else(|| anyhow::anyhow!("cluster_id or node_id is missing"));
+        let converted = without_cluster_and_node_id(&body);
+        return converted.ok_or_else(|| anyhow::anyhow!("cluster_id or node_id is missing"));
     }
     Ok(body)
 }
@@ -34,7 +34,7 @@ pub(super) fn as_known(key: i16, version: i16, body: Bytes) -> anyhow::Result<By
 /// ApiVersions without `cluster_id` and `node_id`. If only one of them is set, Kafka returns the same error
 /// as for a missing software name, so the name is removed, too (`ApiVersionsRequest.isValid`, 4.4.0).
 fn without_cluster_and_node_id(body: &[u8]) -> Option<Bytes> {
-    let mut rest = Rest(body);
+    let mut rest = BodyReader(body);
     rest.skip_string()?; // client_software_name
     rest.skip_string()?; // client_software_version
     let software = body.strip_suffix(rest.0)?;
@@ -47,8 +47,8 @@ fn without_cluster_and_node_id(body: &[u8]) -> Option<Bytes> {
 
 /// The position of `ack_when_committed` in AddRaftVoter: after all fields of version 0, before the tagged
 /// section.
-fn place_of_ack_when_committed(body: &[u8]) -> Option<usize> {
-    let mut rest = Rest(body);
+fn ack_when_committed_position(body: &[u8]) -> Option<usize> {
+    let mut rest = BodyReader(body);
     rest.skip_string()?; // cluster_id
     rest.skip(4 + 4 + 16)?; // timeout_ms, voter_id, voter_directory_id
     let listeners = rest.varint()?.saturating_sub(1);
@@ -58,14 +58,14 @@ fn place_of_ack_when_committed(body: &[u8]) -> Option<usize> {
         rest.skip(2)?; // port
         rest.skip_tags()?;
     }
-    let Rest(rest) = rest;
+    let BodyReader(rest) = rest;
     (!rest.is_empty()).then(|| body.len() - rest.len())
 }
 
 /// The remaining bytes of a body.
-struct Rest<'a>(&'a [u8]);
+struct BodyReader<'a>(&'a [u8]);
 
-impl Rest<'_> {
+impl BodyReader<'_> {
     fn skip(&mut self, bytes: usize) -> Option<()> {
         self.0 = self.0.get(bytes..)?;
         Some(())
@@ -88,8 +88,8 @@ impl Rest<'_> {
     }
 }
 
-fn without_byte(body: &[u8], place: usize) -> Bytes {
-    let (head, tail) = body.split_at(place);
+fn without_byte(body: &[u8], position: usize) -> Bytes {
+    let (head, tail) = body.split_at(position);
     let mut out = BytesMut::with_capacity(body.len());
     out.extend_from_slice(head);
     out.extend_from_slice(tail.get(1..).unwrap_or_default());
@@ -109,19 +109,19 @@ mod tests {
 
     #[test]
     fn api_versions_5_needs_both_cluster_id_and_node_id_or_neither() {
-        let read = |aim: &[u8]| {
-            let body = [b"\x02k\x024", aim, &[0]].concat();
-            let read = decode::<ApiVersionsRequest>(body.into(), 5).expect("it can be read");
+        let software_of = |target_ids: &[u8]| {
+            let body = [b"\x02k\x024", target_ids, &[0]].concat();
+            let decoded = decode::<ApiVersionsRequest>(body.into(), 5).expect("it can be read");
             format!(
                 "{}{}",
-                read.client_software_name.as_str(),
-                read.client_software_version.as_str()
+                decoded.client_software_name.as_str(),
+                decoded.client_software_version.as_str()
             )
         };
-        assert_eq!(read(b"\0\xff\xff\xff\xff"), "k4");
-        assert_eq!(read(b"\x03id\0\0\0\x07"), "k4");
-        assert_eq!(read(b"\x03id\xff\xff\xff\xff"), "");
-        assert_eq!(read(b"\0\0\0\0\x07"), "");
+        assert_eq!(software_of(b"\0\xff\xff\xff\xff"), "k4");
+        assert_eq!(software_of(b"\x03id\0\0\0\x07"), "k4");
+        assert_eq!(software_of(b"\x03id\xff\xff\xff\xff"), "");
+        assert_eq!(software_of(b"\0\0\0\0\x07"), "");
         assert!(decode::<ApiVersionsRequest>(Bytes::from_static(b"\x02k\x024\0\0"), 5).is_err());
     }
 
@@ -143,11 +143,12 @@ mod tests {
                 let tags = body.split_off(body.len() - 1);
                 for ack_when_committed in [0, 1] {
                     let body = [&body[..], &[ack_when_committed], &tags[..]].concat();
-                    let read: AddRaftVoterRequest = decode(body.into(), 1).expect("it can be read");
-                    assert_eq!(read, request);
+                    let decoded: AddRaftVoterRequest =
+                        decode(body.into(), 1).expect("it can be read");
+                    assert_eq!(decoded, request);
                 }
-                let cut = Bytes::copy_from_slice(&body);
-                assert!(decode::<AddRaftVoterRequest>(cut, 1).is_err());
+                let truncated = Bytes::copy_from_slice(&body);
+                assert!(decode::<AddRaftVoterRequest>(truncated, 1).is_err());
             }
         }
     }

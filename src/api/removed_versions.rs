@@ -74,7 +74,7 @@ const fn row(
 impl RemovedVersion {
     /// This version of this API, if it is a removed one.
     pub fn find(api: ApiKey, version: i16) -> Option<&'static Self> {
-        REMOVED.iter().find(|it| it.api == api && it.version == version)
+        REMOVED.iter().find(|removed| removed.api == api && removed.version == version)
     }
 
     /// Whether this cluster serves the removed versions.
@@ -127,10 +127,10 @@ fn convert(parts: &[BodyPart], input: &mut &[u8], out: &mut BytesMut) -> Option<
 }
 
 fn copy<'a>(length: usize, input: &mut &'a [u8], out: &mut BytesMut) -> Option<&'a [u8]> {
-    let (taken, rest) = input.split_at_checked(length)?;
+    let (bytes, rest) = input.split_at_checked(length)?;
     *input = rest;
-    out.extend_from_slice(taken);
-    Some(taken)
+    out.extend_from_slice(bytes);
+    Some(bytes)
 }
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
     use crate::api::{AnyResponse, ReadRequest, WriteRequest, check_request, decode};
-    use crate::rules::kafka_3_9::tests::cluster_of;
+    use crate::rules::kafka_3_9::tests::cluster_with_levels;
     use crate::rules::test_cluster::TestCluster;
 
     /// Topic `n` with partition 0 on broker 1 and `flush.ms=5`, and the timeout.
@@ -151,7 +151,7 @@ mod tests {
                             \0\0\0\x01\0\x08flush.ms\0\x015\0\0\x10\0";
     /// `User:a` may read topic `t` from any host.
     const ACL: &[u8] = b"\x02\0\x01t\0\x06User:a\0\x01*\x03\x03";
-    const ONE: &[u8] = b"\0\0\0\x01";
+    const COUNT_OF_ONE: &[u8] = b"\0\0\0\x01";
 
     /// The response to a request of a removed version.
     fn send<R: WriteRequest>(cluster: &mut TestCluster, version: i16, body: &[u8]) -> Vec<u8> {
@@ -168,15 +168,15 @@ mod tests {
 
     #[test]
     fn topics_are_created_and_deleted() {
-        let mut cluster = cluster_of(&[21]);
+        let mut cluster = cluster_with_levels(&[21]);
         // In version 1 this byte is validate_only. In version 0 it is beyond the last field.
         let body = [CREATE, b"\x01"].concat();
         let validated = send::<CreateTopicsRequest>(&mut cluster, 1, &body);
         assert_eq!(validated, b"\0\0\0\x01\0\x01n\0\0\xff\xff");
         assert!(cluster.image.topic_by_name("n").is_none());
         assert_eq!(send::<CreateTopicsRequest>(&mut cluster, 0, &body), b"\0\0\0\x01\0\x01n\0\0");
-        let exists = send::<CreateTopicsRequest>(&mut cluster, 0, CREATE);
-        assert_eq!(exists, b"\0\0\0\x01\0\x01n\0\x24");
+        let already_exists = send::<CreateTopicsRequest>(&mut cluster, 0, CREATE);
+        assert_eq!(already_exists, b"\0\0\0\x01\0\x01n\0\x24");
         let deleted = send::<DeleteTopicsRequest>(&mut cluster, 0, b"\0\0\0\x01\0\x01n\0\0\x10\0");
         assert_eq!(deleted, b"\0\0\0\x01\0\x01n\0\0");
         assert!(cluster.image.topic_by_name("n").is_none());
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn acls_are_literal() {
-        let mut cluster = cluster_of(&[21]);
+        let mut cluster = cluster_with_levels(&[21]);
         cluster.settings.authorizer_is_set = true;
-        let request = [ONE, ACL].concat();
+        let request = [COUNT_OF_ONE, ACL].concat();
         send::<CreateAclsRequest>(&mut cluster, 0, &request);
         let types: Vec<_> = cluster.image.acls().map(|acl| acl.pattern_type).collect();
         assert_eq!(types, [3]);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_ends_early_is_refused() {
+    fn truncated_body_is_rejected() {
         let removed = RemovedVersion::find(ApiKey::CreateTopics, 0).unwrap();
         assert!((0..CREATE.len()).all(|end| removed.convert_request(&CREATE[..end]).is_none()));
         assert_eq!(removed.convert_request(b"\x7f\xff\xff\xff"), None);
@@ -205,13 +205,17 @@ mod tests {
     #[test]
     fn removed_versions_are_advertised_while_a_broker_runs_3_9() {
         for (levels, is_served) in [([21, 33], true), ([25, 33], false)] {
-            let response = ApiVersionsRequest::default().answer(&cluster_of(&levels).ctx(0).view);
+            let response =
+                ApiVersionsRequest::default().answer(&cluster_with_levels(&levels).ctx(0).view);
             for removed in REMOVED {
-                let api = response.api_keys.iter().find(|it| it.api_key == removed.api as i16);
+                let api = response.api_keys.iter().find(|api| api.api_key == removed.api as i16);
                 let oldest = if is_served { 0 } else { removed.converted_version() };
                 assert_eq!(api.unwrap().min_version, oldest);
-                let mut between = 0..removed.converted_version();
-                assert!(between.all(|it| RemovedVersion::find(removed.api, it).is_some()));
+                let mut older_versions = 0..removed.converted_version();
+                assert!(
+                    older_versions
+                        .all(|version| RemovedVersion::find(removed.api, version).is_some())
+                );
             }
         }
     }

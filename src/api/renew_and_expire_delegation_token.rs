@@ -22,7 +22,7 @@ impl WriteRequest for RenewDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<RenewDelegationTokenResponse>, Refusal> {
-        Ok(answered(ctx, renew(self, ctx)).map(|(code, expiry)| {
+        Ok(to_decision(ctx, renew(self, ctx)).map(|(code, expiry)| {
             RenewDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -39,7 +39,7 @@ impl WriteRequest for ExpireDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<ExpireDelegationTokenResponse>, Refusal> {
-        Ok(answered(ctx, expire(self, ctx)).map(|(code, expiry)| {
+        Ok(to_decision(ctx, expire(self, ctx)).map(|(code, expiry)| {
             ExpireDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -61,7 +61,7 @@ fn renew(
     delegation_tokens::check_renewer(token, &ctx.caller.principal)?;
     let configured = ctx.view.settings.delegation_token_expiry_time_ms;
     let period = delegation_tokens::lifetime(configured, request.renew_period_ms);
-    Ok(until(token, ctx.now.saturating_add(period)))
+    Ok(with_expiry(token, ctx.now.saturating_add(period)))
 }
 
 /// Here Kafka checks the owner first, and a negative period expires any token at once.
@@ -76,25 +76,25 @@ fn expire(
         return Ok((delegation_tokens::remove(token), ctx.now));
     }
     delegation_tokens::check_expiry(token, ctx.now)?;
-    Ok(until(token, ctx.now.saturating_add(period)))
+    Ok(with_expiry(token, ctx.now.saturating_add(period)))
 }
 
 /// The token with a new expiry time, limited by its maximum.
-fn until(token: &DelegationTokenRecord, end: Millis) -> RenewedToken {
+fn with_expiry(token: &DelegationTokenRecord, end: Millis) -> RenewedToken {
     let expiration_timestamp = end.min(token.max_timestamp);
     let token = DelegationTokenRecord { expiration_timestamp, ..token.clone() };
     (token.into(), expiration_timestamp)
 }
 
 /// The error code and the expiry time of the response.
-fn answered(
+fn to_decision(
     ctx: &DecisionContext<'_>,
-    changed: Result<RenewedToken, Refusal>,
+    result: Result<RenewedToken, Refusal>,
 ) -> Decision<(i16, Millis)> {
     if let Err(refusal) = delegation_tokens::check_caller(ctx.caller) {
         return Decision::answer((refusal.code(), ERROR_TIMESTAMP));
     }
-    match changed {
+    match result {
         Ok((record, expiry)) => Decision::write(vec![record], (0, expiry)),
         Err(refusal) => Decision::answer((refusal.code(), 0)),
     }
@@ -110,25 +110,25 @@ mod tests {
 
     /// A token that alice owns, bob may renew and carol requested. It expires in one hour, and after three
     /// days at the latest.
-    fn scene_at(metadata_version: i16) -> TestCluster {
-        let mut fixture = TestCluster::at(metadata_version);
+    fn fixture_at(metadata_version: i16) -> TestCluster {
+        let mut fixture = TestCluster::at_version(metadata_version);
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.caller.forwarded = true;
-        let (issue_timestamp, hour) = (fixture.now, fixture.now + HOUR);
+        let (issue_timestamp, expiry) = (fixture.now, fixture.now + HOUR);
         fixture.write([DelegationTokenRecord {
             owner: "User:alice".to_owned(),
             requester: "User:carol".to_owned(),
             renewers: vec!["User:bob".to_owned()],
             issue_timestamp,
             max_timestamp: fixture.now + 72 * HOUR,
-            expiration_timestamp: hour,
+            expiration_timestamp: expiry,
             token_id: "id".to_owned(),
         }]);
-        fixture.begin()
+        fixture.clear_records()
     }
 
     fn fixture() -> TestCluster {
-        scene_at(30)
+        fixture_at(30)
     }
 
     fn hmac(id: &str) -> bytes::Bytes {
@@ -137,37 +137,51 @@ mod tests {
 
     /// Renews as this user after this time, and checks the error code and the remaining hours.
     #[track_caller]
-    fn renew(fixture: TestCluster, user: &str, after: i64, period: i64, code: i16, left: i64) {
+    fn renew(
+        fixture: TestCluster,
+        user: &str,
+        delay_ms: i64,
+        period: i64,
+        code: i16,
+        hours_left: i64,
+    ) {
         let request = RenewDelegationTokenRequest::default()
             .with_hmac(hmac("id"))
             .with_renew_period_ms(period);
-        let mut fixture = later(fixture, user, after);
-        let answer = fixture.send(&request, 2);
-        check(&fixture, code, left, answer.error_code, answer.expiry_timestamp_ms);
+        let mut fixture = as_user_after(fixture, user, delay_ms);
+        let response = fixture.send(&request, 2);
+        check(&fixture, code, hours_left, response.error_code, response.expiry_timestamp_ms);
     }
 
     /// The same for ExpireDelegationToken.
     #[track_caller]
-    fn expire(fixture: TestCluster, user: &str, after: i64, period: i64, code: i16, left: i64) {
+    fn expire(
+        fixture: TestCluster,
+        user: &str,
+        delay_ms: i64,
+        period: i64,
+        code: i16,
+        hours_left: i64,
+    ) {
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(hmac("id"))
             .with_expiry_time_period_ms(period);
-        let mut fixture = later(fixture, user, after);
-        let answer = fixture.send(&request, 2);
-        check(&fixture, code, left, answer.error_code, answer.expiry_timestamp_ms);
+        let mut fixture = as_user_after(fixture, user, delay_ms);
+        let response = fixture.send(&request, 2);
+        check(&fixture, code, hours_left, response.error_code, response.expiry_timestamp_ms);
     }
 
-    fn later(mut fixture: TestCluster, user: &str, after: i64) -> TestCluster {
+    fn as_user_after(mut fixture: TestCluster, user: &str, delay_ms: i64) -> TestCluster {
         fixture.caller.principal = format!("User:{user}").into();
-        fixture.advance_ms(after);
+        fixture.advance_ms(delay_ms);
         fixture
     }
 
     #[track_caller]
-    fn check(fixture: &TestCluster, code: i16, left: i64, found: i16, expiry: i64) {
-        assert_eq!(found, code);
+    fn check(fixture: &TestCluster, code: i16, hours_left: i64, actual_code: i16, expiry: i64) {
+        assert_eq!(actual_code, code);
         if code == 0 {
-            assert_eq!((expiry - fixture.now) / HOUR, left);
+            assert_eq!((expiry - fixture.now) / HOUR, hours_left);
             let token = fixture.image.delegation_token("id");
             assert!(token.is_none_or(|token| token.expiration_timestamp == expiry));
         }
@@ -185,29 +199,29 @@ mod tests {
     }
 
     #[test]
-    fn nothing_lives_longer_than_it_can() {
-        let mut old = fixture();
-        old.settings.delegation_token_expiry_time_ms = 1_000 * HOUR;
-        renew(old, "alice", 0, -1, 0, 72);
+    fn expiry_is_capped_at_max_timestamp() {
+        let mut long_expiry = fixture();
+        long_expiry.settings.delegation_token_expiry_time_ms = 1_000 * HOUR;
+        renew(long_expiry, "alice", 0, -1, 0, 72);
         expire(fixture(), "alice", 0, i64::MAX, 0, 72);
     }
 
     #[test]
-    fn owner_and_renewers_may_end_it() {
+    fn owner_and_renewers_may_expire() {
         expire(fixture(), "bob", 0, 2 * HOUR, 0, 2);
         expire(fixture(), "bob", 0, 0, 0, 0);
         expire(fixture(), "carol", 0, -1, 63, 0);
         expire(fixture(), "alice", HOUR + 1, 5, 66, 0);
         expire(fixture(), "mallory", HOUR + 1, 5, 63, 0);
-        let mut ended = fixture();
-        ended.caller.principal = "User:alice".into();
-        ended.advance_ms(2 * HOUR);
+        let mut expired = fixture();
+        expired.caller.principal = "User:alice".into();
+        expired.advance_ms(2 * HOUR);
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(hmac("id"))
             .with_expiry_time_period_ms(-1);
-        let answer = ended.send(&request, 1);
-        assert_eq!((answer.error_code, answer.expiry_timestamp_ms), (0, ended.now));
-        assert_eq!(ended.image.delegation_tokens().count(), 0);
+        let response = expired.send(&request, 1);
+        assert_eq!((response.error_code, response.expiry_timestamp_ms), (0, expired.now));
+        assert_eq!(expired.image.delegation_tokens().count(), 0);
     }
 
     #[test]
@@ -216,15 +230,15 @@ mod tests {
         direct.caller.forwarded = false;
         let renew = RenewDelegationTokenRequest::default().with_hmac(hmac("id"));
         let expire = ExpireDelegationTokenRequest::default().with_hmac(hmac("id"));
-        let answer = direct.send(&renew, 2);
-        assert_eq!((answer.error_code, answer.expiry_timestamp_ms), (64, -1));
-        let answer = direct.send(&expire, 2);
-        assert_eq!((answer.error_code, answer.expiry_timestamp_ms), (64, -1));
+        let response = direct.send(&renew, 2);
+        assert_eq!((response.error_code, response.expiry_timestamp_ms), (64, -1));
+        let response = direct.send(&expire, 2);
+        assert_eq!((response.error_code, response.expiry_timestamp_ms), (64, -1));
         let mut disabled = fixture();
         disabled.settings.delegation_token_secret_key = None;
         assert_eq!(disabled.send(&renew, 2).error_code, 61);
         assert_eq!(disabled.send(&expire, 2).error_code, 61);
-        assert_eq!(scene_at(METADATA_VERSION_MIN).send(&renew, 2).error_code, 35);
+        assert_eq!(fixture_at(METADATA_VERSION_MIN).send(&renew, 2).error_code, 35);
         let unknown = renew.clone().with_hmac(hmac("other"));
         assert_eq!(fixture().send(&unknown, 2).error_code, 62);
         assert_eq!(fixture().send(&unknown.with_hmac(vec![0].into()), 2).error_code, 62);

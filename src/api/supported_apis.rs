@@ -79,39 +79,39 @@ pub struct SupportedApi {
     /// The module that handles it.
     pub kind: ApiHandler,
     /// Builds the response to a refused request; writes have their own function.
-    refuse: Option<Refuse>,
-    marks: &'static [ApiFlag],
+    refuse: Option<RefuseFn>,
+    flags: &'static [ApiFlag],
 }
 
-type Refuse = fn(Bytes, i16, &Refusal) -> anyhow::Result<Box<dyn AnyResponse>>;
+type RefuseFn = fn(Bytes, i16, &Refusal) -> anyhow::Result<Box<dyn AnyResponse>>;
 
 impl SupportedApi {
-    const fn of<R: Request>(
+    const fn new<R: Request>(
         versions: RangeInclusive<i16>,
         key: ApiKey,
-        needs: ApiAccess,
+        access: ApiAccess,
         kind: ApiHandler,
     ) -> Self {
         assert!(key as i16 == R::KEY, "the row names another API than its request type");
-        Self { key, versions, needs, kind, refuse: None, marks: &[] }
+        Self { key, versions, needs: access, kind, refuse: None, flags: &[] }
     }
 
     /// The same row, for a request that can be refused as a whole.
-    const fn guarded<R: RefusableRequest>(self) -> Self {
-        let refuse: Refuse = |body, version, refusal| {
+    const fn with_error_response<R: RefusableRequest>(self) -> Self {
+        let refuse: RefuseFn = |body, version, refusal| {
             let request = decode::<R>(body, version)?;
             Ok(Box::new(request.error_response(refusal, version)))
         };
         Self { refuse: Some(refuse), ..self }
     }
 
-    const fn marked(self, marks: &'static [ApiFlag]) -> Self {
-        Self { marks, ..self }
+    const fn with_flags(self, flags: &'static [ApiFlag]) -> Self {
+        Self { flags, ..self }
     }
 
     /// Whether the API has this property.
-    pub fn is(&self, mark: ApiFlag) -> bool {
-        self.marks.contains(&mark)
+    pub fn is(&self, flag: ApiFlag) -> bool {
+        self.flags.contains(&flag)
     }
 
     /// Whether only brokers and controllers send it, not clients and tools.
@@ -150,147 +150,147 @@ pub(super) fn check(key: i16, view: &ReadContext<'_>) -> Result<(), Refusal> {
 const fn read<R: ReadRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: ApiAccess,
+    access: ApiAccess,
 ) -> SupportedApi {
-    assert!(!matches!(needs, Cluster(_)), "it has no way to be refused: see guarded");
-    unguarded::<R>(key, versions, needs)
+    assert!(!matches!(access, Cluster(_)), "it has no way to be refused: see guarded");
+    read_api::<R>(key, versions, access)
 }
 
 /// A read that needs this operation on the cluster.
-const fn guarded<R: ReadRequest + RefusableRequest>(
+const fn cluster_read<R: ReadRequest + RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: AclOperation,
+    access: AclOperation,
 ) -> SupportedApi {
-    whole::<R>(key, versions, Cluster(needs))
+    refusable_read::<R>(key, versions, Cluster(access))
 }
 
 /// A read whose response has a field for a general error.
-const fn whole<R: ReadRequest + RefusableRequest>(
+const fn refusable_read<R: ReadRequest + RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: ApiAccess,
+    access: ApiAccess,
 ) -> SupportedApi {
-    unguarded::<R>(key, versions, needs).guarded::<R>()
+    read_api::<R>(key, versions, access).with_error_response::<R>()
 }
 
-const fn unguarded<R: ReadRequest>(
+const fn read_api<R: ReadRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: ApiAccess,
+    access: ApiAccess,
 ) -> SupportedApi {
     let decode: fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyReadRequest>> =
         |body, version| Ok(Box::new(TypedRequest(decode::<R>(body, version)?)));
-    SupportedApi::of::<R>(versions, key, needs, ApiHandler::Read(decode))
+    SupportedApi::new::<R>(versions, key, access, ApiHandler::Read(decode))
 }
 
 const fn write<R: WriteRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: ApiAccess,
+    access: ApiAccess,
 ) -> SupportedApi {
     let decode: fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyWriteRequest>> =
         |body, version| Ok(erase(decode::<R>(body, version)?));
-    SupportedApi::of::<R>(versions, key, needs, ApiHandler::Write(decode))
+    SupportedApi::new::<R>(versions, key, access, ApiHandler::Write(decode))
 }
 
 /// An API of another module that needs this operation on the cluster.
-const fn served<R: RefusableRequest>(
+const fn delegated<R: RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    needs: AclOperation,
+    access: AclOperation,
     kind: ApiHandler,
 ) -> SupportedApi {
-    SupportedApi::of::<R>(versions, key, Cluster(needs), kind).guarded::<R>()
+    SupportedApi::new::<R>(versions, key, Cluster(access), kind).with_error_response::<R>()
 }
 
 /// One row per API, ordered by number: API, versions, required permission.
 #[rustfmt::skip]
 pub const TABLE: &[SupportedApi] = &[
     read::<ProduceRequest>(ApiKey::Produce, 3..=13, Each),
-    served::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).marked(&[LogsDenials]),
+    delegated::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
     read::<ListOffsetsRequest>(ApiKey::ListOffsets, 1..=10, Each),
-    whole::<MetadataRequest>(ApiKey::Metadata, 0..=13, Each),
+    refusable_read::<MetadataRequest>(ApiKey::Metadata, 0..=13, Each),
     read::<OffsetCommitRequest>(ApiKey::OffsetCommit, 2..=9, Each),
     read::<OffsetFetchRequest>(ApiKey::OffsetFetch, 1..=9, Each),
     read::<FindCoordinatorRequest>(ApiKey::FindCoordinator, 0..=6, Each),
-    whole::<JoinGroupRequest>(ApiKey::JoinGroup, 0..=9, Each),
-    whole::<HeartbeatRequest>(ApiKey::Heartbeat, 0..=4, Each),
-    whole::<LeaveGroupRequest>(ApiKey::LeaveGroup, 0..=5, Each),
-    whole::<SyncGroupRequest>(ApiKey::SyncGroup, 0..=5, Each),
+    refusable_read::<JoinGroupRequest>(ApiKey::JoinGroup, 0..=9, Each),
+    refusable_read::<HeartbeatRequest>(ApiKey::Heartbeat, 0..=4, Each),
+    refusable_read::<LeaveGroupRequest>(ApiKey::LeaveGroup, 0..=5, Each),
+    refusable_read::<SyncGroupRequest>(ApiKey::SyncGroup, 0..=5, Each),
     read::<DescribeGroupsRequest>(ApiKey::DescribeGroups, 0..=6, Each),
-    whole::<ListGroupsRequest>(ApiKey::ListGroups, 0..=5, Nothing),
+    refusable_read::<ListGroupsRequest>(ApiKey::ListGroups, 0..=5, Nothing),
     read::<SaslHandshakeRequest>(ApiKey::SaslHandshake, 0..=1, Nothing),
     read::<ApiVersionsRequest>(ApiKey::ApiVersions, 0..=5, Nothing),
-    write::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).marked(&[Forwarded, Throttled]),
-    write::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).marked(&[Forwarded, Throttled]),
+    write::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).with_flags(&[Forwarded, Throttled]),
+    write::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).with_flags(&[Forwarded, Throttled]),
     read::<DeleteRecordsRequest>(ApiKey::DeleteRecords, 0..=2, Each),
     write::<InitProducerIdRequest>(ApiKey::InitProducerId, 0..=5, Each),
     read::<OffsetForLeaderEpochRequest>(ApiKey::OffsetForLeaderEpoch, 2..=4, Each),
     read::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn, 0..=5, Each),
-    whole::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn, 0..=4, Each),
-    whole::<EndTxnRequest>(ApiKey::EndTxn, 0..=5, Each),
-    guarded::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers, 1..=1, ClusterAction),
+    refusable_read::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn, 0..=4, Each),
+    refusable_read::<EndTxnRequest>(ApiKey::EndTxn, 0..=5, Each),
+    cluster_read::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers, 1..=1, ClusterAction),
     read::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit, 0..=5, Each),
-    guarded::<DescribeAclsRequest>(ApiKey::DescribeAcls, 1..=3, Describe),
-    write::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).marked(&[Forwarded]),
-    write::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).marked(&[Forwarded]),
+    cluster_read::<DescribeAclsRequest>(ApiKey::DescribeAcls, 1..=3, Describe),
+    write::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
+    write::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
     read::<DescribeConfigsRequest>(ApiKey::DescribeConfigs, 1..=4, Each),
-    write::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).marked(&[Forwarded]),
-    guarded::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs, 1..=2, Alter),
-    guarded::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs, 1..=4, Describe),
+    write::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).with_flags(&[Forwarded]),
+    cluster_read::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs, 1..=2, Alter),
+    cluster_read::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs, 1..=4, Describe),
     read::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, 0..=2, Nothing),
-    write::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).marked(&[Forwarded, Throttled]),
-    write::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).marked(&[Forwarded]),
-    write::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).marked(&[Forwarded]),
-    write::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).marked(&[Forwarded]),
-    whole::<DescribeDelegationTokenRequest>(ApiKey::DescribeDelegationToken, 1..=3, Each),
+    write::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).with_flags(&[Forwarded, Throttled]),
+    write::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).with_flags(&[Forwarded]),
+    write::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    write::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    refusable_read::<DescribeDelegationTokenRequest>(ApiKey::DescribeDelegationToken, 1..=3, Each),
     read::<DeleteGroupsRequest>(ApiKey::DeleteGroups, 0..=2, Each),
-    write::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).marked(&[Forwarded]),
-    write::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).marked(&[Forwarded]),
-    write::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).marked(&[Forwarded]),
-    guarded::<ListPartitionReassignmentsRequest>(ApiKey::ListPartitionReassignments, 0..=0, Describe).marked(&[Forwarded]),
+    write::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    write::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).with_flags(&[Forwarded]),
+    write::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).with_flags(&[Forwarded]),
+    cluster_read::<ListPartitionReassignmentsRequest>(ApiKey::ListPartitionReassignments, 0..=0, Describe).with_flags(&[Forwarded]),
     read::<OffsetDeleteRequest>(ApiKey::OffsetDelete, 0..=0, Each),
-    guarded::<DescribeClientQuotasRequest>(ApiKey::DescribeClientQuotas, 0..=1, DescribeConfigs),
-    write::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).marked(&[Forwarded]),
-    guarded::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials, 0..=0, Describe),
-    write::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).marked(&[Forwarded]),
-    served::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).marked(&[Forwarded]),
-    write::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).marked(&[SenderFindsLeader]),
-    write::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).marked(&[Forwarded]),
-    served::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).marked(&[LogsDenials]),
-    served::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).marked(&[LogsDenials]),
-    whole::<DescribeClusterRequest>(ApiKey::DescribeCluster, 0..=2, Each),
+    cluster_read::<DescribeClientQuotasRequest>(ApiKey::DescribeClientQuotas, 0..=1, DescribeConfigs),
+    write::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).with_flags(&[Forwarded]),
+    cluster_read::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials, 0..=0, Describe),
+    write::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    write::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    write::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).with_flags(&[LogsDenials]),
+    delegated::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
+    refusable_read::<DescribeClusterRequest>(ApiKey::DescribeCluster, 0..=2, Each),
     read::<DescribeProducersRequest>(ApiKey::DescribeProducers, 0..=0, Each),
-    write::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).marked(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).marked(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).marked(&[Forwarded]),
+    write::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
     read::<DescribeTransactionsRequest>(ApiKey::DescribeTransactions, 0..=0, Each),
-    whole::<ListTransactionsRequest>(ApiKey::ListTransactions, 0..=2, Nothing),
-    write::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).marked(&[Forwarded, SenderFindsLeader]),
-    whole::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat, 0..=1, Each),
+    refusable_read::<ListTransactionsRequest>(ApiKey::ListTransactions, 0..=2, Nothing),
+    write::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).with_flags(&[Forwarded, SenderFindsLeader]),
+    refusable_read::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat, 0..=1, Each),
     read::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe, 0..=1, Each),
-    write::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).marked(&[SenderFindsLeader]),
-    whole::<GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions, 0..=0, Nothing),
-    whole::<PushTelemetryRequest>(ApiKey::PushTelemetry, 0..=0, Nothing),
-    write::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).marked(&[SenderFindsLeader]),
-    guarded::<ListConfigResourcesRequest>(ApiKey::ListConfigResources, 0..=1, DescribeConfigs),
+    write::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    refusable_read::<GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions, 0..=0, Nothing),
+    refusable_read::<PushTelemetryRequest>(ApiKey::PushTelemetry, 0..=0, Nothing),
+    write::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    cluster_read::<ListConfigResourcesRequest>(ApiKey::ListConfigResources, 0..=1, DescribeConfigs),
     read::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions, 0..=0, Each),
-    whole::<ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat, 1..=1, Each),
+    refusable_read::<ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat, 1..=1, Each),
     read::<ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe, 1..=1, Each),
-    served::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).marked(&[Forwarded]),
-    served::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).marked(&[Forwarded]),
-    served::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
+    delegated::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
     read::<DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets, 0..=0, Each),
     read::<AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets, 0..=0, Each),
     read::<DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets, 0..=0, Each),
-    write::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).marked(&[Forwarded]),
+    write::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
 ];
 
 /// The row of this API, whatever the version; `None` if the API is not supported.
 pub fn find(key: i16) -> Option<&'static SupportedApi> {
-    let place = TABLE.binary_search_by_key(&key, |row| row.key as i16);
-    place.ok().and_then(|place| TABLE.get(place))
+    let index = TABLE.binary_search_by_key(&key, |row| row.key as i16);
+    index.ok().and_then(|index| TABLE.get(index))
 }
 
 /// Checks a request before it is decoded: its version, and its body by its schema. Returns the row of the API,
@@ -302,11 +302,11 @@ pub fn check_request(
 ) -> Result<(&'static SupportedApi, usize), CloseReason> {
     let row = find(api as i16).filter(|row| row.versions.contains(&version));
     let row = row.ok_or(CloseReason::UnsupportedVersion)?;
-    let decoded = message_schemas::check_body(api, version, body).map_err(|malformed| {
+    let decoded_bytes = message_schemas::check_body(api, version, body).map_err(|malformed| {
         tracing::debug!(?api, version, %malformed, "refused a malformed request");
         CloseReason::Malformed
     })?;
-    Ok((row, decoded))
+    Ok((row, decoded_bytes))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use crate::settings::Settings;
 use crate::time_and_random::RandomSource;
 
 /// Creates the missing topics that a read would have created, and returns the response.
-pub(crate) fn ask_scene<R: ReadRequest>(
+pub(crate) fn read_with_auto_creation<R: ReadRequest>(
     fixture: &mut TestCluster,
     request: &R,
     version: i16,
@@ -27,8 +27,8 @@ pub(crate) fn ask_scene<R: ReadRequest>(
     let missing = request.topics_to_create(&fixture.ctx(version).view);
     if !missing.is_empty() {
         let (request, version) = auto_topic_creation::auto_creation_request(missing);
-        let decided = request.decide(&fixture.ctx(version));
-        if let Ok(decision) = decided {
+        let result = request.decide(&fixture.ctx(version));
+        if let Ok(decision) = result {
             fixture.apply(decision);
         }
     }
@@ -40,14 +40,14 @@ pub(crate) fn ask_scene<R: ReadRequest>(
 
 /// Everything that a read uses: an empty image in a quorum of one, with a request on the listener
 /// `CONTROLLER`.
-pub(crate) struct World {
+pub(crate) struct ReadFixture {
     pub(crate) image: Image,
     pub(crate) quorum: QuorumView,
     pub(crate) caller: Caller,
     pub(crate) settings: Settings,
 }
 
-impl Default for World {
+impl Default for ReadFixture {
     fn default() -> Self {
         Self {
             image: Image::default(),
@@ -58,17 +58,17 @@ impl Default for World {
     }
 }
 
-impl World {
+impl ReadFixture {
     /// A state with these records in which node 3000 leads.
-    pub(crate) fn of(records: Vec<Record>) -> Self {
-        let mut world = Self::default();
-        world.lead(3000, "127.0.0.1");
-        world.write(records);
-        world
+    pub(crate) fn from_records(records: Vec<Record>) -> Self {
+        let mut fixture = Self::default();
+        fixture.set_leader(3000, "127.0.0.1");
+        fixture.write(records);
+        fixture
     }
 
     /// Makes a node with this id the leader; the default is 3000.
-    pub(crate) fn lead(&mut self, id: i32, host: &str) {
+    pub(crate) fn set_leader(&mut self, id: i32, host: &str) {
         let endpoint = Endpoint { name: "CONTROLLER".into(), host: host.into(), port: 9093 };
         let voter = |id, endpoint| Voter {
             id: BrokerId(id),
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// The response as a client of this version decodes it.
-    pub(crate) fn answer<R: ReadRequest>(&self, request: &R, version: i16) -> R::Response {
+    pub(crate) fn respond<R: ReadRequest>(&self, request: &R, version: i16) -> R::Response {
         let response = request.answer(&self.view(version));
         let mut bytes = bytes::BytesMut::new();
         response.encode(&mut bytes, version).expect("the answer can be said in this version");
@@ -106,8 +106,8 @@ impl World {
 }
 
 /// The response for an empty image.
-pub(crate) fn answer<R: ReadRequest>(request: &R, version: i16) -> R::Response {
-    World::default().answer(request, version)
+pub(crate) fn respond<R: ReadRequest>(request: &R, version: i16) -> R::Response {
+    ReadFixture::default().respond(request, version)
 }
 
 /// An unfenced broker with one PLAINTEXT endpoint `host<id>:9092` and one directory.
@@ -187,10 +187,10 @@ impl TestCluster {
             Ok(decision) => self.apply(decision),
             Err(refusal) => request.refuse(&refusal),
         };
-        let known = version.min(R::Response::VERSIONS.max);
+        let codec_version = version.min(R::Response::VERSIONS.max);
         let mut bytes = bytes::BytesMut::new();
-        response.encode(&mut bytes, known).expect("the answer can be said in this version");
-        R::Response::decode(&mut bytes.freeze(), known).expect("and read by a client")
+        response.encode(&mut bytes, codec_version).expect("the answer can be said in this version");
+        R::Response::decode(&mut bytes.freeze(), codec_version).expect("and read by a client")
     }
 }
 

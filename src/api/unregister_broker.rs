@@ -45,16 +45,16 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn a_broker_is_struck_off_alive_or_not() {
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]).begin();
+    fn running_broker_can_be_unregistered_once() {
+        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]).clear_records();
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(1));
         assert_eq!(fixture.send(&request, 0).error_code, 0);
-        assert_eq!(fixture.written(), ["a-0 isr=[2] leader=2", "unregister 1"]);
-        assert!(!fixture.live.is_tracked(BrokerId(1)));
+        assert_eq!(fixture.take_records(), ["a-0 isr=[2] leader=2", "unregister 1"]);
+        assert!(!fixture.soft_state.is_tracked(BrokerId(1)));
 
-        let answer = fixture.send(&request, 0);
-        assert_eq!(answer.error_code, 102);
-        let text = answer.error_message.expect("it says why");
+        let response = fixture.send(&request, 0);
+        assert_eq!(response.error_code, 102);
+        let text = response.error_message.expect("it says why");
         assert_eq!(&*text, "Broker ID 1 is not currently registered");
     }
 }

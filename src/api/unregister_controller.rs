@@ -45,22 +45,22 @@ impl HeaderVersion for UnregisterControllerRequest {
 
 impl Encodable for UnregisterControllerRequest {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        self.as_broker().encode(buf, version)
+        self.as_broker_request().encode(buf, version)
     }
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        self.as_broker().compute_size(version)
+        self.as_broker_request().compute_size(version)
     }
 }
 
 impl Decodable for UnregisterControllerRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        let read = UnregisterBrokerRequest::decode(buf, version)?;
-        Ok(Self { controller_id: read.broker_id })
+        let decoded = UnregisterBrokerRequest::decode(buf, version)?;
+        Ok(Self { controller_id: decoded.broker_id })
     }
 }
 
 impl UnregisterControllerRequest {
-    fn as_broker(&self) -> UnregisterBrokerRequest {
+    fn as_broker_request(&self) -> UnregisterBrokerRequest {
         UnregisterBrokerRequest::default().with_broker_id(self.controller_id)
     }
 }
@@ -107,19 +107,19 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn a_controller_is_struck_off_once() {
-        let check = |fixture: &mut TestCluster, id: i32, code: i16, says: &str| {
+    fn controller_is_unregistered_once() {
+        let check = |fixture: &mut TestCluster, id: i32, code: i16, expected_message: &str| {
             let request = UnregisterControllerRequest { controller_id: BrokerId(id) };
-            let answer = fixture.send(&request, 0);
-            let text = answer.error_message.unwrap_or_default();
+            let response = fixture.send(&request, 0);
+            let text = response.error_message.unwrap_or_default();
             assert!(
-                answer.error_code == code && text.contains(says),
+                response.error_code == code && text.contains(expected_message),
                 "{} {text}",
-                answer.error_code
+                response.error_code
             );
         };
         for level in [32, 33] {
-            let mut fixture = TestCluster::at(level);
+            let mut fixture = TestCluster::at_version(level);
             for controller_id in [3000, 3001].map(BrokerId) {
                 fixture.write([RegisterControllerRecord { controller_id, ..Default::default() }]);
             }
@@ -135,15 +135,15 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_kafkas() {
+    fn encoding_matches_kafka() {
         let request = UnregisterControllerRequest { controller_id: BrokerId(3001) };
         let mut body = BytesMut::new();
         request.encode(&mut body, 0).expect("it can be said");
         assert_eq!(&body[..], [0, 0, 0x0b, 0xb9, 0]);
         assert_eq!(UnregisterControllerRequest::decode(&mut body, 0).expect("it reads"), request);
 
-        let answer = request.refuse(&Refusal::new(CONTROLLER_ID_NOT_REGISTERED, "no"));
-        answer.encode(&mut body, 0).expect("it can be said");
+        let response = request.refuse(&Refusal::new(CONTROLLER_ID_NOT_REGISTERED, "no"));
+        response.encode(&mut body, 0).expect("it can be said");
         assert_eq!(Bytes::from(body), &b"\0\0\0\0\0\x88\x03no\0"[..]);
     }
 }

@@ -23,23 +23,23 @@ use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::{Decision, DecisionContext};
 
 /// The newest metadata.version that the first release of YAKt supported.
-const FIRST_RELEASE: i16 = 30;
+const FIRST_RELEASE_METADATA_VERSION: i16 = 30;
 
 impl WriteRequest for UpdateFeaturesRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
         // If a feature is listed twice, the last entry counts.
-        let updates = self.feature_updates.iter().map(|it| (&*it.feature, it));
+        let updates = self.feature_updates.iter().map(|update| (&*update.feature, update));
         let updates: BTreeMap<&str, &FeatureUpdateKey> = updates.collect();
-        let levels = proposed(ctx.image, updates.values().copied());
+        let levels = proposed_levels(ctx.image, updates.values().copied());
         let mut records = Vec::new();
-        if updates.get(ELR_VERSION).is_some_and(|it| it.max_version_level > 0) {
-            records.extend(one_min_isr_for_all(ctx));
+        if updates.get(ELR_VERSION).is_some_and(|update| update.max_version_level > 0) {
+            records.extend(elr_safety_records(ctx));
         }
         for update in updates.values() {
-            let changed = change(ctx, update, &levels).map_err(|Refusal { code, text }| {
-                let all =
+            let changed = feature_record(ctx, update, &levels).map_err(|Refusal { code, text }| {
+                let prefix =
                     "The update failed for all features since the following feature had an error";
-                Refusal::new(code, format!("{all}: {text}"))
+                Refusal::new(code, format!("{prefix}: {text}"))
             });
             records.extend(changed?);
         }
@@ -48,7 +48,7 @@ impl WriteRequest for UpdateFeaturesRequest {
         }
         let mut response = UpdateFeaturesResponse::default().with_error_message(None);
         if ctx.version < 2 {
-            response.results = self.feature_updates.iter().map(succeeded).collect();
+            response.results = self.feature_updates.iter().map(success_result).collect();
         }
         Ok(Decision::write(records, response))
     }
@@ -61,61 +61,65 @@ impl WriteRequest for UpdateFeaturesRequest {
 }
 
 /// The levels of all features after the request.
-fn proposed<'a>(
+fn proposed_levels<'a>(
     image: &'a Image,
     updates: impl Iterator<Item = &'a FeatureUpdateKey>,
 ) -> BTreeMap<&'a str, i16> {
-    let now = image.features().iter().map(|(name, level, _)| (name, level));
-    now.chain(updates.map(|it| (&*it.feature, it.max_version_level))).collect()
+    let current = image.features().iter().map(|(name, level, _)| (name, level));
+    current.chain(updates.map(|update| (&*update.feature, update.max_version_level))).collect()
 }
 
 /// Kafka's response for a successful update.
-fn succeeded(update: &FeatureUpdateKey) -> UpdatableFeatureResult {
+fn success_result(update: &FeatureUpdateKey) -> UpdatableFeatureResult {
     UpdatableFeatureResult::default()
         .with_feature(update.feature.clone())
         .with_error_message(Some("NONE".into()))
 }
 
-fn refused(text: String) -> Refusal {
+fn invalid_update_version(text: String) -> Refusal {
     Refusal::new(ResponseError::InvalidUpdateVersion, text)
 }
 
 /// The record for one feature; `None` if nothing changes.
-fn change(
+fn feature_record(
     ctx: &DecisionContext<'_>,
     update: &FeatureUpdateKey,
     levels: &BTreeMap<&str, i16>,
 ) -> Result<Option<Record>, Refusal> {
     let (name, level) = (&*update.feature, update.max_version_level);
-    let no =
-        |why: String| refused(format!("Invalid update version {level} for feature {name}. {why}"));
-    let kind = UpdateKind::of(update.upgrade_type)
-        .ok_or_else(|| no("The controller does not support the given upgrade type.".to_owned()))?;
+    let invalid = |reason: String| {
+        invalid_update_version(format!(
+            "Invalid update version {level} for feature {name}. {reason}"
+        ))
+    };
+    let kind = UpdateKind::from_code(update.upgrade_type).ok_or_else(|| {
+        invalid("The controller does not support the given upgrade type.".to_owned())
+    })?;
     if level < 0 {
-        return Err(no("A feature version cannot be less than 0.".to_owned()));
+        return Err(invalid("A feature version cannot be less than 0.".to_owned()));
     }
-    check_all_nodes_support(ctx, name, level).map_err(no)?;
-    let now = ctx.image.features().level(name);
-    if level < now && kind == UpdateKind::Upgrade {
-        return Err(no(
+    check_all_nodes_support(ctx, name, level).map_err(invalid)?;
+    let current = ctx.image.features().level(name);
+    if level < current && kind == UpdateKind::Upgrade {
+        return Err(invalid(
             "Can't downgrade the version of this feature without setting the upgrade type to \
              either safe or unsafe downgrade."
                 .to_owned(),
         ));
     }
-    if level > now && kind != UpdateKind::Upgrade {
-        return Err(no("Can't downgrade to a newer version.".to_owned()));
+    if level > current && kind != UpdateKind::Upgrade {
+        return Err(invalid("Can't downgrade to a newer version.".to_owned()));
     }
     match name {
-        METADATA_VERSION => keeps_records(now, level, kind)?,
-        KRAFT_VERSION if level < now => {
-            return Err(no("Can't downgrade the version of this feature.".to_owned()));
+        METADATA_VERSION => check_metadata_downgrade(current, level, kind)?,
+        KRAFT_VERSION if level < current => {
+            return Err(invalid("Can't downgrade the version of this feature.".to_owned()));
         }
         // The voters are in the log from the first election on, so there is nothing to upgrade.
         KRAFT_VERSION => {
             return Ok((kind == UpdateKind::Upgrade).then(|| NoOpRecord {}.into()));
         }
-        _ => check_dependencies(name, level, levels).map_err(no)?,
+        _ => check_dependencies(name, level, levels).map_err(invalid)?,
     }
     let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level };
     Ok(Some(record.into()))
@@ -129,7 +133,7 @@ enum UpdateKind {
 }
 
 impl UpdateKind {
-    fn of(code: i8) -> Option<Self> {
+    fn from_code(code: i8) -> Option<Self> {
         match code {
             1 => Some(Self::Upgrade),
             2 => Some(Self::SafeDowngrade),
@@ -148,26 +152,26 @@ fn check_all_nodes_support(
     name: &str,
     level: i16,
 ) -> Result<(), String> {
-    let here = features::find(name).map(|feature| (feature.min, feature.max));
+    let local_range = features::find(name).map(|feature| (feature.min, feature.max));
     let node = ctx.settings.node_id;
-    supports(format_args!("Local controller {}", node.0), here, level)?;
+    check_support(format_args!("Local controller {}", node.0), local_range, level)?;
     for broker in ctx.image.brokers() {
-        let who = format_args!("Broker {}", broker.id.0);
-        supports(who, broker.supports(name), level)?;
+        let node_name = format_args!("Broker {}", broker.id.0);
+        check_support(node_name, broker.supports(name), level)?;
     }
     let can_register =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_REGISTRATION;
     if can_register {
-        let asked =
+        let is_checked =
             |id| id != node && !(name == METADATA_VERSION && is_removed_controller(ctx, id));
-        for controller in ctx.image.controllers().filter(|it| asked(it.id)) {
-            let who = format_args!("Controller {}", controller.id.0);
-            supports(who, controller.supports(name), level)?;
+        for controller in ctx.image.controllers().filter(|controller| is_checked(controller.id)) {
+            let node_name = format_args!("Controller {}", controller.id.0);
+            check_support(node_name, controller.supports(name), level)?;
         }
     }
     let mut others = ctx.quorum.voters.iter().map(|voter| voter.id).filter(|id| *id != node);
-    let silent = others.find(|id| ctx.image.controller(*id).is_none());
-    match silent {
+    let unregistered = others.find(|id| ctx.image.controller(*id).is_none());
+    match unregistered {
         Some(BrokerId(id)) if can_register || !is_known_to_every_release(name, level) => {
             Err(format!("controller {id} has not registered, and may not support this feature"))
         }
@@ -181,18 +185,19 @@ fn check_all_nodes_support(
 fn is_removed_controller(ctx: &DecisionContext<'_>, controller: BrokerId) -> bool {
     let supports_unregistration =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_UNREGISTRATION;
-    let reads = ctx.quorum.replicas.iter().any(|replica| replica.id == controller);
-    !supports_unregistration && !reads && !ctx.quorum.is_voter(controller)
+    let is_replica = ctx.quorum.replicas.iter().any(|replica| replica.id == controller);
+    !supports_unregistration && !is_replica && !ctx.quorum.is_voter(controller)
 }
 
 /// YAKt 0.1 supports the same levels as Kafka 4.3.
 fn is_known_to_every_release(name: &str, level: i16) -> bool {
-    features::find(name).is_some_and(|feature| level <= feature.default_level(FIRST_RELEASE))
+    features::find(name)
+        .is_some_and(|feature| level <= feature.default_level(FIRST_RELEASE_METADATA_VERSION))
 }
 
 /// `QuorumFeatures.reasonNotSupported`, 4.3.1: a node that does not know a feature supports only level 0.
-fn supports(
-    who: std::fmt::Arguments<'_>,
+fn check_support(
+    node_name: std::fmt::Arguments<'_>,
     range: Option<(i16, i16)>,
     level: i16,
 ) -> Result<(), String> {
@@ -201,18 +206,18 @@ fn supports(
         return Ok(());
     }
     Err(match (min, max) {
-        (_, 0) => format!("{who} does not support this feature."),
-        (min, max) if min == max => format!("{who} only supports versions {min}"),
-        (min, max) => format!("{who} only supports versions {min}-{max}"),
+        (_, 0) => format!("{node_name} does not support this feature."),
+        (min, max) if min == max => format!("{node_name} only supports versions {min}"),
+        (min, max) => format!("{node_name} only supports versions {min}-{max}"),
     })
 }
 
 /// metadata.version must not be lowered across a change of the record format, whatever the upgrade type.
-fn keeps_records(now: i16, level: i16, kind: UpdateKind) -> Result<(), Refusal> {
-    if level >= now || features::downgrade_keeps_records(now, level) {
+fn check_metadata_downgrade(current: i16, level: i16, kind: UpdateKind) -> Result<(), Refusal> {
+    if level >= current || features::downgrade_keeps_records(current, level) {
         return Ok(());
     }
-    let why = match kind {
+    let reason = match kind {
         UpdateKind::UnsafeDowngrade => {
             "Unsafe metadata downgrade is not supported in this version."
         }
@@ -221,7 +226,9 @@ fn keeps_records(now: i16, level: i16, kind: UpdateKind) -> Result<(), Refusal> 
              information."
         }
     };
-    Err(refused(format!("Unsupported metadata.version downgrade from {now} to {level}. {why}")))
+    Err(invalid_update_version(format!(
+        "Unsupported metadata.version downgrade from {current} to {level}. {reason}"
+    )))
 }
 
 /// Whether the other features have the levels that this one requires (`Feature.validateVersion`, 4.3.1).
@@ -230,9 +237,9 @@ fn check_dependencies(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> R
         return Err(format!("Feature {name} not found."));
     };
     let needed = feature.metadata_version_for(level);
-    let has = levels.get(METADATA_VERSION).copied().unwrap_or_default();
+    let proposed_version = levels.get(METADATA_VERSION).copied().unwrap_or_default();
     match needed {
-        Some(needed) if has < needed => Err(format!(
+        Some(needed) if proposed_version < needed => Err(format!(
             "{name} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}"
         )),
         _ => Ok(()),
@@ -241,8 +248,9 @@ fn check_dependencies(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> R
 
 /// Records for enabling eligible leader replicas: they set `min.insync.replicas` for the cluster, and remove
 /// it from all brokers (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`, 4.3.1).
-fn one_min_isr_for_all(ctx: &DecisionContext<'_>) -> Vec<Record> {
-    let says = |resource: &ConfigResource| ctx.image.config_value(resource, MIN_INSYNC_REPLICAS);
+fn elr_safety_records(ctx: &DecisionContext<'_>) -> Vec<Record> {
+    let min_isr_of =
+        |resource: &ConfigResource| ctx.image.config_value(resource, MIN_INSYNC_REPLICAS);
     let set = |name: &str, value| {
         ConfigRecord {
             resource_type: ConfigKind::Broker as i8,
@@ -254,14 +262,15 @@ fn one_min_isr_for_all(ctx: &DecisionContext<'_>) -> Vec<Record> {
     };
     let cluster = ConfigResource::cluster();
     let mut records = Vec::new();
-    if says(&cluster).is_none() {
+    if min_isr_of(&cluster).is_none() {
         let value = ctx.settings.min_insync_replicas.to_string();
         records.push(set("", Some(value)));
     }
     let brokers = ctx.image.configs().map(|(resource, _)| resource);
-    let brokers = brokers.filter(|it| it.kind == ConfigKind::Broker && **it != cluster);
+    let brokers =
+        brokers.filter(|resource| resource.kind == ConfigKind::Broker && **resource != cluster);
     records.extend(
-        brokers.filter(|broker| says(broker).is_some()).map(|broker| set(&broker.name, None)),
+        brokers.filter(|broker| min_isr_of(broker).is_some()).map(|broker| set(&broker.name, None)),
     );
     records
 }
@@ -275,9 +284,9 @@ mod tests {
     use crate::records::{ControllerFeature, RegisterControllerRecord};
     use crate::rules::test_cluster::TestCluster;
 
-    const UP: i8 = 1;
-    const DOWN: i8 = 2;
-    const UNSAFE: i8 = 3;
+    const UPGRADE: i8 = 1;
+    const SAFE_DOWNGRADE: i8 = 2;
+    const UNSAFE_DOWNGRADE: i8 = 3;
 
     fn request(updates: &[(&'static str, i16, i8)]) -> UpdateFeaturesRequest {
         let update = |(feature, level, kind): &(&'static str, i16, i8)| {
@@ -293,94 +302,108 @@ mod tests {
     /// message.
     #[track_caller]
     fn check(fixture: &mut TestCluster, updates: &[(&'static str, i16, i8)], expected: &[&str]) {
-        let decided = fixture.decide(&request(updates), 2);
-        let told: Vec<String> = match &decided {
+        let result = fixture.decide(&request(updates), 2);
+        let actual: Vec<String> = match &result {
             Ok(decision) => decision.records.iter().map(record_text).collect(),
             Err(refusal) => {
                 assert_eq!(refusal.code(), 95);
-                let why = refusal.text.strip_prefix(
+                let reason = refusal.text.strip_prefix(
                     "The update failed for all features since the following feature had an error: ",
                 );
-                vec![why.expect("all fail together").to_owned()]
+                vec![reason.expect("all fail together").to_owned()]
             }
         };
-        assert_eq!(told, expected);
-        let dry = request(updates).with_validate_only(true);
-        let dry = fixture.decide(&dry, 2).map(|decision| decision.records.len());
-        assert_eq!(dry.ok(), decided.as_ref().ok().map(|_| 0), "the same verdict, and no records");
-        if let Ok(decision) = decided {
+        assert_eq!(actual, expected);
+        let dry_run = request(updates).with_validate_only(true);
+        let dry_run = fixture.decide(&dry_run, 2).map(|decision| decision.records.len());
+        assert_eq!(
+            dry_run.ok(),
+            result.as_ref().ok().map(|_| 0),
+            "the same verdict, and no records"
+        );
+        if let Ok(decision) = result {
             fixture.apply(decision);
         }
     }
 
     fn record_text(record: &Record) -> String {
         match record {
-            Record::FeatureLevel(it) => format!("{}={}", it.name, it.feature_level),
-            Record::Config(it) => format!("{}:{}={:?}", it.resource_name, it.name, it.value),
+            Record::FeatureLevel(feature) => format!("{}={}", feature.name, feature.feature_level),
+            Record::Config(config) => {
+                format!("{}:{}={:?}", config.resource_name, config.name, config.value)
+            }
             other => other.name().to_owned(),
         }
     }
 
     #[test]
-    fn levels_go_up_and_down() {
+    fn feature_levels_are_upgraded_and_downgraded() {
         let mut fixture = TestCluster::new().brokers(1);
-        check(&mut fixture, &[("group.version", 0, DOWN)], &["group.version=0"]);
+        check(&mut fixture, &[("group.version", 0, SAFE_DOWNGRADE)], &["group.version=0"]);
         assert_eq!(fixture.image.features().level("group.version"), 0);
-        check(&mut fixture, &[("group.version", 1, UP)], &["group.version=1"]);
+        check(&mut fixture, &[("group.version", 1, UPGRADE)], &["group.version=1"]);
         // The same level is written again, and the last entry for a feature counts.
-        check(&mut fixture, &[("group.version", 1, DOWN)], &["group.version=1"]);
+        check(&mut fixture, &[("group.version", 1, SAFE_DOWNGRADE)], &["group.version=1"]);
         check(
             &mut fixture,
-            &[("share.version", 9, UP), ("share.version", 0, UNSAFE), ("group.version", 1, UP)],
+            &[
+                ("share.version", 9, UPGRADE),
+                ("share.version", 0, UNSAFE_DOWNGRADE),
+                ("group.version", 1, UPGRADE),
+            ],
             &["group.version=1", "share.version=0"],
         );
-        let no = "Invalid update version 0 for feature group.version. Can't downgrade the version of \
+        let expected = "Invalid update version 0 for feature group.version. Can't downgrade the version of \
                   this feature without setting the upgrade type to either safe or unsafe downgrade.";
-        check(&mut fixture, &[("group.version", 0, UP)], &[no]);
-        let no = "Invalid update version 1 for feature share.version. Can't downgrade to a newer version.";
-        check(&mut fixture, &[("share.version", 1, DOWN), ("group.version", 0, DOWN)], &[no]);
+        check(&mut fixture, &[("group.version", 0, UPGRADE)], &[expected]);
+        let expected = "Invalid update version 1 for feature share.version. Can't downgrade to a newer version.";
+        check(
+            &mut fixture,
+            &[("share.version", 1, SAFE_DOWNGRADE), ("group.version", 0, SAFE_DOWNGRADE)],
+            &[expected],
+        );
         assert_eq!(fixture.image.features().level("group.version"), 1);
     }
 
     #[test]
-    fn updates_that_mean_nothing() {
+    fn invalid_updates_are_rejected() {
         let mut fixture = TestCluster::new().brokers(1);
-        for (feature, level, kind, why) in [
+        for (feature, level, kind, reason) in [
             ("group.version", 1, 9, "The controller does not support the given upgrade type."),
-            ("group.version", -1, DOWN, "A feature version cannot be less than 0."),
-            ("group.version", 9, UP, "Local controller 3000 only supports versions 0-1"),
-            ("metadata.version", 34, UP, "Local controller 3000 only supports versions 7-33"),
-            ("nosuch", 1, UP, "Local controller 3000 does not support this feature."),
-            ("nosuch", 0, UP, "Feature nosuch not found."),
-            ("kraft.version", 0, DOWN, "Can't downgrade the version of this feature."),
+            ("group.version", -1, SAFE_DOWNGRADE, "A feature version cannot be less than 0."),
+            ("group.version", 9, UPGRADE, "Local controller 3000 only supports versions 0-1"),
+            ("metadata.version", 34, UPGRADE, "Local controller 3000 only supports versions 7-33"),
+            ("nosuch", 1, UPGRADE, "Local controller 3000 does not support this feature."),
+            ("nosuch", 0, UPGRADE, "Feature nosuch not found."),
+            ("kraft.version", 0, SAFE_DOWNGRADE, "Can't downgrade the version of this feature."),
         ] {
-            let why = format!("Invalid update version {level} for feature {feature}. {why}");
-            check(&mut fixture, &[(feature, level, kind)], &[&why]);
+            let reason = format!("Invalid update version {level} for feature {feature}. {reason}");
+            check(&mut fixture, &[(feature, level, kind)], &[&reason]);
         }
     }
 
     #[test]
-    fn metadata_version_keeps_its_records() {
-        let down = [("metadata.version", 24, DOWN)];
-        let mut fixture = TestCluster::at(26).brokers(1);
-        check(&mut fixture, &down, &["metadata.version=24"]);
-        check(&mut fixture, &[("metadata.version", 30, UP)], &["metadata.version=30"]);
-        let no = "Unsupported metadata.version downgrade from 30 to 24. Refusing to perform the \
+    fn lossy_metadata_downgrade_is_rejected() {
+        let downgrade = [("metadata.version", 24, SAFE_DOWNGRADE)];
+        let mut fixture = TestCluster::at_version(26).brokers(1);
+        check(&mut fixture, &downgrade, &["metadata.version=24"]);
+        check(&mut fixture, &[("metadata.version", 30, UPGRADE)], &["metadata.version=30"]);
+        let expected = "Unsupported metadata.version downgrade from 30 to 24. Refusing to perform the \
                   requested downgrade because it might delete metadata information.";
-        check(&mut fixture, &down, &[no]);
-        let no = "Unsupported metadata.version downgrade from 30 to 24. Unsafe metadata downgrade is \
+        check(&mut fixture, &downgrade, &[expected]);
+        let expected = "Unsupported metadata.version downgrade from 30 to 24. Unsafe metadata downgrade is \
                   not supported in this version.";
-        check(&mut fixture, &[("metadata.version", 24, UNSAFE)], &[no]);
+        check(&mut fixture, &[("metadata.version", 24, UNSAFE_DOWNGRADE)], &[expected]);
     }
 
     #[test]
     fn all_registered_nodes_must_support_a_new_feature_level() {
         let mut fixture = quorum(20, &[(3002, 33)]).fenced(&[1]);
         let mut old = fixture.image.broker(BrokerId(1)).expect("the fixture has it").to_record();
-        old.features.retain(|it| it.name != "share.version");
+        old.features.retain(|feature| feature.name != "share.version");
         fixture.write([old]);
-        let no = "Invalid update version 1 for feature share.version. Broker 1 does not support this feature.";
-        check(&mut fixture, &[("share.version", 1, UP)], &[no]);
+        let expected = "Invalid update version 1 for feature share.version. Broker 1 does not support this feature.";
+        check(&mut fixture, &[("share.version", 1, UPGRADE)], &[expected]);
         let feature = ControllerFeature {
             name: "metadata.version".to_owned(),
             min_supported_version: 7,
@@ -393,14 +416,14 @@ mod tests {
                 ..RegisterControllerRecord::default()
             }]);
         }
-        let no = "Invalid update version 22 for feature metadata.version. Controller 3001 only supports versions 7-21";
-        check(&mut fixture, &[("metadata.version", 22, UP)], &[no]);
-        check(&mut fixture, &[("metadata.version", 21, UP)], &["metadata.version=21"]);
+        let expected = "Invalid update version 22 for feature metadata.version. Controller 3001 only supports versions 7-21";
+        check(&mut fixture, &[("metadata.version", 22, UPGRADE)], &[expected]);
+        check(&mut fixture, &[("metadata.version", 21, UPGRADE)], &["metadata.version=21"]);
     }
 
     /// A cluster with three voters; those in `registered` have registered with this newest metadata.version.
     fn quorum(level: i16, registered: &[(i32, i16)]) -> TestCluster {
-        let mut fixture = TestCluster::at(level).brokers(1);
+        let mut fixture = TestCluster::at_version(level).brokers(1);
         let voter =
             |id| Voter { id: BrokerId(id), directory_id: Uuid::from_u128(1), endpoints: vec![] };
         fixture.quorum.voters = Arc::new([3000, 3001, 3002].map(voter).to_vec());
@@ -420,71 +443,81 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_of_4_3_goes_to_4_4_once_every_controller_said_that_it_can() {
-        let up = [(METADATA_VERSION, 33, UP)];
-        let no =
-            |why: &str| format!("Invalid update version 33 for feature metadata.version. {why}");
-        let silent = no("controller 3002 has not registered, and may not support this feature");
-        check(&mut quorum(30, &[(3001, 33)]), &up, &[&silent]);
-        let old = no("Controller 3002 only supports versions 7-30");
-        check(&mut quorum(30, &[(3001, 33), (3002, 30)]), &up, &[&old]);
+    fn metadata_upgrade_needs_support_of_all_controllers() {
+        let upgrade = [(METADATA_VERSION, 33, UPGRADE)];
+        let error_text = |reason: &str| {
+            format!("Invalid update version 33 for feature metadata.version. {reason}")
+        };
+        let unregistered =
+            error_text("controller 3002 has not registered, and may not support this feature");
+        check(&mut quorum(30, &[(3001, 33)]), &upgrade, &[&unregistered]);
+        let old = error_text("Controller 3002 only supports versions 7-30");
+        check(&mut quorum(30, &[(3001, 33), (3002, 30)]), &upgrade, &[&old]);
         let mut fixture = quorum(30, &[(3001, 33), (3002, 33)]);
-        check(&mut fixture, &up, &["metadata.version=33"]);
+        check(&mut fixture, &upgrade, &["metadata.version=33"]);
         assert_eq!(fixture.image.features().metadata_version(), Some(33));
 
         // A replaced controller does not block the update before it can be unregistered.
         let mut fixture = quorum(32, &[(3001, 33), (3002, 33), (3009, 30)]);
-        let up_again = [(METADATA_VERSION, 33, UP)];
-        check(&mut fixture, &up_again, &["metadata.version=33"]);
-        check(&mut fixture, &up_again, &[&no("Controller 3009 only supports versions 7-30")]);
+        let repeated_upgrade = [(METADATA_VERSION, 33, UPGRADE)];
+        check(&mut fixture, &repeated_upgrade, &["metadata.version=33"]);
+        check(
+            &mut fixture,
+            &repeated_upgrade,
+            &[&error_text("Controller 3009 only supports versions 7-30")],
+        );
     }
 
     #[test]
-    fn before_controllers_can_register_they_count_on_what_every_release_supports() {
-        let no = "Invalid update version 31 for feature metadata.version. controller 3001 has not \
+    fn unregistered_controllers_allow_only_first_release_levels() {
+        let expected = "Invalid update version 31 for feature metadata.version. controller 3001 has not \
                   registered, and may not support this feature";
-        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 31, UP)], &[no]);
-        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 30, UP)], &["metadata.version=30"]);
+        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 31, UPGRADE)], &[expected]);
+        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 30, UPGRADE)], &["metadata.version=30"]);
     }
 
     #[test]
-    fn eligible_leader_replicas_need_one_word_about_min_isr() {
-        let mut fixture = TestCluster::at(22).brokers(2).config(
+    fn enabling_elr_sets_cluster_wide_min_isr() {
+        let mut fixture = TestCluster::at_version(22).brokers(2).config(
             ConfigResource::broker(BrokerId(2)),
             MIN_INSYNC_REPLICAS,
             "3",
         );
         fixture.settings.min_insync_replicas = 2;
-        let no = "Invalid update version 1 for feature eligible.leader.replicas.version. \
+        let expected = "Invalid update version 1 for feature eligible.leader.replicas.version. \
                   eligible.leader.replicas.version could not be set to 1 because it depends on \
                   metadata.version level 23";
-        check(&mut fixture, &[(ELR_VERSION, 1, UP)], &[no]);
-        let both = [(ELR_VERSION, 1, UP), (METADATA_VERSION, 23, UP)];
+        check(&mut fixture, &[(ELR_VERSION, 1, UPGRADE)], &[expected]);
+        let updates = [(ELR_VERSION, 1, UPGRADE), (METADATA_VERSION, 23, UPGRADE)];
         let written = [
             ":min.insync.replicas=Some(\"2\")",
             "2:min.insync.replicas=None",
             "eligible.leader.replicas.version=1",
             "metadata.version=23",
         ];
-        check(&mut fixture, &both, &written);
-        check(&mut fixture, &both[..1], &written[2..3]);
-        check(&mut fixture, &[(ELR_VERSION, 0, DOWN)], &["eligible.leader.replicas.version=0"]);
+        check(&mut fixture, &updates, &written);
+        check(&mut fixture, &updates[..1], &written[2..3]);
+        check(
+            &mut fixture,
+            &[(ELR_VERSION, 0, SAFE_DOWNGRADE)],
+            &["eligible.leader.replicas.version=0"],
+        );
     }
 
     #[test]
-    fn the_quorum_is_on_its_only_level() {
-        check(&mut TestCluster::new(), &[("kraft.version", 1, UP)], &["NoOpRecord"]);
-        check(&mut TestCluster::new(), &[("kraft.version", 1, DOWN)], &[]);
+    fn kraft_version_update_changes_nothing() {
+        check(&mut TestCluster::new(), &[("kraft.version", 1, UPGRADE)], &["NoOpRecord"]);
+        check(&mut TestCluster::new(), &[("kraft.version", 1, SAFE_DOWNGRADE)], &[]);
     }
 
     #[test]
-    fn older_versions_list_what_succeeded() {
+    fn old_versions_list_per_feature_results() {
         let mut fixture = TestCluster::new();
         for (version, count) in [(0, 1), (1, 1), (2, 0)] {
-            let answer = fixture.send(&request(&[("group.version", 1, UP)]), version);
-            assert_eq!((answer.error_code, answer.results.len()), (0, count));
+            let response = fixture.send(&request(&[("group.version", 1, UPGRADE)]), version);
+            assert_eq!((response.error_code, response.results.len()), (0, count));
         }
-        let answer = fixture.send(&request(&[("group.version", 9, UP)]), 1);
-        assert_eq!((answer.error_code, answer.results.len()), (95, 0));
+        let response = fixture.send(&request(&[("group.version", 9, UPGRADE)]), 1);
+        assert_eq!((response.error_code, response.results.len()), (95, 0));
     }
 }

@@ -29,7 +29,7 @@ const MANIFEST: &str = "backup.properties";
 /// Version of the manifest's format.
 const VERSION: &str = "1";
 /// Key of the manifest's last line, the checksum of all lines above it.
-const SUM: &str = "manifest.crc32c=";
+const CHECKSUM_KEY: &str = "manifest.crc32c=";
 /// Key of a manifest: see [`Backup::lacks_deleted`].
 const LACKS_DELETED: &str = "lacks.deleted";
 /// Suffix of a backup that is not complete yet, or is being deleted.
@@ -55,7 +55,7 @@ pub struct Backup {
     /// Whether the backup before this one has objects that are missing here; `None` if they were not compared.
     pub lacks_deleted: Option<bool>,
     /// Size and checksum of the snapshot.
-    sum: FileChecksum,
+    checksum: FileChecksum,
 }
 
 impl Backup {
@@ -66,7 +66,7 @@ impl Backup {
 
     /// The backup in this directory, or all of several in it, the newest first. Also returns why others cannot be used.
     pub fn find_all(directory: &Path) -> Result<(Vec<Self>, Vec<String>)> {
-        if let Some(backup) = Self::at(directory)? {
+        if let Some(backup) = Self::read_manifest(directory)? {
             return Ok((vec![backup], Vec::new()));
         }
         let Listing { mut backups, unusable, .. } = Listing::read(directory)?;
@@ -75,7 +75,7 @@ impl Backup {
     }
 
     /// Reads a manifest; `None`: there is none.
-    fn at(directory: &Path) -> Result<Option<Self>> {
+    fn read_manifest(directory: &Path) -> Result<Option<Self>> {
         let path = directory.join(MANIFEST);
         let text = match fs::read(&path) {
             Ok(text) => text,
@@ -89,17 +89,17 @@ impl Backup {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
         };
-        let found = Self::parse(&text).with_context(|| path.display().to_string())?;
-        Ok(Some(Self { directory: directory.to_owned(), ..found }))
+        let backup = Self::parse(&text).with_context(|| path.display().to_string())?;
+        Ok(Some(Self { directory: directory.to_owned(), ..backup }))
     }
 
     fn parse(text: &[u8]) -> Result<Self> {
         let damaged = "it is damaged: take another backup";
         let text = std::str::from_utf8(text).context(damaged)?;
-        let (above, sum) = text.rsplit_once(SUM).context(damaged)?;
-        ensure!(sum == format!("{:08x}\n", crc32c::crc32c(above.as_bytes())), damaged);
-        let found = parse_properties(above.as_bytes())?;
-        let get = |key: &str| found.get(key).map(String::as_str).context("a line is missing");
+        let (body, checksum) = text.rsplit_once(CHECKSUM_KEY).context(damaged)?;
+        ensure!(checksum == format!("{:08x}\n", crc32c::crc32c(body.as_bytes())), damaged);
+        let properties = parse_properties(body.as_bytes())?;
+        let get = |key: &str| properties.get(key).map(String::as_str).context("a line is missing");
         ensure!(
             get("version")? == VERSION,
             "it was created by a newer version of YAKt: use that version"
@@ -113,35 +113,36 @@ impl Backup {
             end: SnapshotId { epoch: epoch("end.epoch")?, end_offset: number("end.offset")? },
             epoch: epoch("epoch")?,
             taken: number("taken.ms")?,
-            lacks_deleted: found.get(LACKS_DELETED).map(|it| it == "true"),
-            sum: FileChecksum { bytes: u64::try_from(number("snapshot.bytes")?)?, crc },
+            lacks_deleted: properties.get(LACKS_DELETED).map(|value| value == "true"),
+            checksum: FileChecksum { bytes: u64::try_from(number("snapshot.bytes")?)?, crc },
         })
     }
 
     fn text(&self) -> String {
-        let Self { cluster_id, end, epoch, taken, lacks_deleted, sum, directory: _ } = self;
+        let Self { cluster_id, end, epoch, taken, lacks_deleted, checksum, directory: _ } = self;
         let mut text = format!(
             "# Metadata of a Kafka cluster, by yakt backup.\nversion={VERSION}\ncluster.id={}\nend.offset={}\n\
              end.epoch={}\nepoch={epoch}\ntaken.ms={taken}\nsnapshot.bytes={}\nsnapshot.crc32c={:08x}\n",
             escape(cluster_id),
             end.end_offset,
             end.epoch,
-            sum.bytes,
-            sum.crc
+            checksum.bytes,
+            checksum.crc
         );
         if let Some(lacks_deleted) = lacks_deleted {
             text += &format!("{LACKS_DELETED}={lacks_deleted}\n");
         }
-        let sum = crc32c::crc32c(text.as_bytes());
-        text + &format!("{SUM}{sum:08x}\n")
+        let checksum = crc32c::crc32c(text.as_bytes());
+        text + &format!("{CHECKSUM_KEY}{checksum:08x}\n")
     }
 
     /// Reads the whole state. Blocks.
     pub fn state(&self) -> Result<ClusterState> {
         let path = self.directory.join(self.end.file_name());
-        let found = sum(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let actual =
+            file_checksum(&path).with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(
-            found == self.sum,
+            actual == self.checksum,
             "{} does not match its checksum: this backup is damaged, or was copied incompletely",
             path.display()
         );
@@ -190,17 +191,17 @@ impl BackupDirectory {
         previous: Option<&ClusterState>,
         now: Millis,
     ) -> Result<&Backup> {
-        let is_newest = |it: &&ClusterState| {
-            self.backups.last().is_some_and(|newest| newest.end == end_of(&it.image))
+        let is_newest = |candidate: &&ClusterState| {
+            self.backups.last().is_some_and(|newest| newest.end == snapshot_id_of(&candidate.image))
         };
         let previous = previous.filter(is_newest);
-        let lacks_deleted = previous.map(|it| is_any_deleted(&it.image, &state.image));
-        let place = |ms| self.directory.join(compact(ms));
+        let lacks_deleted = previous.map(|previous| is_any_deleted(&previous.image, &state.image));
+        let path_for = |ms| self.directory.join(compact(ms));
         // Names sort by time, even if the clock was set back.
-        let after = self.backups.last().map_or(now, |newest| now.max(newest.taken + 1_000));
-        let directory = place(after);
-        let unfinished = with_end(&directory, UNFINISHED);
-        let written = write(state, lacks_deleted, after, &unfinished);
+        let timestamp = self.backups.last().map_or(now, |newest| now.max(newest.taken + 1_000));
+        let directory = path_for(timestamp);
+        let unfinished = with_suffix(&directory, UNFINISHED);
+        let written = write(state, lacks_deleted, timestamp, &unfinished);
         let backup = written.and_then(|backup| {
             let same = backup.state()?.image.records().eq(state.image.records());
             ensure!(
@@ -225,26 +226,27 @@ impl BackupDirectory {
     pub fn delete_older(&mut self, count: usize, deleted_ms: Millis, now: Millis) -> Result<()> {
         let mut oldest = 0;
         while self.backups.len() - oldest > count.max(1) {
-            let is_needed =
-                |at: usize| now - self.backups[at].taken < deleted_ms && self.lacks_deleted(at);
+            let is_needed = |index: usize| {
+                now - self.backups[index].taken < deleted_ms && self.lacks_deleted(index)
+            };
             if is_needed(oldest + 1) || (oldest > 0 && is_needed(oldest)) {
                 oldest += 1;
                 continue;
             }
             let directory = &self.backups[oldest].directory;
             // A partly deleted backup would look like a damaged one.
-            let gone = with_end(directory, UNFINISHED);
-            let renamed = fs::rename(directory, &gone);
+            let renamed_path = with_suffix(directory, UNFINISHED);
+            let renamed = fs::rename(directory, &renamed_path);
             renamed.with_context(|| format!("cannot remove {}", directory.display()))?;
-            remove(&gone)?;
+            remove(&renamed_path)?;
             self.backups.remove(oldest);
         }
         Ok(())
     }
 
     /// Whether objects of the backup before this one are missing in it.
-    fn lacks_deleted(&self, at: usize) -> bool {
-        let (before, backup) = (&self.backups[at - 1], &self.backups[at]);
+    fn lacks_deleted(&self, index: usize) -> bool {
+        let (before, backup) = (&self.backups[index - 1], &self.backups[index]);
         // Without the answer, it is of an earlier release, or another process took the one before it.
         backup.lacks_deleted.unwrap_or_else(|| match (before.state(), backup.state()) {
             (Ok(before), Ok(backup)) => is_any_deleted(&before.image, &backup.image),
@@ -268,7 +270,7 @@ struct Listing {
 
 impl Listing {
     fn read(directory: &Path) -> Result<Self> {
-        let mut found = Self::default();
+        let mut listing = Self::default();
         let entries = fs::read_dir(directory);
         for entry in entries.with_context(|| format!("cannot list {}", directory.display()))? {
             let entry = entry.with_context(|| format!("cannot list {}", directory.display()))?;
@@ -278,31 +280,32 @@ impl Listing {
                 continue;
             }
             if name.ends_with(UNFINISHED) {
-                found.unfinished.push(path);
+                listing.unfinished.push(path);
                 continue;
             }
-            match Backup::at(&path) {
-                Ok(Some(backup)) => found.backups.push(backup),
-                Ok(None) => found.others.push(name),
-                Err(error) => found.unusable.push(format!("skipped a backup: {error:#}")),
+            match Backup::read_manifest(&path) {
+                Ok(Some(backup)) => listing.backups.push(backup),
+                Ok(None) => listing.others.push(name),
+                Err(error) => listing.unusable.push(format!("skipped a backup: {error:#}")),
             }
         }
-        found.backups.sort_by_key(|backup| backup.taken);
-        Ok(found)
+        listing.backups.sort_by_key(|backup| backup.taken);
+        Ok(listing)
     }
 }
 
 /// Whether the second state lacks objects of the first that `yakt restore` can bring back.
-fn is_any_deleted(then: &Image, now: &Image) -> bool {
-    then.topics().any(|it| now.topic(it.id()).is_none())
-        || then.acls().any(|it| !now.has_acl(it))
-        || then.quotas().any(|(entity, _)| now.quota(entity).is_none())
-        || then.configs().any(|(resource, _)| now.config(resource).is_none())
-        || { then.scram_credentials() }
-            .any(|it| now.scram_credential(it.mechanism, &it.name).is_none())
+fn is_any_deleted(previous: &Image, current: &Image) -> bool {
+    previous.topics().any(|topic| current.topic(topic.id()).is_none())
+        || previous.acls().any(|acl| !current.has_acl(acl))
+        || previous.quotas().any(|(entity, _)| current.quota(entity).is_none())
+        || previous.configs().any(|(resource, _)| current.config(resource).is_none())
+        || { previous.scram_credentials() }.any(|credential| {
+            current.scram_credential(credential.mechanism, &credential.name).is_none()
+        })
 }
 
-fn end_of(image: &Image) -> SnapshotId {
+fn snapshot_id_of(image: &Image) -> SnapshotId {
     SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() }
 }
 
@@ -315,15 +318,16 @@ fn write(
     let ClusterState { cluster_id, epoch, image } = state;
     let metadata_version = image.features().metadata_version();
     let metadata_version = metadata_version.context("the cluster has no metadata yet")?;
-    let made = DirBuilder::new().mode(0o700).create(directory);
-    made.with_context(|| format!("cannot create {}", directory.display()))?;
-    let end = end_of(image);
+    let created = DirBuilder::new().mode(0o700).create(directory);
+    created.with_context(|| format!("cannot create {}", directory.display()))?;
+    let end = snapshot_id_of(image);
     let snapshot = directory.join(end.file_name());
-    let head = SnapshotHeader::of(image);
-    let sum = snapshot_file::write(&snapshot, end, &head, metadata_version, image.records())?;
+    let header = SnapshotHeader::of(image);
+    let checksum =
+        snapshot_file::write(&snapshot, end, &header, metadata_version, image.records())?;
     let (cluster_id, epoch) = (cluster_id.clone(), *epoch);
     let directory = directory.to_owned();
-    let backup = Backup { directory, cluster_id, end, epoch, taken, lacks_deleted, sum };
+    let backup = Backup { directory, cluster_id, end, epoch, taken, lacks_deleted, checksum };
     let manifest = backup.directory.join(MANIFEST);
     write_durably(&manifest, backup.text().as_bytes())?;
     for path in [snapshot, manifest] {
@@ -334,24 +338,24 @@ fn write(
 }
 
 /// Size and checksum of a file.
-fn sum(path: &Path) -> io::Result<FileChecksum> {
+fn file_checksum(path: &Path) -> io::Result<FileChecksum> {
     let mut file = File::open(path)?;
-    let mut piece = vec![0; READ_BYTES];
+    let mut buffer = vec![0; READ_BYTES];
     let (mut bytes, mut crc) = (0, 0);
     loop {
-        match file.read(&mut piece)? {
+        match file.read(&mut buffer)? {
             0 => return Ok(FileChecksum { bytes, crc }),
             read => {
-                crc = crc32c::crc32c_append(crc, &piece[..read]);
+                crc = crc32c::crc32c_append(crc, &buffer[..read]);
                 bytes += read as u64;
             }
         }
     }
 }
 
-fn with_end(path: &Path, end: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
-    path.push(end);
+    path.push(suffix);
     path.into()
 }
 
@@ -377,24 +381,24 @@ mod tests {
     }
 
     #[test]
-    fn backups_are_kept_by_number_and_read_whole() {
+    fn backups_are_retained_by_count_and_readable() {
         let root = tempfile::tempdir().expect("a directory");
-        let place = root.path().join("backups");
-        let mut backup_dir = BackupDirectory::open(&place).expect("made");
-        let said = BackupDirectory::open(&place).expect_err("one at a time").to_string();
-        assert!(said.contains("in use by process"), "{said}");
+        let path = root.path().join("backups");
+        let mut backup_dir = BackupDirectory::open(&path).expect("made");
+        let error = BackupDirectory::open(&path).expect_err("one at a time").to_string();
+        assert!(error.contains("in use by process"), "{error}");
         // The clock is set back.
         for (topics, now) in [(1, 9_000), (2, 5_000), (3, 20_000)] {
             backup_dir.add(&state(topics), None, now).expect("written");
         }
         backup_dir.delete_older(2, 0, 20_000).expect("removed");
         drop(backup_dir);
-        fs::create_dir(place.join("x.unfinished")).expect("made");
-        let backup_dir = BackupDirectory::open(&place).expect("there");
+        fs::create_dir(path.join("x.unfinished")).expect("made");
+        let backup_dir = BackupDirectory::open(&path).expect("there");
         let taken: Vec<_> = backup_dir.backups.iter().map(|backup| backup.taken).collect();
         assert_eq!(taken, [10_000, 20_000]);
-        assert_eq!(fs::read_dir(&place).expect("there").count(), 3, "two, and the lock");
-        let newest = Backup::find(&place).expect("readable").expect("there");
+        assert_eq!(fs::read_dir(&path).expect("there").count(), 3, "two, and the lock");
+        let newest = Backup::find(&path).expect("readable").expect("there");
         assert_eq!(Some(&newest), backup_dir.backups.last());
         assert_eq!(newest.state().expect("whole").image.counts().topics, 3);
         let mode = |path: &Path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
@@ -404,59 +408,62 @@ mod tests {
     }
 
     #[test]
-    fn the_last_backup_with_a_deleted_object_is_kept_longer() {
+    fn last_backup_with_deleted_object_is_retained() {
         let root = tempfile::tempdir().expect("a directory");
         // Topics at each time. Nobody compared the first three, as in earlier releases.
-        let times = [3, 3, 2, 2, 2, 1, 1, 1, 1];
+        let topic_counts = [3, 3, 2, 2, 2, 1, 1, 1, 1];
         let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
         let mut previous = None;
-        for (at, topics) in times.into_iter().enumerate() {
-            let now = 10_000 * at as Millis;
-            let (taken, known) = (state(topics), previous.as_ref().filter(|_| at > 2));
-            backup_dir.add(&taken, known, now).expect("written");
-            previous = Some(taken);
+        for (index, topics) in topic_counts.into_iter().enumerate() {
+            let now = 10_000 * index as Millis;
+            let (current, base) = (state(topics), previous.as_ref().filter(|_| index > 2));
+            backup_dir.add(&current, base, now).expect("written");
+            previous = Some(current);
             backup_dir.delete_older(2, 50_000, now).expect("removed");
         }
-        let left: Vec<_> = backup_dir.backups.iter().map(|it| it.taken / 10_000).collect();
+        let remaining: Vec<_> =
+            backup_dir.backups.iter().map(|backup| backup.taken / 10_000).collect();
         // The deletion that 2 shows is 60 seconds ago, and the one that 5 shows 30 seconds.
-        assert_eq!(left, [4, 5, 7, 8]);
+        assert_eq!(remaining, [4, 5, 7, 8]);
         backup_dir.delete_older(2, 0, 80_000).expect("removed");
         assert_eq!(backup_dir.backups.len(), 2);
     }
 
     #[test]
-    fn a_changed_byte_anywhere_is_noticed() {
+    fn any_corrupted_byte_is_detected() {
         let root = tempfile::tempdir().expect("a directory");
         let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
         let backup = backup_dir.add(&state(1), None, 0).expect("written").clone();
         for name in [MANIFEST.to_owned(), backup.end.file_name()] {
             let path = backup.directory.join(&name);
-            let whole = fs::read(&path).expect("readable");
-            for at in 0..whole.len() {
-                let mut changed = whole.clone();
-                changed[at] ^= 1;
+            let original = fs::read(&path).expect("readable");
+            for index in 0..original.len() {
+                let mut changed = original.clone();
+                changed[index] ^= 1;
                 fs::write(&path, &changed).expect("written");
-                let read = Backup::at(&backup.directory).and_then(|it| it.expect("there").state());
-                assert!(read.is_err(), "{name}, byte {at}");
+                let read = Backup::read_manifest(&backup.directory)
+                    .and_then(|backup| backup.expect("there").state());
+                assert!(read.is_err(), "{name}, byte {index}");
             }
-            fs::write(&path, &whole[..whole.len() - 1]).expect("written");
-            let read = Backup::at(&backup.directory).and_then(|it| it.expect("there").state());
+            fs::write(&path, &original[..original.len() - 1]).expect("written");
+            let read = Backup::read_manifest(&backup.directory)
+                .and_then(|backup| backup.expect("there").state());
             assert!(read.is_err(), "{name} is truncated");
-            fs::write(&path, &whole).expect("written");
+            fs::write(&path, &original).expect("written");
         }
-        Backup::at(&backup.directory).unwrap().unwrap().state().expect("whole again");
+        Backup::read_manifest(&backup.directory).unwrap().unwrap().state().expect("whole again");
     }
 
     #[test]
     fn other_directories_and_newer_backups_are_refused() {
         let root = tempfile::tempdir().expect("a directory");
         fs::write(root.path().join("a"), "").expect("written");
-        let said = BackupDirectory::open(root.path()).expect_err("something else").to_string();
-        assert!(said.ends_with("holds a, but no backup: name an empty directory"), "{said}");
+        let error = BackupDirectory::open(root.path()).expect_err("something else").to_string();
+        assert!(error.ends_with("holds a, but no backup: name an empty directory"), "{error}");
         assert!(!root.path().join(".lock").exists());
-        let above = "version=2\n";
-        let newer = format!("{above}{SUM}{:08x}\n", crc32c::crc32c(above.as_bytes()));
-        let said = Backup::parse(newer.as_bytes()).expect_err("newer").to_string();
-        assert!(said.contains("newer version"), "{said}");
+        let body = "version=2\n";
+        let newer = format!("{body}{CHECKSUM_KEY}{:08x}\n", crc32c::crc32c(body.as_bytes()));
+        let error = Backup::parse(newer.as_bytes()).expect_err("newer").to_string();
+        assert!(error.contains("newer version"), "{error}");
     }
 }

@@ -24,9 +24,9 @@ use crate::security::ConnectionSecurity;
 /// Longest wait for a leader that knows its high watermark. Elections take a second or two.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between searches for a leader.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A leader that sends nothing new this many times in a row does not have the state that was read so far.
-const SILENT_MAX: usize = 3;
+const EMPTY_RESPONSES_MAX: usize = 3;
 
 /// A committed state.
 #[derive(Clone, Debug)]
@@ -77,11 +77,13 @@ impl ClusterState {
         from: ReadFrom<'_>,
         mut observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
     ) -> Result<Self> {
-        let begun = Instant::now();
+        let start = Instant::now();
         loop {
-            let failed = match LeaderConnection::find(security, servers).await {
+            let last_error = match LeaderConnection::find(security, servers).await {
                 Ok(Some(leader)) => {
-                    match ClusterStateReader::of(leader, from, observer.as_deref_mut()).await {
+                    match ClusterStateReader::read_committed(leader, from, observer.as_deref_mut())
+                        .await
+                    {
                         Ok(state) => return Ok(state),
                         Err(error) => error,
                     }
@@ -90,10 +92,10 @@ impl ClusterState {
                 // No controller answers at all, so this is no election.
                 Err(error) => return Err(error),
             };
-            if begun.elapsed() >= WAIT_TIMEOUT || failed.is::<Final>() {
-                return Err(failed);
+            if start.elapsed() >= WAIT_TIMEOUT || last_error.is::<FatalError>() {
+                return Err(last_error);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 }
@@ -101,21 +103,21 @@ impl ClusterState {
 /// An error that any other leader would return as well.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Final(String);
+struct FatalError(String);
 
 /// The state that was read from a leader so far.
 struct ClusterStateReader<'a> {
     observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
     image: Image,
     /// The first known high watermark. Reading ends there.
-    until: Option<Offset>,
+    target_offset: Option<Offset>,
     /// Number of responses in a row without new records.
-    silent: usize,
+    empty_responses: usize,
 }
 
 impl<'a> ClusterStateReader<'a> {
     /// Reads what this leader has committed.
-    async fn of(
+    async fn read_committed(
         mut leader: LeaderConnection,
         from: ReadFrom<'_>,
         observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
@@ -127,28 +129,31 @@ impl<'a> ClusterStateReader<'a> {
         };
         let cluster_id = leader.cluster_id().await?;
         if let Some(other) = known.filter(|known| known.cluster_id != cluster_id) {
-            return Err(
-                Final(format!("it is cluster {cluster_id}, not {}", other.cluster_id)).into()
-            );
+            return Err(FatalError(format!(
+                "it is cluster {cluster_id}, not {}",
+                other.cluster_id
+            ))
+            .into());
         }
-        let mut reading = Self { observer, image: Image::default(), until: None, silent: 0 };
-        reading.continue_from(known.map(|known| known.image.clone()).unwrap_or_default());
+        let mut reader =
+            Self { observer, image: Image::default(), target_offset: None, empty_responses: 0 };
+        reader.continue_from(known.map(|known| known.image.clone()).unwrap_or_default());
         let epoch = leader.epoch;
         loop {
-            let Self { image, .. } = &reading;
+            let Self { image, .. } = &reader;
             let end = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
-            let answer =
+            let response =
                 log_fetcher::fetch_as(consumer, &mut leader.connection, epoch, end).await?;
-            match answer.next {
-                FetchedNext::Diverging => reading.continue_from(Image::default()),
+            match response.next {
+                FetchedNext::Diverging => reader.continue_from(Image::default()),
                 FetchedNext::Snapshot(id) => {
                     let image = load(&mut leader, id).await.context("the leader's snapshot")?;
-                    reading.continue_from(image);
+                    reader.continue_from(image);
                 }
                 FetchedNext::Batches(batches) => {
-                    if reading.take(answer.high_watermark, &batches)? {
+                    if reader.apply_committed(response.high_watermark, &batches)? {
                         // An unfinished metadata transaction is left out.
-                        let image = reading.image.visible().clone();
+                        let image = reader.image.visible().clone();
                         return Ok(ClusterState { cluster_id, epoch, image });
                     }
                 }
@@ -164,10 +169,10 @@ impl<'a> ClusterStateReader<'a> {
     }
 
     /// Applies those of these batches that are committed. Returns whether the state is complete.
-    fn take(&mut self, high_watermark: Offset, batches: &[Batch]) -> Result<bool> {
+    fn apply_committed(&mut self, high_watermark: Offset, batches: &[Batch]) -> Result<bool> {
         let before = self.image.end_offset();
-        for batch in batches.iter().take_while(|it| it.next_offset() <= high_watermark) {
-            let observed = self.observer.as_mut().map(|it| (it, self.image.clone()));
+        for batch in batches.iter().take_while(|batch| batch.next_offset() <= high_watermark) {
+            let observed = self.observer.as_mut().map(|observer| (observer, self.image.clone()));
             let applied = self.image.apply_batch(batch, &[]);
             applied.with_context(|| format!("the batch at {}", batch.base_offset()))?;
             if let Some((observer, before)) = observed {
@@ -175,14 +180,14 @@ impl<'a> ClusterStateReader<'a> {
             }
         }
         let end = self.image.end_offset();
-        if high_watermark >= 0 && end >= *self.until.get_or_insert(high_watermark) {
+        if high_watermark >= 0 && end >= *self.target_offset.get_or_insert(high_watermark) {
             return Ok(true);
         }
-        self.silent = if end > before { 0 } else { self.silent + 1 };
-        if self.silent >= SILENT_MAX {
+        self.empty_responses = if end > before { 0 } else { self.empty_responses + 1 };
+        if self.empty_responses >= EMPTY_RESPONSES_MAX {
             // A new leader answers like this, and one whose log lacks the state that was read so far.
             ensure!(end > 0, "it returned no high watermark");
-            self.silent = 0;
+            self.empty_responses = 0;
             self.continue_from(Image::default());
         }
         Ok(false)
@@ -203,31 +208,35 @@ mod tests {
     use crate::records::{FeatureLevelRecord, Record};
 
     #[test]
-    fn only_what_is_committed_counts() {
+    fn only_committed_batches_are_applied() {
         let batch = |offset| {
             let level =
                 FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
             Batch::build(offset, 1, 0, 25, &[Record::from(level)]).expect("a batch")
         };
-        let begin = || ClusterStateReader {
+        let new_reader = || ClusterStateReader {
             observer: None,
             image: Image::default(),
-            until: None,
-            silent: 0,
+            target_offset: None,
+            empty_responses: 0,
         };
-        let mut reading = begin();
-        assert!(reading.take(1, &[batch(0), batch(1)]).expect("valid"));
-        assert_eq!(reading.image.end_offset(), 1);
+        let mut reader = new_reader();
+        assert!(reader.apply_committed(1, &[batch(0), batch(1)]).expect("valid"));
+        assert_eq!(reader.image.end_offset(), 1);
         // A new leader sends records before it knows the high watermark.
-        let mut reading = begin();
-        assert!(!reading.take(-1, &[batch(0)]).expect("valid"));
-        assert!(!reading.take(2, &[batch(0)]).expect("valid"));
-        assert!(reading.take(3, &[batch(1), batch(2)]).expect("valid"));
+        let mut reader = new_reader();
+        assert!(!reader.apply_committed(-1, &[batch(0)]).expect("valid"));
+        assert!(!reader.apply_committed(2, &[batch(0)]).expect("valid"));
+        assert!(reader.apply_committed(3, &[batch(1), batch(2)]).expect("valid"));
         // A leader that has nothing after the known state has a different log.
-        assert!(!reading.take(-1, &[]).expect("valid") && !reading.take(-1, &[]).expect("valid"));
-        assert!(!reading.take(-1, &[]).expect("valid"));
-        assert_eq!(reading.image.end_offset(), 0);
-        let silent = (0..SILENT_MAX).map(|_| reading.take(-1, &[])).find_map(Result::err);
-        assert!(silent.is_some());
+        assert!(
+            !reader.apply_committed(-1, &[]).expect("valid")
+                && !reader.apply_committed(-1, &[]).expect("valid")
+        );
+        assert!(!reader.apply_committed(-1, &[]).expect("valid"));
+        assert_eq!(reader.image.end_offset(), 0);
+        let error =
+            (0..EMPTY_RESPONSES_MAX).map(|_| reader.apply_committed(-1, &[])).find_map(Result::err);
+        assert!(error.is_some());
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::ids::base64;
 use crate::node::{self, AdmissionPlan};
 use crate::text_escaping::shell_word;
@@ -20,17 +20,17 @@ pub(super) struct LetGoArgs {
 }
 
 /// Shows the topics. The broker may register if it loses nothing, or if the operator agrees.
-pub(super) fn let_go(args: &LetGoArgs) -> anyhow::Result<()> {
-    let plan = wait_for(node::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
+pub(super) fn admit_broker(args: &LetGoArgs) -> anyhow::Result<()> {
+    let plan = block_on(node::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
     print_line(&format_plan(&plan, &shell_word(args.config.display())))
 }
 
 fn format_plan(plan: &AdmissionPlan, file: &str) -> String {
     let broker = plan.disks.owner.node_id.0;
-    let may_start =
+    let start_hint =
         "Start it now; if the leader changes before it registers, run this command again.";
     if plan.strays.is_empty() {
-        return format!("Broker {broker} loses no replicas, and may register. {may_start}");
+        return format!("Broker {broker} loses no replicas, and may register. {start_hint}");
     }
     let mut lines = vec![format!(
         "Broker {broker} has replicas that this quorum's metadata does not assign to it:"
@@ -41,7 +41,7 @@ fn format_plan(plan: &AdmissionPlan, file: &str) -> String {
         lines.push(format!("  {name}  id {id}  partitions {partitions}  bytes {bytes}"));
     }
     lines.push(if plan.is_agreed {
-        format!("It may register, and will rename their directories to ...-stray. {may_start}")
+        format!("It may register, and will rename their directories to ...-stray. {start_hint}")
     } else {
         format!(
             "If it registers, these replicas become stray and offline: their directories are renamed to ...-stray. \

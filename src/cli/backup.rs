@@ -9,7 +9,7 @@ use rustix::process::setpriority_process;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::cluster_args::ClusterArgs;
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::backup::backup_directory::{Backup, BackupDirectory};
 use crate::backup::fetch_cluster_state::ClusterState;
 use crate::describe::many;
@@ -47,15 +47,15 @@ pub(super) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
     // Threads that begin later inherit it. If it cannot be set, other processes are slower for a moment.
     setpriority_process(None, NICENESS).ok();
     let controllers = args.cluster_options.bootstrap_controllers()?;
-    wait_for(async {
-        let mut known = take(&controllers, args, newest(&args.output)?).await?;
-        let Some(every) = args.every else { return Ok(()) };
-        let mut times = interval(every);
-        times.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        times.tick().await; // the first tick is immediate
+    block_on(async {
+        let mut known = take_backup(&controllers, args, newest_backup_state(&args.output)?).await?;
+        let Some(period) = args.every else { return Ok(()) };
+        let mut ticker = interval(period);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticker.tick().await; // the first tick is immediate
         loop {
-            times.tick().await;
-            match take(&controllers, args, Some(known.clone())).await {
+            ticker.tick().await;
+            match take_backup(&controllers, args, Some(known.clone())).await {
                 Ok(state) => known = state,
                 Err(error) => print_line(&format!("No backup was taken: {error:#}"))?,
             }
@@ -64,7 +64,7 @@ pub(super) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
 }
 
 /// The state of the newest backup, so that only later changes have to be fetched.
-fn newest(directory: &Path) -> anyhow::Result<Option<ClusterState>> {
+fn newest_backup_state(directory: &Path) -> anyhow::Result<Option<ClusterState>> {
     let backup = if directory.exists() { Backup::find(directory)? } else { None };
     match backup.map(|backup| backup.state()).transpose() {
         Ok(state) => Ok(state),
@@ -72,7 +72,7 @@ fn newest(directory: &Path) -> anyhow::Result<Option<ClusterState>> {
     }
 }
 
-async fn take(
+async fn take_backup(
     controllers: &BootstrapControllers,
     args: &BackupArgs,
     known: Option<ClusterState>,
@@ -104,9 +104,9 @@ async fn take(
 /// Refuses a URL, which would be taken as a directory with a name like `s3:`.
 pub(super) fn check_is_local(option: &str, directory: &Path) -> anyhow::Result<()> {
     let text = directory.to_string_lossy();
-    let is_scheme = |it: &str| {
-        it.starts_with(|first: char| first.is_ascii_alphabetic())
-            && it.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it))
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+            && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
     };
     anyhow::ensure!(
         !text.split_once(":/").is_some_and(|(scheme, _)| is_scheme(scheme)),

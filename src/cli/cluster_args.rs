@@ -6,7 +6,7 @@ use std::thread;
 
 use clap::Args;
 
-use super::{load, wait_for};
+use super::{block_on, load};
 use crate::client::cluster_address::ClusterAddress;
 use crate::locks::lock;
 use crate::node::{BootstrapControllers, HttpClient};
@@ -33,9 +33,9 @@ pub(super) struct ClusterArgs {
 impl ClusterArgs {
     /// A client for the given address, if it is that of an HTTP listener.
     pub(super) fn http_client(&self) -> anyhow::Result<Option<HttpClient>> {
-        let Some(at) = self.addresses() else { return Ok(None) };
-        Ok(match resolve(|| ClusterAddress::identify(at, self.command_config.as_deref()))? {
-            ClusterAddress::Http(web) => Some(web),
+        let Some(addresses) = self.addresses() else { return Ok(None) };
+        Ok(match resolve(|| ClusterAddress::identify(addresses, self.command_config.as_deref()))? {
+            ClusterAddress::Http(client) => Some(client),
             ClusterAddress::Controllers(controllers) => {
                 *lock(&self.identified) = Some(controllers);
                 None
@@ -48,15 +48,18 @@ impl ClusterArgs {
         if let Some(controllers) = lock(&self.identified).take() {
             return Ok(controllers);
         }
-        let login = self.command_config.as_deref();
-        if let Some(at) = self.addresses() {
+        let command_config = self.command_config.as_deref();
+        if let Some(addresses) = self.addresses() {
             return resolve(|| async {
-                ClusterAddress::identify(at, login).await?.into_controllers(login).await
+                ClusterAddress::identify(addresses, command_config)
+                    .await?
+                    .into_controllers(command_config)
+                    .await
             });
         }
         let file = self.config.clone().or_else(|| self.at.as_ref().map(PathBuf::from));
-        let here = if file.is_some() { Settings::default() } else { load(None, &[])? };
-        BootstrapControllers::find(None, file.as_deref(), login, &here)
+        let local_settings = if file.is_some() { Settings::default() } else { load(None, &[])? };
+        BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
     }
 
     fn addresses(&self) -> Option<&str> {
@@ -68,6 +71,6 @@ impl ClusterArgs {
 fn resolve<T: Send, F: Future<Output = anyhow::Result<T>>>(
     requests: impl FnOnce() -> F + Send,
 ) -> anyhow::Result<T> {
-    let ended = thread::scope(|scope| scope.spawn(|| wait_for(requests())?).join());
-    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    let result = thread::scope(|scope| scope.spawn(|| block_on(requests())?).join());
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

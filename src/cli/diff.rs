@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::history_source::{HistorySource, TimeOption, warn};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
-use super::{load, run_to_end};
+use super::{block_on_multi_thread, load};
 use crate::client::http_client;
 use crate::describe::diff_states;
 use crate::http::OffsetOrTime;
@@ -56,7 +56,7 @@ pub(super) struct DiffArgs {
 pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode> {
     match compare(args) {
         Err(error) if !error.is::<StdoutClosed>() => {
-            log.end_with(&error_text(&error));
+            log.write_fatal_error(&error_text(&error));
             Ok(ExitCode::from(EXIT_ERROR))
         }
         Ok(true) => Ok(ExitCode::SUCCESS),
@@ -74,16 +74,22 @@ fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
             false => lines.write_line(change["text"].as_str().unwrap_or_default()),
         }
     };
-    args.since.iter().chain(&args.until).for_each(TimeOption::warn_of_zone);
-    let until = args.until.as_ref().filter(|it| !it.is_now());
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
+    let until = args.until.as_ref().filter(|option| !option.is_now());
     let states = match &args.since {
         None => Some((image(args, args.from.as_deref())?, image(args, args.to.as_deref())?)),
-        Some(since) => match run_to_end(HistorySource::open(
+        Some(since) => match block_on_multi_thread(HistorySource::open(
             args.from.as_deref(),
             args.command_config.as_deref(),
         ))?? {
-            HistorySource::Http(web) => {
-                run_to_end(read_from_node(&web, since, until, args.routine, &mut print))??;
+            HistorySource::Http(client) => {
+                block_on_multi_thread(read_from_node(
+                    &client,
+                    since,
+                    until,
+                    args.routine,
+                    &mut print,
+                ))??;
                 None
             }
             HistorySource::Log(source) => {
@@ -104,7 +110,7 @@ fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
 
 /// Passes on all pages of `/v1/diff`.
 async fn read_from_node(
-    web: &HttpClient,
+    client: &HttpClient,
     since: &TimeOption,
     until: Option<&TimeOption>,
     routine: bool,
@@ -112,18 +118,18 @@ async fn read_from_node(
 ) -> anyhow::Result<()> {
     let mut query = vec![("from", since.query_value())];
     query.extend(until.map(|until| ("to", until.query_value())));
-    let (mut printed, mut left) = (0, u64::MAX);
-    while left > 0 {
+    let (mut printed, mut remaining) = (0, u64::MAX);
+    while remaining > 0 {
         let parameters =
             form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
         let response =
-            web.get(&format!("/v1/diff?limit=10000&chatter={routine}&{parameters}")).await?;
-        http_client::warnings(&response).iter().for_each(|it| warn(it));
+            client.get(&format!("/v1/diff?limit=10000&chatter={routine}&{parameters}")).await?;
+        http_client::warnings(&response).iter().for_each(|warning| warn(warning));
         let page = http_client::json(response).await?;
         let more = page["more"].as_u64().unwrap_or_default();
         ensure!(
-            more < left,
-            "{left} differences are missing: the release of {web} returns only the first ones"
+            more < remaining,
+            "{remaining} differences are missing: the release of {client} returns only the first ones"
         );
         for change in page["changes"].as_array().into_iter().flatten() {
             print(change)?;
@@ -132,7 +138,7 @@ async fn read_from_node(
         let offset = |state: &str| page[state]["offset"].to_string();
         query =
             vec![("from", offset("from")), ("to", offset("to")), ("skip", format!("{printed}"))];
-        left = more;
+        remaining = more;
     }
     Ok(())
 }
@@ -146,8 +152,8 @@ fn states_in_log(
     let state_at = |option: &TimeOption| {
         let position = option.position(last.end_offset())?;
         let is_reached = |end_offset, time| match position {
-            OffsetOrTime::Offset(wanted) => end_offset <= wanted,
-            OffsetOrTime::Time(wanted) => time <= wanted,
+            OffsetOrTime::Offset(target) => end_offset <= target,
+            OffsetOrTime::Time(target) => time <= target,
         };
         let mut state = source.first_state()?;
         let (first, time) = (state.end_offset(), state.last_time());
@@ -168,17 +174,22 @@ fn states_in_log(
     Ok((state_at(since)?, until.map_or_else(|| Ok(last.clone()), state_at)?))
 }
 
-fn image(args: &DiffArgs, place: Option<&str>) -> anyhow::Result<Image> {
-    if let Some(time) = place.filter(|it| !Path::new(it).exists() && TimeOption::parse(it).is_ok())
+fn image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> {
+    if let Some(time) =
+        location.filter(|text| !Path::new(text).exists() && TimeOption::parse(text).is_ok())
     {
         bail!(
             "there is no file {time}. To compare with that time, use --since {}",
             shell_word(time)
         );
     }
-    let here = if place.is_some() { Default::default() } else { load(None, &[])? };
-    let source = run_to_end(MetadataSource::open(place, args.command_config.as_deref(), &here))?;
-    let source = source.with_context(|| place.unwrap_or("this machine's node").to_owned())?;
+    let local_settings = if location.is_some() { Default::default() } else { load(None, &[])? };
+    let source = block_on_multi_thread(MetadataSource::open(
+        location,
+        args.command_config.as_deref(),
+        &local_settings,
+    ))?;
+    let source = source.with_context(|| location.unwrap_or("this machine's node").to_owned())?;
     let image = source.image();
     source.close();
     image

@@ -2,20 +2,20 @@
 
 use std::process::ExitCode;
 
-use super::{NodeFile, load, print_line, wait_for};
+use super::{NodeFile, block_on, load, print_line};
 use crate::node::{self, Finding, Severity};
 
 /// Prints the findings, errors first. The exit status is 1 if there are errors.
 pub(super) fn doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
     let settings = load(file.path(), &[])?;
-    let (text, works) = format_findings(wait_for(node::examine(&settings, file.path()))?);
+    let (text, is_valid) = format_findings(block_on(node::examine(&settings, file.path()))?);
     print_line(&text)?;
-    Ok(if works { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if is_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn format_findings(mut findings: Vec<Finding>) -> (String, bool) {
-    let (rank, word) = (
-        |it: &Finding| match it.severity {
+    let (rank, label) = (
+        |finding: &Finding| match finding.severity {
             Severity::Error => 0,
             Severity::Warning => 1,
             Severity::Passed => 2,
@@ -27,16 +27,18 @@ fn format_findings(mut findings: Vec<Finding>) -> (String, bool) {
         },
     );
     findings.sort_by_key(rank);
-    let line = |it: &Finding| format!("{}  {}: {}\n", word(it.severity), it.about, it.text);
+    let line = |finding: &Finding| {
+        format!("{}  {}: {}\n", label(finding.severity), finding.about, finding.text)
+    };
     let text: String = findings.iter().map(line).collect();
-    let count = |wanted| findings.iter().filter(|it| it.severity == wanted).count();
-    let (wrong, warning_count) = (count(Severity::Error), count(Severity::Warning));
-    let sum = match (wrong, warning_count) {
+    let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
+    let (error_count, warning_count) = (count(Severity::Error), count(Severity::Warning));
+    let summary = match (error_count, warning_count) {
         (0, 0) => "Configuration OK.".to_owned(),
         (0, warning_count) => format!("Configuration OK. Warnings: {warning_count}."),
-        (wrong, _) => format!("Configuration errors: {wrong}."),
+        (error_count, _) => format!("Configuration errors: {error_count}."),
     };
-    (text + &sum, wrong == 0)
+    (text + &summary, error_count == 0)
 }
 
 #[cfg(test)]
@@ -44,20 +46,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_will_not_work_comes_first() {
+    fn errors_are_listed_first() {
         let finding =
             |severity, text: &str| Finding { severity, about: "port", text: text.to_owned() };
         let mut findings = vec![finding(Severity::Passed, "a"), finding(Severity::Warning, "b")];
-        let (text, works) = format_findings(findings.clone());
+        let (text, is_valid) = format_findings(findings.clone());
         assert!(
-            works
+            is_valid
                 && text
                     .starts_with("WARN   port: b\nOK     port: a\nConfiguration OK. Warnings: 1."),
             "{text}"
         );
         findings.push(finding(Severity::Error, "c"));
-        let (text, works) = format_findings(findings);
-        assert!(!works && text.starts_with("ERROR  port: c\n"), "{text}");
+        let (text, is_valid) = format_findings(findings);
+        assert!(!is_valid && text.starts_with("ERROR  port: c\n"), "{text}");
         assert!(format_findings(Vec::new()).1);
     }
 }

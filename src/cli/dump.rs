@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::stdout_lines::Lines;
-use super::{load, run_to_end};
+use super::{block_on_multi_thread, load};
 use crate::features::METADATA_VERSION_MIN;
 use crate::ids::{ConfigKind, Offset, base64};
 use crate::node::MetadataSource;
@@ -37,15 +37,21 @@ pub(super) struct DumpArgs {
 
 /// Prints each record on a line of its own. It stops at damaged data, with an error that names the position.
 pub(super) fn dump(args: &DumpArgs) -> anyhow::Result<()> {
-    let place = args.at.as_deref().or(args.config.as_deref());
-    let here = if place.is_some() { Default::default() } else { load(None, &[])? };
-    let login = args.command_config.as_deref();
+    let location = args.at.as_deref().or(args.config.as_deref());
+    let local_settings = if location.is_some() { Default::default() } else { load(None, &[])? };
+    let command_config = args.command_config.as_deref();
     let source = match args.log {
-        true => run_to_end(MetadataSource::open_log(place, login, &here))??,
-        false => run_to_end(MetadataSource::open(place, login, &here))??,
+        true => block_on_multi_thread(MetadataSource::open_log(
+            location,
+            command_config,
+            &local_settings,
+        ))??,
+        false => {
+            block_on_multi_thread(MetadataSource::open(location, command_config, &local_settings))??
+        }
     };
     let mut lines = Lines::new();
-    let dumped = if args.log || source.is_file() {
+    let result = if args.log || source.is_file() {
         source.batches(0, &mut |logged| {
             batch_json(&logged.batch)?.into_iter().try_for_each(|line| lines.write_line(line))
         })
@@ -54,41 +60,44 @@ pub(super) fn dump(args: &DumpArgs) -> anyhow::Result<()> {
             let level = image.features().metadata_version().unwrap_or(METADATA_VERSION_MIN);
             image.records().try_for_each(|record| {
                 let version = record.version_at(level).unwrap_or_else(|_| record.version_max());
-                lines.write_line(Value::Object(of_record(&record, version)))
+                lines.write_line(Value::Object(record_json(&record, version)))
             })
         })
     };
     source.close();
     // All readable records are printed before the error.
     lines.flush()?;
-    dumped
+    result
 }
 
 fn batch_json(batch: &Batch) -> anyhow::Result<Vec<Value>> {
-    let at = |offset: Offset, told: Map<String, Value>| {
+    let json_line = |offset: Offset, fields: Map<String, Value>| {
         let mut line = Map::new();
         line.insert("offset".to_owned(), offset.into());
         line.insert("time".to_owned(), batch.time().into());
         line.insert("epoch".to_owned(), batch.epoch().into());
-        line.extend(told);
+        line.extend(fields);
         Value::Object(line)
     };
     if batch.is_control() {
         let records = (batch.base_offset()..).zip(batch.decode_control()?);
-        return Ok(records.map(|(offset, record)| at(offset, of_control(&record))).collect());
+        return Ok(records
+            .map(|(offset, record)| json_line(offset, control_record_json(&record)))
+            .collect());
     }
-    let told = batch.raw_records().map(|raw| {
+    let lines = batch.raw_records().map(|raw| {
         let raw = raw?;
-        let record = of_record(&Record::decode(raw.value)?, Record::version_of(raw.value)?);
-        Ok(at(raw.offset, record))
+        let record = record_json(&Record::decode(raw.value)?, Record::version_of(raw.value)?);
+        Ok(json_line(raw.offset, record))
     });
-    told.collect()
+    lines.collect()
 }
 
-fn of_record(record: &Record, version: i16) -> Map<String, Value> {
+fn record_json(record: &Record, version: i16) -> Map<String, Value> {
     let mut data = fields(record.show(version));
-    if let Record::Config(it) = record
-        && ConfigKind::from_code(it.resource_type).is_some_and(|kind| is_secret(kind, &it.name))
+    if let Record::Config(config) = record
+        && ConfigKind::from_code(config.resource_type)
+            .is_some_and(|kind| is_secret(kind, &config.name))
     {
         data.insert("value".to_owned(), Value::Null);
     }
@@ -100,7 +109,7 @@ fn line(name: String, version: i16, data: Value) -> Map<String, Value> {
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-fn of_control(record: &ControlRecord) -> Map<String, Value> {
+fn control_record_json(record: &ControlRecord) -> Map<String, Value> {
     let (name, data) = match record {
         ControlRecord::LeaderChange { leader, voters, .. } => {
             let voters: Vec<i32> = voters.iter().map(|voter| voter.0).collect();
@@ -115,7 +124,7 @@ fn of_control(record: &ControlRecord) -> Map<String, Value> {
             let voters = voters.iter().map(|voter| {
                 let endpoints = voter.endpoints.iter();
                 let endpoints = endpoints
-                    .map(|it| json!({"name": it.name, "host": it.host, "port": it.port}))
+                    .map(|endpoint| json!({"name": endpoint.name, "host": endpoint.host, "port": endpoint.port}))
                     .collect::<Vec<_>>();
                 let directory = base64(voter.directory_id).to_string();
                 json!({"voterId": voter.id.0, "voterDirectoryId": directory, "endpoints": endpoints})
@@ -126,18 +135,18 @@ fn of_control(record: &ControlRecord) -> Map<String, Value> {
     line(name.to_owned(), 0, data)
 }
 
-fn fields(shown: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {
-    shown.into_iter().map(|(name, value)| (camel_case(name), value_of(value))).collect()
+fn fields(values: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {
+    values.into_iter().map(|(name, value)| (camel_case(name), value_json(value))).collect()
 }
 
-fn value_of(shown: FieldValue) -> Value {
-    match shown {
+fn value_json(value: FieldValue) -> Value {
+    match value {
         FieldValue::Nothing => Value::Null,
         FieldValue::Bool(value) => value.into(),
         FieldValue::Number(value) => value.into(),
         FieldValue::Float(value) => value.into(),
         FieldValue::Text(value) => value.into(),
-        FieldValue::List(values) => values.into_iter().map(value_of).collect(),
+        FieldValue::List(values) => values.into_iter().map(value_json).collect(),
         FieldValue::Fields(values) => Value::Object(fields(values)),
     }
 }
@@ -149,7 +158,7 @@ mod tests {
     use crate::records::{ConfigRecord, UserScramCredentialRecord};
 
     #[test]
-    fn secrets_are_left_out() {
+    fn secrets_are_redacted() {
         let secret = || Secret(b"hunter2".to_vec());
         let credential = UserScramCredentialRecord {
             name: "a".to_owned(),
@@ -159,7 +168,7 @@ mod tests {
             server_key: secret(),
             iterations: 4096,
         };
-        let line = Value::from(of_record(&credential.into(), 0));
+        let line = Value::from(record_json(&credential.into(), 0));
         let data = json!({"name": "a", "mechanism": 1, "salt": null, "storedKey": null, "serverKey": null,
             "iterations": 4096});
         assert_eq!(
@@ -175,7 +184,7 @@ mod tests {
                 name: name.to_owned(),
                 value: Some("hunter2".to_owned()),
             };
-            assert_eq!(of_record(&config.into(), 0)["data"]["value"], value, "{name}");
+            assert_eq!(record_json(&config.into(), 0)["data"]["value"], value, "{name}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::hand_back::SCRAM_WARNING;
-use super::{NodeFile, load, print_line, print_to_stderr, run_to_end};
+use super::{NodeFile, block_on_multi_thread, load, print_line, print_to_stderr};
 use crate::node;
 
 #[derive(Debug, Args)]
@@ -52,7 +52,9 @@ pub(super) fn export(args: &ExportArgs) -> anyhow::Result<()> {
         ExportChoice { .. } => node::Export::Snapshot,
     };
     let warn = |warning: &str| print_to_stderr(&format!("Warning: {warning}."));
-    for file in run_to_end(node::export_with_warnings(&settings, kind, &args.output, &warn))?? {
+    for file in
+        block_on_multi_thread(node::export_with_warnings(&settings, kind, &args.output, &warn))??
+    {
         print_line(&file.display().to_string())?;
     }
     Ok(())

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use clap::Args;
 
 use super::cluster_args::ClusterArgs;
-use super::{print_line, print_to_stderr, wait_for};
+use super::{block_on, print_line, print_to_stderr};
 use crate::api::yakt_only::NewController;
 use crate::node;
 use crate::rules::policy::MIGRATION_WARNING;
@@ -30,35 +30,35 @@ pub(super) struct HandBackArgs {
 }
 
 /// Shows the followers and what prevents the transfer, and transfers the quorum with `--yes`.
-pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
+pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
     let controllers = args.cluster_options.bootstrap_controllers()?;
     if args.to.len() > 1 && controllers.security.logs_in_by_scram() {
         print_to_stderr(SCRAM_WARNING);
     }
-    wait_for(async {
-        let answer = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
-        print_line(&format_controllers(&answer.successors))?;
-        if answer.has_policy {
+    block_on(async {
+        let response = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
+        print_line(&format_controllers(&response.successors))?;
+        if response.has_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
         }
-        if answer.ends_demotions {
+        if response.ends_demotions {
             print_to_stderr(
                 "Warning: the migration ends all demotions, because Kafka's controllers do not know them.",
             );
         }
-        ensure!(answer.obstacles.is_empty(), "{}", answer.obstacles.join("; "));
-        if answer.ends_moves {
+        ensure!(response.obstacles.is_empty(), "{}", response.obstacles.join("; "));
+        if response.ends_moves {
             print_line(
                 "The migration ends the decommission or rebalance: running moves continue without a throttle, \
                  and no others start.",
             )?;
         }
-        if !answer.is_done {
+        if !response.is_done {
             return print_line(
                 "No obstacles found. With --yes, these controllers become the quorum, and YAKt's never lead again.",
             );
         }
-        let leader = node::wait_for_leader(&controllers, &answer.successors).await?;
+        let leader = node::wait_for_leader(&controllers, &response.successors).await?;
         print_line(&format!(
             "Controller {} leads. The YAKt nodes now only redirect brokers: stop them once no broker names them in \
              controller.quorum.bootstrap.servers.",
@@ -70,13 +70,13 @@ pub(super) fn hand_back(args: &HandBackArgs) -> anyhow::Result<()> {
 fn format_controllers(successors: &[NewController]) -> String {
     let mut text = "New controllers:".to_owned();
     for NewController { id, host, port, lag } in successors {
-        let how = match lag {
+        let status = match lag {
             None => "does not follow".to_owned(),
             Some(lag) => format!("follows, lacks {lag} records"),
         };
         let address =
             if host.is_empty() { "address not known".to_owned() } else { join(host, *port) };
-        write!(text, "\n  {id}  {address}  {how}").expect("a String takes everything");
+        write!(text, "\n  {id}  {address}  {status}").expect("a String takes everything");
     }
     text
 }

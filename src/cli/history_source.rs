@@ -24,57 +24,73 @@ pub(super) enum HistorySource {
 
 impl HistorySource {
     /// Opens addresses, a properties file, a directory or one of Kafka's files; `None`: this machine's node.
-    pub(super) async fn open(at: Option<&str>, login: Option<&Path>) -> Result<Self> {
+    pub(super) async fn open(
+        location: Option<&str>,
+        command_config: Option<&Path>,
+    ) -> Result<Self> {
         let defaults = Settings::default();
-        match at {
-            Some(at) if !ClusterAddress::is_path(at) => {
-                match ClusterAddress::identify(at, login).await? {
-                    ClusterAddress::Http(web) => Ok(Self::Http(Box::new(web))),
+        match location {
+            Some(location) if !ClusterAddress::is_path(location) => {
+                match ClusterAddress::identify(location, command_config).await? {
+                    ClusterAddress::Http(client) => Ok(Self::Http(Box::new(client))),
                     ClusterAddress::Controllers(controllers) => {
-                        Self::of_controllers(controllers, login, &defaults).await
+                        Self::from_controllers(controllers, command_config, &defaults).await
                     }
                 }
             }
-            Some(at) if MetadataSource::has_records(Path::new(at)) => {
-                Ok(Self::Log(MetadataSource::open(Some(at), login, &defaults).await?))
-            }
-            Some(at) => {
-                let file = Path::new(at);
+            Some(location) if MetadataSource::has_records(Path::new(location)) => Ok(Self::Log(
+                MetadataSource::open(Some(location), command_config, &defaults).await?,
+            )),
+            Some(location) => {
+                let file = Path::new(location);
                 MetadataSource::check_is_properties(file)?;
                 match load(Some(file), &[]) {
-                    Ok(here) => Self::of_node(&here, login).await,
+                    Ok(settings) => Self::from_node(&settings, command_config).await,
                     // A broker's properties name controllers, but do not describe one.
                     Err(_) => {
-                        let controllers =
-                            BootstrapControllers::find(None, Some(file), login, &defaults)?;
-                        Self::of_controllers(controllers, login.or(Some(file)), &defaults).await
+                        let controllers = BootstrapControllers::find(
+                            None,
+                            Some(file),
+                            command_config,
+                            &defaults,
+                        )?;
+                        Self::from_controllers(
+                            controllers,
+                            command_config.or(Some(file)),
+                            &defaults,
+                        )
+                        .await
                     }
                 }
             }
-            None => Self::of_node(&load(None, &[])?, login).await,
+            None => Self::from_node(&load(None, &[])?, command_config).await,
         }
     }
 
-    async fn of_node(here: &Settings, login: Option<&Path>) -> Result<Self> {
-        if MetadataSource::is_stopped(here) {
-            return Ok(Self::Log(MetadataSource::open(None, login, here).await?));
+    async fn from_node(settings: &Settings, command_config: Option<&Path>) -> Result<Self> {
+        if MetadataSource::is_stopped(settings) {
+            return Ok(Self::Log(MetadataSource::open(None, command_config, settings).await?));
         }
-        if let Ok(web) = HttpClient::at(None, login, here)
-            && web.get("/healthz").await.is_ok()
+        if let Ok(client) = HttpClient::at(None, command_config, settings)
+            && client.get("/healthz").await.is_ok()
         {
-            return Ok(Self::Http(Box::new(web)));
+            return Ok(Self::Http(Box::new(client)));
         }
-        Self::of_controllers(BootstrapControllers::find(None, None, login, here)?, login, here)
-            .await
+        Self::from_controllers(
+            BootstrapControllers::find(None, None, command_config, settings)?,
+            command_config,
+            settings,
+        )
+        .await
     }
 
-    async fn of_controllers(
+    async fn from_controllers(
         controllers: BootstrapControllers,
-        login: Option<&Path>,
-        here: &Settings,
+        command_config: Option<&Path>,
+        settings: &Settings,
     ) -> Result<Self> {
-        let cause = match controllers.find_http(login, here).await {
-            Ok(web) => return Ok(Self::Http(Box::new(web))),
+        let cause = match controllers.find_http(command_config, settings).await {
+            Ok(client) => return Ok(Self::Http(Box::new(client))),
             Err(cause) => cause,
         };
         let source = MetadataSource::of_controllers(controllers).await?;
@@ -109,14 +125,14 @@ impl TimeOption {
     }
 
     /// Says which zone a time without one is in.
-    pub(super) fn warn_of_zone(&self) {
-        if let Some(typed) = self.time.filter(|it| it.uses_default_zone) {
+    pub(super) fn warn_about_default_zone(&self) {
+        if let Some(typed) = self.time.filter(|typed| typed.uses_default_zone) {
             warn(&format!("{} has no zone, and is read as {}", self.text, utc(typed.time)));
         }
     }
 
     pub(super) fn is_now(&self) -> bool {
-        self.time.is_some_and(|it| it.is_relative && it.time == self.now)
+        self.time.is_some_and(|typed| typed.is_relative && typed.time == self.now)
     }
 
     /// The value for a query, in a form that all releases read. A relative time is counted by the node's clock.
@@ -140,7 +156,7 @@ impl TimeOption {
     pub(super) fn position(&self, log_end: Offset) -> Result<OffsetOrTime> {
         let (position, warning) =
             OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
-        warning.iter().for_each(|it| warn(it));
+        warning.iter().for_each(|message| warn(message));
         Ok(position)
     }
 }

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn java_reads_any_directory_name() {
+    fn directory_name_is_escaped_for_java() {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().join("Zürich's \\ a=b");
         let broker = prepare(&folder, &settings("a"), "[::1]:9093").unwrap();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_clusters_get_no_file() {
+    fn configured_clusters_get_no_broker_config() {
         let default = Settings::default;
         assert!(is_suitable(&default()));
         for settings in [

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::backup::parse_time;
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{StdoutClosed, escape_strings};
-use super::{print_line, print_to_stderr, wait_for};
+use super::{block_on, print_line, print_to_stderr};
 use crate::api::yakt_only::MaintenanceAction;
 use crate::describe::many;
 use crate::ids::BrokerId;
@@ -24,7 +24,7 @@ use crate::time_and_random::RandomSource;
 /// Exit status for a no, and for a wait that has reached its limit; 1 means that no controller answered.
 const EXIT_REFUSED: u8 = 2;
 /// Most partitions that are listed without `--all`.
-const SHOWN_MAX: usize = 20;
+const LISTED_MAX: usize = 20;
 /// Pause between two requests of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -79,7 +79,7 @@ pub(super) struct DemoteArgs {
 pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let check = async || node::check_stop(&controllers, &args.nodes).await;
-    let report = wait_for(async {
+    let report = block_on(async {
         let first = check().await?;
         Polling::new(args.wait).repeat(first, check, reasons).await
     })??;
@@ -102,16 +102,16 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let send = async |action| {
         node::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
     };
-    let report = wait_for(async {
+    let report = block_on(async {
         let (polling, first) = (Polling::new(args.wait), send(action).await?);
-        let refusal = |it: &DemotionReport| reasons(it.refusal()?);
+        let refusal = |report: &DemotionReport| reasons(report.refusal()?);
         let changed = polling.repeat(first, async || send(action).await, refusal).await?;
         if changed.refusal().is_some() {
             return anyhow::Ok(changed);
         }
         let stop_check = changed.stop_check.clone();
-        let unsettled = |it: &DemotionReport| {
-            (!it.is_settled()).then(|| "The leaders have not moved yet".into())
+        let unsettled = |report: &DemotionReport| {
+            (!report.is_settled()).then(|| "The leaders have not moved yet".into())
         };
         let show = async || send(MaintenanceAction::Show).await;
         Ok(DemotionReport { stop_check, ..polling.repeat(changed, show, unsettled).await? })
@@ -123,7 +123,7 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     };
     // Another operator may have cancelled the demotion meanwhile, or demoted the brokers again.
     let is_as_requested =
-        report.brokers.iter().all(|it| (it.state == DemotionState::Demoted) != args.cancel);
+        report.brokers.iter().all(|broker| (broker.state == DemotionState::Demoted) != args.cancel);
     let is_late = args.wait.is_some() && !report.is_settled();
     finish(&text, report.refusal().is_none() && is_as_requested && !is_late)
 }
@@ -142,14 +142,14 @@ fn finish(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
 
 /// The time limit of `--wait`.
 struct Polling {
-    began: Instant,
+    start: Instant,
     limit: Duration,
 }
 
 impl Polling {
     fn new(wait: Option<Option<Duration>>) -> Self {
         let limit = wait.map_or(Duration::ZERO, |limit| limit.unwrap_or(Duration::MAX));
-        Self { began: Instant::now(), limit }
+        Self { start: Instant::now(), limit }
     }
 
     /// Repeats a request while its response has an obstacle, and returns the last result. Errors are retried too: the request has
@@ -160,13 +160,14 @@ impl Polling {
         request: impl AsyncFn() -> anyhow::Result<T>,
         obstacle: impl Fn(&T) -> Option<String>,
     ) -> anyhow::Result<T> {
-        let (mut result, mut shown) = (anyhow::Ok(first), String::new());
-        while self.began.elapsed() < self.limit {
-            let found = result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
-            let Some(found) = found else { break };
-            if found != shown {
-                print_to_stderr(&format!("Waiting: {}.", found.trim_end_matches('.')));
-                shown = found;
+        let (mut result, mut last_message) = (anyhow::Ok(first), String::new());
+        while self.start.elapsed() < self.limit {
+            let message =
+                result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
+            let Some(message) = message else { break };
+            if message != last_message {
+                print_to_stderr(&format!("Waiting: {}.", message.trim_end_matches('.')));
+                last_message = message;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
             result = request().await;
@@ -177,17 +178,18 @@ impl Polling {
 
 fn format_stop(report: &StopReport, lists_all: bool) -> String {
     let kinds = [("broker", &report.brokers), ("controller", &report.controllers)];
-    let named = kinds.into_iter().filter(|(_, ids)| !ids.is_empty());
-    let named: Vec<_> = named.map(|(noun, ids)| nodes_text(noun, &broker_ids(ids))).collect();
-    let named = named.join(" and ");
+    let node_names = kinds.into_iter().filter(|(_, ids)| !ids.is_empty());
+    let node_names: Vec<_> =
+        node_names.map(|(noun, ids)| nodes_text(noun, &broker_ids(ids))).collect();
+    let node_names = node_names.join(" and ");
     let mut lines = vec![match report.can_stop {
-        true => format!("Yes: {named} can be stopped."),
-        false => format!("No: {named} cannot be stopped now."),
+        true => format!("Yes: {node_names} can be stopped."),
+        false => format!("No: {node_names} cannot be stopped now."),
     }];
-    lines.extend(report.reasons.iter().map(|it| format!("  {it}.")));
-    lines.extend(report.warnings.iter().map(|it| format!("  Warning: {it}.")));
-    let shown = if lists_all { usize::MAX } else { SHOWN_MAX };
-    let rows: Vec<_> = report.partitions.iter().take(shown).map(partition_row).collect();
+    lines.extend(report.reasons.iter().map(|reason| format!("  {reason}.")));
+    lines.extend(report.warnings.iter().map(|warning| format!("  Warning: {warning}.")));
+    let limit = if lists_all { usize::MAX } else { LISTED_MAX };
+    let rows: Vec<_> = report.partitions.iter().take(limit).map(partition_row).collect();
     let more = (report.blocking_count + report.unavoidable_count).saturating_sub(rows.len());
     if rows.is_empty() {
         return lines.join("\n");
@@ -207,22 +209,22 @@ fn format_stop(report: &StopReport, lists_all: bool) -> String {
     lines.join("\n")
 }
 
-fn partition_row(it: &AffectedPartition) -> [String; 6] {
+fn partition_row(partition: &AffectedPartition) -> [String; 6] {
     let list = |ids: &[i32]| match ids {
         [] => "-".to_owned(),
         ids => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
     };
-    let effect = match it.effect {
+    let effect = match partition.effect {
         StopEffect::Offline => "offline",
         StopEffect::UnderMinIsr => "below the minimum",
     };
     [
-        format!("{}-{}", it.topic, it.partition),
-        list(&it.replicas),
-        list(&it.isr),
-        list(&it.isr_after),
-        it.min_isr.to_string(),
-        format!("{effect}{}", if it.is_blocking { "" } else { " (at any stop)" }),
+        format!("{}-{}", partition.topic, partition.partition),
+        list(&partition.replicas),
+        list(&partition.isr),
+        list(&partition.isr_after),
+        partition.min_isr.to_string(),
+        format!("{effect}{}", if partition.is_blocking { "" } else { " (at any stop)" }),
     ]
 }
 
@@ -230,9 +232,11 @@ fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -
     if let Some(refusal) = report.refusal() {
         return format!("{}\n\nNothing was changed.", format_stop(refusal, lists_all));
     }
-    let mut lines = Vec::from_iter(report.stop_check.iter().map(|it| format_stop(it, lists_all)));
-    lines.extend(report.brokers.iter().map(|it| format_broker(it, is_dry_run)));
-    let others = report.demoted.iter().filter(|id| report.brokers.iter().all(|it| it.id != **id));
+    let mut lines =
+        Vec::from_iter(report.stop_check.iter().map(|check| format_stop(check, lists_all)));
+    lines.extend(report.brokers.iter().map(|broker| format_broker(broker, is_dry_run)));
+    let others =
+        report.demoted.iter().filter(|id| report.brokers.iter().all(|broker| broker.id != **id));
     let others: Vec<_> = others.copied().map(BrokerId).collect();
     let others = (!others.is_empty()).then(|| nodes_text("broker", &others));
     lines.extend(others.map(|others| format!("Also demoted: {others}.")));
@@ -242,13 +246,15 @@ fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -
 
 fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
     let BrokerDemotion { id, state, leaders, moving_count, waiting_count, waiting } = broker;
-    let (leads, moving) = (many(*leaders, "partition"), many(*moving_count, "leader"));
+    let (led_partitions, moving) = (many(*leaders, "partition"), many(*moving_count, "leader"));
     let (mut text, cause) = match state {
-        DemotionState::None => (format!("Broker {id} is not demoted, and leads {leads}."), ""),
+        DemotionState::None => {
+            (format!("Broker {id} is not demoted, and leads {led_partitions}."), "")
+        }
         DemotionState::Demoted => {
             let summary = match (is_dry_run, moving_count) {
-                (true, _) => format!("Broker {id} leads {leads}; {moving} would move."),
-                (false, 0) => format!("Broker {id} is demoted, and leads {leads}."),
+                (true, _) => format!("Broker {id} leads {led_partitions}; {moving} would move."),
+                (false, 0) => format!("Broker {id} is demoted, and leads {led_partitions}."),
                 (false, _) => format!("Broker {id} is demoted; {moving} will move."),
             };
             (summary, "It remains the leader where no other replica is in sync")

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-use super::{NodeFile, load, print_line, run_to_end};
+use super::{NodeFile, block_on_multi_thread, load, print_line};
 use crate::takeover::in_place::MigrationTarget;
 use crate::{node, text_normalization};
 
@@ -32,8 +32,8 @@ pub(super) fn migrate_in_place(args: &MigrateInPlaceArgs) -> anyhow::Result<()> 
         Target::Yakt => MigrationTarget::Yakt,
         Target::Kafka => MigrationTarget::Kafka,
     };
-    let tell = |text: &str| {
+    let print_progress = |text: &str| {
         print_line(text).ok(); // a closed standard output does not stop the migration
     };
-    run_to_end(Box::pin(node::migrate_in_place(settings, target, &tell)))?
+    block_on_multi_thread(Box::pin(node::migrate_in_place(settings, target, &print_progress)))?
 }

@@ -293,10 +293,10 @@ pub fn main() -> ExitCode {
         if error.is::<stdout_lines::StdoutClosed>() {
             return ExitCode::SUCCESS;
         }
-        log.end_with(&stdout_lines::error_text(&error));
+        log.write_fatal_error(&stdout_lines::error_text(&error));
         ExitCode::FAILURE
     });
-    log.finish();
+    log.wait_until_flushed();
     code
 }
 
@@ -326,9 +326,9 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Restore(args)) => restore::restore(&args)?,
         Some(Command::TakeOver(args)) => take_over::take_over(&args)?,
         Some(Command::BrokerOnly(args)) => remove_controller_role::broker_only(&args)?,
-        Some(Command::HandBack(args)) => hand_back::hand_back(&args)?,
+        Some(Command::HandBack(args)) => hand_back::migrate_to_kafka(&args)?,
         Some(Command::MigrateInPlace(args)) => migrate_in_place::migrate_in_place(&args)?,
-        Some(Command::LetGo(args)) => admit_diverged_broker::let_go(&args)?,
+        Some(Command::LetGo(args)) => admit_diverged_broker::admit_broker(&args)?,
         Some(Command::Strays(args)) => strays::strays(&args)?,
         Some(Command::Recover(args)) => recover::recover(&args)?,
         Some(Command::Completions { shell }) => {
@@ -338,13 +338,13 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Licenses) => print_line(LICENSES.trim_end())?,
         Some(Command::AcceptLoss { file, config }) => {
             let settings = load(file.or(config).as_deref(), &[])?;
-            print_line(&wait_for(node::accept_loss(settings))??)?;
+            print_line(&block_on(node::accept_loss(settings))??)?;
         }
         Some(Command::Split(args)) => print_line(&split_combined_mode::split(&args)?)?,
         Some(Command::Info { node }) => {
-            let (text, well) = format::info(&load_offline(node.path())?);
+            let (text, is_ok) = format::info(&load_offline(node.path())?);
             print_line(text.trim_end_matches('\n'))?;
-            return Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            return Ok(if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -352,14 +352,14 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
 
 fn format_directories(args: FormatArgs) -> anyhow::Result<Vec<String>> {
     let settings = load_offline(args.node.path())?;
-    let ask: FormatOptions = args.into();
+    let options: FormatOptions = args.into();
     node::check_log_is_owned(&settings)?;
-    if !ask.is_unattended
-        && let Some(confirmed) = node::confirm_format(&settings, &ask.cluster_id)?
+    if !options.is_unattended
+        && let Some(confirmed) = node::confirm_format(&settings, &options.cluster_id)?
     {
         return Ok(vec![confirmed]);
     }
-    format::format(&settings, &ask, SystemClock::new().now(), &RandomSource::from_entropy())
+    format::format(&settings, &options, SystemClock::new().now(), &RandomSource::from_entropy())
 }
 
 /// Parses options of `yakt format`, as Apache's container image takes them from a variable.
@@ -404,7 +404,7 @@ fn load(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Settings> {
         file,
         environment(),
         overrides,
-        KafkaKeys(&kafkas()),
+        KafkaKeys(&kafka_config_keys()),
         &read_kubernetes_secrets::read_object,
     )
 }
@@ -414,7 +414,7 @@ fn load_offline(file: Option<&Path>) -> anyhow::Result<Settings> {
     Settings::load_offline(
         file,
         environment(),
-        KafkaKeys(&kafkas()),
+        KafkaKeys(&kafka_config_keys()),
         &read_kubernetes_secrets::read_object,
     )
 }
@@ -425,26 +425,26 @@ fn environment() -> impl Iterator<Item = (String, String)> {
     })
 }
 
-fn kafkas() -> Vec<&'static str> {
+fn kafka_config_keys() -> Vec<&'static str> {
     config_keys::BROKER.iter().map(|key| key.name).collect()
 }
 
 /// Runs the requests of a command on this thread.
-fn wait_for<T>(asking: impl Future<Output = T>) -> anyhow::Result<T> {
+fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.context("cannot start the worker threads")?.block_on(asking))
+    Ok(runtime.context("cannot start the worker threads")?.block_on(future))
 }
 
 /// The same on several threads, for commands that also work in parallel.
-fn run_to_end<T>(asking: impl Future<Output = T>) -> anyhow::Result<T> {
+fn block_on_multi_thread<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    Ok(runtime.context("cannot start the worker threads")?.block_on(asking))
+    Ok(runtime.context("cannot start the worker threads")?.block_on(future))
 }
 
 /// Prints a line, or several. Control characters are escaped, but line feeds are not: pass text from the cluster
 /// through `escape_line` or `escape_strings` first.
 fn print_line(text: &str) -> anyhow::Result<()> {
-    stdout_lines::written(writeln!(io::stdout(), "{}", escape_lines(text)))
+    stdout_lines::check_write_result(writeln!(io::stdout(), "{}", escape_lines(text)))
 }
 
 /// Prints a line to standard error. A write error is ignored.
@@ -459,12 +459,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_is_consistent() {
         CommandLine::command().debug_assert();
     }
 
     #[test]
-    fn a_file_may_come_with_its_option_or_without() {
+    fn config_file_is_positional_or_option() {
         for args in [
             "run a",
             "run -c a",
@@ -482,26 +482,26 @@ mod tests {
             "let-go -c a --agree b",
             "run",
         ] {
-            let all = format!("yakt {args}");
-            CommandLine::try_parse_from(all.split(' ')).expect(args);
+            let command_line = format!("yakt {args}");
+            CommandLine::try_parse_from(command_line.split(' ')).expect(args);
         }
-        for wrong in ["run a -c b", "info", "info a -c b", "format -t b", "export --log -o b"] {
-            let all = format!("yakt {wrong}");
-            CommandLine::try_parse_from(all.split(' ')).expect_err(wrong);
+        for invalid in ["run a -c b", "info", "info a -c b", "format -t b", "export --log -o b"] {
+            let command_line = format!("yakt {invalid}");
+            CommandLine::try_parse_from(command_line.split(' ')).expect_err(invalid);
         }
     }
 
     #[test]
-    fn kafka_storages_short_options_work() {
+    fn kafka_storage_short_options_are_accepted() {
         let args = "yakt format -t abc -c a.properties -s -r 4.0 -f group.version=1 -S x -g";
         let parsed = CommandLine::try_parse_from(args.split(' ')).expect("valid");
         let Some(Command::Format(args)) = parsed.command else { panic!("{parsed:?}") };
         assert_eq!(args.node.path(), Some(Path::new("a.properties")));
         assert!(args.standalone && args.ignore_formatted);
         assert_eq!((args.features.len(), args.scram.len()), (1, 1));
-        for wrong in ["-s -N", "-s -I 1@a:1:b", "-N -I 1@a:1:b", "-x"] {
-            let args = format!("yakt format -t abc -c a.properties {wrong}");
-            CommandLine::try_parse_from(args.split(' ')).expect_err(wrong);
+        for invalid in ["-s -N", "-s -I 1@a:1:b", "-N -I 1@a:1:b", "-x"] {
+            let args = format!("yakt format -t abc -c a.properties {invalid}");
+            CommandLine::try_parse_from(args.split(' ')).expect_err(invalid);
         }
     }
 }

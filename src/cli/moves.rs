@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::Args;
 
 use super::cluster_args::ClusterArgs;
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::node;
 use crate::rules::moves::report::{MovesReport, parse_throttle};
@@ -181,15 +181,15 @@ fn send(args: &SharedMoveArgs, action: MovesAction, is_dry_run: bool) -> anyhow:
         is_dry_run,
         is_command: true,
     };
-    let (report, refusal) = wait_for(node::change_moves(&controllers, request))??;
+    let (report, refusal) = block_on(node::change_moves(&controllers, request))??;
     if args.wait && refusal.is_none() {
-        let (report, code) = wait_for(wait::until_end(&controllers, report))??;
+        let (report, code) = block_on(wait::wait_for_completion(&controllers, report))??;
         print_report(args, &MovesAction::Show, &report, false)?;
         return Ok(code);
     }
     print_report(args, &action, &report, is_dry_run || refusal.is_some())?;
     match refusal {
-        Some(why) if args.json => bail!("{why}"),
+        Some(reason) if args.json => bail!("{reason}"),
         Some(_) if matches!(action, MovesAction::ChangeReplicationFactor { .. }) => {
             bail!(
                 "some partitions cannot get the factor, so nothing was changed; --force changes the others"
@@ -215,7 +215,7 @@ fn print_report(
     if args.json {
         return print_line(&serde_json::to_string_pretty(report)?);
     }
-    let listed = if args.all { usize::MAX } else { LISTED_MAX };
+    let limit = if args.all { usize::MAX } else { LISTED_MAX };
     let report = super::stdout_lines::escape_strings(report)?;
-    print_line(&report_text::format_response(action, &report, is_plan, listed))
+    print_line(&report_text::format_response(action, &report, is_plan, limit))
 }

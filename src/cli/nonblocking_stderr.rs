@@ -21,10 +21,10 @@ use crate::locks::lock;
 use crate::text_escaping::escape_lines;
 
 /// Maximum size of the buffer; a single line may be longer.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Lines that come within this time are written together. Waking a thread for each batch of a busy leader
 /// would cost more than the line.
-const REST: Duration = Duration::from_millis(10);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the process waits at its end until the buffer is written.
 const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,7 @@ pub(super) struct StderrLog(Arc<StderrLogState>);
 
 #[derive(Default)]
 struct StderrLogState {
-    waiting: Mutex<UnwrittenText>,
+    buffer: Mutex<UnwrittenText>,
     changed: Condvar,
     /// Whether each line is a JSON object.
     is_json: AtomicBool,
@@ -56,17 +56,17 @@ impl StderrLog {
     /// Starts the thread that writes to standard error. Panics are logged as well.
     pub(super) fn start() -> io::Result<Self> {
         let log = Self::default();
-        log.0.is_journal.store(goes_to_journal(), Ordering::Relaxed);
-        let written = log.clone();
+        log.0.is_journal.store(is_stderr_journal(), Ordering::Relaxed);
+        let writer = log.clone();
         thread::Builder::new().name("log".to_owned()).spawn(move || {
             loop {
                 // If standard error is closed, there is no other place to report it.
-                let _ = io::stderr().write_all(&written.take());
-                written.wrote();
-                thread::park_timeout(REST);
+                let _ = io::stderr().write_all(&writer.take());
+                writer.mark_written();
+                thread::park_timeout(FLUSH_INTERVAL);
             }
         })?;
-        let panics = log.clone();
+        let panic_log = log.clone();
         panic::set_hook(Box::new(move |panic| {
             let thread = thread::current();
             let mut text = format!("thread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
@@ -74,9 +74,9 @@ impl StderrLog {
             if trace.status() == BacktraceStatus::Captured {
                 text += &format!("stack backtrace:\n{trace}");
             }
-            panics.end_with(&text);
+            panic_log.write_fatal_error(&text);
             // The process may end with this panic.
-            panics.finish();
+            panic_log.wait_until_flushed();
         }));
         Ok(log)
     }
@@ -86,7 +86,7 @@ impl StderrLog {
     }
 
     /// Adds the error that ends the process, with a line break.
-    pub(super) fn end_with(&self, text: &str) {
+    pub(super) fn write_fatal_error(&self, text: &str) {
         self.write_line(&self.with_priority(Level::ERROR, self.line(text).as_bytes()));
     }
 
@@ -116,56 +116,56 @@ impl StderrLog {
 
     /// Adds one or several lines, with their line breaks.
     pub(super) fn write_line(&self, line: &[u8]) {
-        let mut waiting = lock(&self.0.waiting);
-        let has_room = waiting.text.len() + line.len() <= WAITING_BYTES_MAX;
+        let mut buffer = lock(&self.0.buffer);
+        let fits = buffer.text.len() + line.len() <= BUFFER_BYTES_MAX;
         // Dropped lines are reported with the next write. If no text is waiting there is none, so any line is
         // accepted.
-        if waiting.dropped > 0 || !(has_room || waiting.text.is_empty()) {
-            waiting.dropped += 1;
+        if buffer.dropped > 0 || !(fits || buffer.text.is_empty()) {
+            buffer.dropped += 1;
             return;
         }
-        waiting.text.extend_from_slice(line);
-        drop(waiting);
+        buffer.text.extend_from_slice(line);
+        drop(buffer);
         self.0.changed.notify_all();
     }
 
     /// Waits, within a limit, until everything is written.
-    pub(super) fn finish(&self) {
-        let is_left = |it: &mut UnwrittenText| it.writing || !it.text.is_empty();
-        let waiting = lock(&self.0.waiting);
-        let _ = self.0.changed.wait_timeout_while(waiting, FINAL_FLUSH_TIMEOUT, is_left);
+    pub(super) fn wait_until_flushed(&self) {
+        let is_pending = |buffer: &mut UnwrittenText| buffer.writing || !buffer.text.is_empty();
+        let buffer = lock(&self.0.buffer);
+        let _ = self.0.changed.wait_timeout_while(buffer, FINAL_FLUSH_TIMEOUT, is_pending);
     }
 
     /// Waits for text, and takes all of it.
     fn take(&self) -> Vec<u8> {
-        let waiting = lock(&self.0.waiting);
-        let waiting = self.0.changed.wait_while(waiting, |it| it.text.is_empty());
-        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
-        waiting.writing = true;
-        let mut text = std::mem::take(&mut waiting.text);
-        let dropped = std::mem::take(&mut waiting.dropped);
+        let buffer = lock(&self.0.buffer);
+        let buffer = self.0.changed.wait_while(buffer, |buffer| buffer.text.is_empty());
+        let mut buffer = buffer.unwrap_or_else(PoisonError::into_inner);
+        buffer.writing = true;
+        let mut text = std::mem::take(&mut buffer.text);
+        let dropped = std::mem::take(&mut buffer.dropped);
         if dropped > 0 {
-            let missing = format!(
+            let notice = format!(
                 "yakt: {dropped} log lines were dropped here: standard error was not read in time\n"
             );
-            let missing = self.line(&missing);
-            text.extend_from_slice(&self.with_priority(Level::ERROR, missing.as_bytes()));
+            let notice = self.line(&notice);
+            text.extend_from_slice(&self.with_priority(Level::ERROR, notice.as_bytes()));
         }
         text
     }
 
     /// Marks the taken text as written.
-    fn wrote(&self) {
-        lock(&self.0.waiting).writing = false;
+    fn mark_written(&self) {
+        lock(&self.0.buffer).writing = false;
         self.0.changed.notify_all();
     }
 }
 
 /// Whether standard error is the stream that the journal opened for this service: `systemd.exec(5)`.
-fn goes_to_journal() -> bool {
+fn is_stderr_journal() -> bool {
     let stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
     let stderr = rustix::fs::fstat(io::stderr());
-    stderr.is_ok_and(|it| stream == format!("{}:{}", it.st_dev, it.st_ino))
+    stderr.is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
 
 /// A writer for log lines of one level.
@@ -178,8 +178,8 @@ impl MakeWriter<'_> for StderrLog {
         LogLine(self.clone(), Level::INFO)
     }
 
-    fn make_writer_for(&self, about: &Metadata<'_>) -> LogLine {
-        LogLine(self.clone(), *about.level())
+    fn make_writer_for(&self, metadata: &Metadata<'_>) -> LogLine {
+        LogLine(self.clone(), *metadata.level())
     }
 }
 
@@ -199,15 +199,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_room_is_counted_and_reported_in_its_place() {
+    fn dropped_lines_are_counted_and_reported() {
         let log = StderrLog::default();
         let line = [b'x'; 1023];
         let line = [&line[..], b"\n"].concat();
-        let room = WAITING_BYTES_MAX / line.len();
-        (0..room + 3).for_each(|_| log.write_line(&line));
+        let capacity = BUFFER_BYTES_MAX / line.len();
+        (0..capacity + 3).for_each(|_| log.write_line(&line));
         log.write_line(b"short\n");
         let text = String::from_utf8(log.take()).unwrap();
-        assert_eq!(text.lines().count(), room + 1);
+        assert_eq!(text.lines().count(), capacity + 1);
         let last = text.lines().last().unwrap();
         assert_eq!(
             last,
@@ -218,32 +218,32 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_the_process_is_a_line_like_all_others() {
+    fn fatal_error_uses_the_log_format() {
         let log = StderrLog::default();
-        log.end_with("yakt: a \"word\"\n");
+        log.write_fatal_error("yakt: a \"word\"\n");
         assert_eq!(log.take(), b"yakt: a \"word\"\n");
         log.set_json(true);
-        log.end_with("yakt: a \"word\"\nand more\n");
+        log.write_fatal_error("yakt: a \"word\"\nand more\n");
         let line: serde_json::Value = serde_json::from_slice(&log.take()).unwrap();
         assert_eq!(line["message"], "yakt: a \"word\"\nand more");
     }
 
     #[test]
-    fn the_journal_hears_how_important_a_line_is() {
+    fn journal_lines_have_priority_prefix() {
         let log = StderrLog::default();
         log.0.is_journal.store(true, Ordering::Relaxed);
-        log.end_with("yakt: a\nand b\n");
+        log.write_fatal_error("yakt: a\nand b\n");
         assert_eq!(log.take(), b"<3>yakt: a\n<3>and b\n");
         LogLine(log.clone(), Level::WARN).write_all(b"x\n").unwrap();
         assert_eq!(log.take(), b"<4>x\n");
     }
 
     #[test]
-    fn a_line_that_is_longer_than_the_room_does_not_silence_the_log() {
+    fn oversized_line_does_not_block_logging() {
         let log = StderrLog::default();
-        let long = vec![b'x'; WAITING_BYTES_MAX + 1];
+        let long = vec![b'x'; BUFFER_BYTES_MAX + 1];
         log.write_line(&long);
-        assert!(lock(&log.0.waiting).text == long);
+        assert!(lock(&log.0.buffer).text == long);
         log.write_line(b"dropped\n");
         log.take();
         log.write_line(b"again\n");

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{MultilineError, escape_strings};
-use super::{print_line, print_to_stderr, wait_for};
+use super::{block_on, print_line, print_to_stderr};
 use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::describe::many;
 use crate::node;
@@ -57,7 +57,7 @@ struct PolicyChoice {
 }
 
 pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
-    let names = |topics: &[String]| topics.iter().map(|it| trim(it).to_owned()).collect();
+    let names = |topics: &[String]| topics.iter().map(|topic| trim(topic).to_owned()).collect();
     let action = match &args.choice {
         PolicyChoice { file: Some(path), .. } => PolicyAction::Replace(read(path)?),
         PolicyChoice { clear: true, .. } => PolicyAction::Clear,
@@ -79,7 +79,7 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
     let listing =
         PolicyListing { topic: None, skip: 0, limit: if is_long { LISTED_MAX } else { SHOWN_MAX } };
     let request = PolicyRequest { action: action.clone(), is_dry_run, listing: Some(listing) };
-    let report = wait_for(node::change_policy(&args.cluster.bootstrap_controllers()?, request))??;
+    let report = block_on(node::change_policy(&args.cluster.bootstrap_controllers()?, request))??;
     if args.json {
         return print_line(&serde_json::to_string_pretty(&report)?);
     }
@@ -88,7 +88,7 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
         PolicyAction::Show if args.choice.export => file.to_owned(),
         PolicyAction::Protect(topics) => topics
             .iter()
-            .map(|it| format!("Topic {it} is protected."))
+            .map(|topic| format!("Topic {topic} is protected."))
             .collect::<Vec<_>>()
             .join("\n"),
         PolicyAction::Unprotect(topics) => format_unprotected(topics, &report, is_dry_run),
@@ -106,7 +106,7 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
 fn read(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     let limit = file::FILE_BYTES_MAX as u64 + 1;
-    let read = std::fs::File::open(path).and_then(|it| it.take(limit).read_to_end(&mut bytes));
+    let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     read.with_context(|| format!("cannot read {}", path.display()))?;
     let checked = file::decode(&bytes).and_then(|text| file::parse(&text).map(|_| text));
     checked.map_err(|errors| {
@@ -120,7 +120,8 @@ fn read(path: &Path) -> anyhow::Result<String> {
 fn format_state(report: &PolicyReport) -> String {
     let mut sections = vec![format_rules(report, true)];
     sections.extend((!report.rules.is_empty()).then(|| format_violations(report)));
-    let protected = report.protected.iter().map(|it| format!("{} ({})", it.topic, protectors(it)));
+    let protected =
+        report.protected.iter().map(|topic| format!("{} ({})", topic.topic, protectors(topic)));
     sections.push(format_list("Protected topics", report.protected_count, protected));
     sections.join("\n\n")
 }
@@ -152,8 +153,12 @@ fn format_change(report: &PolicyReport, is_dry_run: bool) -> String {
 }
 
 fn format_unprotected(topics: &[String], report: &PolicyReport, is_dry_run: bool) -> String {
-    let line = |topic: &String| match report.protected.iter().find(|it| it.topic == *topic) {
-        Some(it) => format!("Topic {topic} stays protected ({}).", protectors(it)),
+    let line = |topic: &String| match report
+        .protected
+        .iter()
+        .find(|protected| protected.topic == *topic)
+    {
+        Some(protected) => format!("Topic {topic} stays protected ({}).", protectors(protected)),
         None if is_dry_run => format!("Topic {topic} would not be protected."),
         None => format!("Topic {topic} is not protected."),
     };
@@ -178,11 +183,11 @@ fn format_rules(report: &PolicyReport, with_fields: bool) -> String {
 }
 
 fn format_violations(report: &PolicyReport) -> String {
-    let lines = report.violations.iter().map(|it| {
-        let marks = [(it.is_new, " (new)"), (it.mode == PolicyMode::Warn, " (warn)")];
+    let lines = report.violations.iter().map(|violation| {
+        let marks = [(violation.is_new, " (new)"), (violation.mode == PolicyMode::Warn, " (warn)")];
         let marks: String =
             marks.into_iter().filter_map(|(is_set, mark)| is_set.then_some(mark)).collect();
-        format!("{}{marks}", it.message)
+        format!("{}{marks}", violation.message)
     });
     format_list("Violations by existing topics", report.violation_count, lines)
 }

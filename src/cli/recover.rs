@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{NodeFile, load, print_line, wait_for};
+use super::{NodeFile, block_on, load, print_line};
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
@@ -35,7 +35,7 @@ pub(super) fn recover(args: &RecoverArgs) -> anyhow::Result<()> {
             "Interrupted recovery completed: this node is the only controller now. Start it.",
         );
     }
-    wait_for(async {
+    block_on(async {
         let plan = RecoveryPlan::plan(settings, &args.from, args.take.as_deref()).await?;
         let Some(code) = &args.confirm else {
             return print_line(&format!(
@@ -48,10 +48,11 @@ pub(super) fn recover(args: &RecoverArgs) -> anyhow::Result<()> {
             *code == plan.code(),
             "--confirm: the code does not match the current plan; run the command without --confirm to see it"
         );
-        let done = done(&plan);
-        let aside = plan.execute().await?;
-        let aside = aside.map(|aside| format!(" Its old files are in {}.", aside.display()));
-        print_line(&format!("{done}{}", aside.unwrap_or_default()))
+        let message = format_result(&plan);
+        let old_files = plan.execute().await?;
+        let old_files =
+            old_files.map(|old_files| format!(" Its old files are in {}.", old_files.display()));
+        print_line(&format!("{message}{}", old_files.unwrap_or_default()))
     })?
 }
 
@@ -61,28 +62,28 @@ fn format_plan(plan: &RecoveryPlan) -> String {
         "Cluster {}. Copies of its metadata log, the newest first:",
         best.owner.cluster_id
     )];
-    lines.extend(plan.copies.iter().enumerate().map(|(place, copy)| {
-        let is_best = if place == plan.chosen { "; selected" } else { "" };
-        format!("  {}{is_best}", described(copy))
+    lines.extend(plan.copies.iter().enumerate().map(|(index, copy)| {
+        let is_best = if index == plan.chosen { "; selected" } else { "" };
+        format!("  {}{is_best}", format_copy(copy))
     }));
-    lines.extend(plan.unusable.iter().map(|why| format!("  Not usable: {why}")));
-    lines.push(what_is_missing(plan));
+    lines.extend(plan.unusable.iter().map(|reason| format!("  Not usable: {reason}")));
+    lines.push(format_missing_records(plan));
     if !plan.unseen_brokers.is_empty() {
         lines.push(format!(
             "No copy of {} was given. Theirs may be newer: name their log directories with --from. With an older \
              copy, replicas that had fallen behind may become leaders, and records would be lost.",
-            named("broker", plan.unseen_brokers.iter().copied())
+            format_ids("broker", plan.unseen_brokers.iter().copied())
         ));
     }
-    for (place, unknown) in &plan.lacks {
-        let other = &plan.copies[*place];
+    for (index, unknown) in &plan.lacks {
+        let other = &plan.copies[*index];
         let directory = other.directory.display();
         lines.push(format!(
             "The copy of {} has diverged from the selected one, which lacks these topics. Brokers would mark them \
              stray. To keep them: --take {directory}",
             other.owner_name()
         ));
-        lines.extend(unknown.iter().map(listed));
+        lines.extend(unknown.iter().map(format_topic));
     }
     let counts = best.image().counts();
     lines.push(format!(
@@ -95,8 +96,8 @@ fn format_plan(plan: &RecoveryPlan) -> String {
     lines.join("\n")
 }
 
-fn described(copy: &LogCopy) -> String {
-    let flaw = copy.flaw.as_ref().map(|flaw| format!("; it would not start: {flaw}"));
+fn format_copy(copy: &LogCopy) -> String {
+    let defect = copy.flaw.as_ref().map(|defect| format!("; it would not start: {defect}"));
     format!(
         "{} in {}: up to offset {}, epoch {}, written {}{}",
         copy.owner_name(),
@@ -104,54 +105,54 @@ fn described(copy: &LogCopy) -> String {
         copy.end.end_offset,
         copy.end.epoch,
         date(copy.image().last_time()),
-        flaw.unwrap_or_default()
+        defect.unwrap_or_default()
     )
 }
 
-fn listed(topic: &MissingTopic) -> String {
+fn format_topic(topic: &MissingTopic) -> String {
     let (name, id) = (&topic.name, base64(topic.topic_id));
     format!("  {name}  id {id}  partitions {}", topic.partitions)
 }
 
 /// A majority of the voters has all acknowledged records.
-fn what_is_missing(plan: &RecoveryPlan) -> String {
-    let found: Vec<_> = plan.found_voters().map(|voter| voter.id).collect();
-    if found.len() > plan.voters.len() / 2 {
+fn format_missing_records(plan: &RecoveryPlan) -> String {
+    let voter_ids: Vec<_> = plan.found_voters().map(|voter| voter.id).collect();
+    if voter_ids.len() > plan.voters.len() / 2 {
         return "Copies of a majority of the controllers were found. If none of them is a backup, no acknowledged \
                 records are missing."
             .to_owned();
     }
-    let missing = plan.voters.iter().map(|voter| voter.id).filter(|id| !found.contains(id));
+    let missing = plan.voters.iter().map(|voter| voter.id).filter(|id| !voter_ids.contains(id));
     format!(
         "No copy of {} was found. Records that they had acknowledged may be missing.",
-        named("controller", missing)
+        format_ids("controller", missing)
     )
 }
 
 /// `brokers 1, 2`
-fn named(what: &str, ids: impl Iterator<Item = BrokerId>) -> String {
+fn format_ids(noun: &str, ids: impl Iterator<Item = BrokerId>) -> String {
     let ids: Vec<_> = ids.map(|id| id.0.to_string()).collect();
     let plural = if ids.len() == 1 { "" } else { "s" };
-    format!("{what}{plural} {}", ids.join(", "))
+    format!("{noun}{plural} {}", ids.join(", "))
 }
 
 fn command_line(args: &RecoverArgs, code: &str) -> String {
-    let mut words = String::new();
+    let mut options = String::new();
     if let Some(file) = args.node.path() {
-        words += &format!(" -c {}", shell_word(file.display()));
+        options += &format!(" -c {}", shell_word(file.display()));
     }
     for from in &args.from {
-        words += &format!(" --from {}", shell_word(from.display()));
+        options += &format!(" --from {}", shell_word(from.display()));
     }
     if let Some(take) = &args.take {
-        words += &format!(" --take {}", shell_word(take.display()));
+        options += &format!(" --take {}", shell_word(take.display()));
     }
     format!(
-        "Nothing has changed yet. To carry out this plan:\n  yakt recover{words} --confirm {code}"
+        "Nothing has changed yet. To carry out this plan:\n  yakt recover{options} --confirm {code}"
     )
 }
 
-fn done(plan: &RecoveryPlan) -> String {
+fn format_result(plan: &RecoveryPlan) -> String {
     let cluster = &plan.best().owner.cluster_id;
     let others: Vec<_> = plan.others().map(|voter| voter.id).collect();
     let others = if others.is_empty() {
@@ -159,7 +160,7 @@ fn done(plan: &RecoveryPlan) -> String {
     } else {
         format!(
             " Never start {} on the old directories again: they can join with empty ones and --cluster-id {cluster}.",
-            named("controller", others.into_iter())
+            format_ids("controller", others.into_iter())
         )
     };
     format!("This node is the only controller now. Start it.{others}")

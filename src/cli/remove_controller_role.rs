@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::ids::listed;
 use crate::node::{self, RoleRemovalPlan};
 use crate::text_escaping::shell_word;
@@ -31,7 +31,7 @@ pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
             folder.display()
         ));
     }
-    let plan = wait_for(RoleRemovalPlan::plan(&args.config))??;
+    let plan = block_on(RoleRemovalPlan::plan(&args.config))??;
     print_line(&format_plan(&plan))?;
     if !args.yes {
         return print_line(

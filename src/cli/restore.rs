@@ -10,7 +10,7 @@ use clap::Args;
 
 use super::backup::check_is_local;
 use super::cluster_args::ClusterArgs;
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::backup::backup_directory::Backup;
 use crate::backup::fetch_cluster_state::ClusterState;
 use crate::describe::{ChangeDescription, diff_states};
@@ -19,7 +19,7 @@ use crate::image::{Image, TopicView};
 use crate::node::{BootstrapControllers, DeletedTopics, RestorePlan, RestoreSelection};
 use crate::text_escaping::shell_word;
 use crate::time_and_random::{Clock, SystemClock};
-use plan_text::{format_plan, listed, records_to_save};
+use plan_text::{format_list, format_plan, records_to_save};
 
 /// The changes that delete an object.
 const REMOVALS: [&str; 4] = ["topic.delete", "acl.remove", "quota.unset", "credential.remove"];
@@ -58,25 +58,26 @@ pub(super) struct RestoreArgs {
 
 /// Shows what can be restored, and restores what is selected.
 pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
-    let is_any = !args.topic.is_empty() || args.topics || args.acls || args.configs || args.users;
+    let has_selection =
+        !args.topic.is_empty() || args.topics || args.acls || args.configs || args.users;
     ensure!(
-        is_any || !args.yes,
+        has_selection || !args.yes,
         "--yes requires --topic NAME, --topics, --acls, --configs or --users"
     );
     if let Some(from) = &args.from {
         check_is_local("--from", from)?;
     }
     let controllers = args.cluster_options.bootstrap_controllers()?;
-    let wanted = RestoreSelection {
-        topics: (is_any && !args.topics).then(|| args.topic.iter().cloned().collect()),
-        acls: args.acls || !is_any,
-        configs: args.configs || !is_any,
-        users: args.users || !is_any,
+    let selection = RestoreSelection {
+        topics: (has_selection && !args.topics).then(|| args.topic.iter().cloned().collect()),
+        acls: args.acls || !has_selection,
+        configs: args.configs || !has_selection,
+        users: args.users || !has_selection,
         is_empty_accepted: args.empty,
     };
-    let ShownPlan { plan, cluster_id, lines } = match &args.from {
-        Some(from) => plan_from_backups(&controllers, from, args, &wanted)?,
-        None => plan_from_history(&controllers, &wanted)?,
+    let DescribedPlan { plan, cluster_id, lines } = match &args.from {
+        Some(from) => plan_from_backups(&controllers, from, args, &selection)?,
+        None => plan_from_history(&controllers, &selection)?,
     };
     for line in records_to_save(&plan.to_save).iter().chain(&lines) {
         print_line(line)?;
@@ -91,12 +92,12 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         return print_line(if is_partial { "Nothing has changed." } else { "Nothing to restore." });
     }
     if !args.yes {
-        return print_line(match is_any {
+        return print_line(match has_selection {
             true => "Nothing has changed yet. To restore, add --yes.",
             false => "Nothing has changed yet. To restore, select objects by option and add --yes.",
         });
     }
-    let restored = wait_for(plan.execute(&controllers, &cluster_id))?;
+    let restored = block_on(plan.execute(&controllers, &cluster_id))?;
     restored.context("not everything was restored; run the command again to continue")?;
     print_line(if is_partial {
         "Done, except for the topics that are not restored: see above."
@@ -106,7 +107,7 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
 }
 
 /// A plan with its description.
-struct ShownPlan {
+struct DescribedPlan {
     plan: RestorePlan,
     cluster_id: String,
     lines: Vec<String>,
@@ -114,78 +115,85 @@ struct ShownPlan {
 
 fn plan_from_history(
     controllers: &BootstrapControllers,
-    wanted: &RestoreSelection,
-) -> anyhow::Result<ShownPlan> {
-    let names = wanted.topics.clone().unwrap_or_default();
-    let has_all =
-        |_: &Image, found: &DeletedTopics| names.iter().all(|it| !found.find(it).is_empty());
-    let (now, history) = wait_for(DeletedTopics::read(controllers, names.clone(), has_all))??;
-    let plan = RestorePlan::from_history(&now.image, &history, wanted, SystemClock::new().now())?;
-    let lines = format_plan(None, &now.image, wanted, &plan);
-    Ok(ShownPlan { plan, cluster_id: now.cluster_id, lines })
+    selection: &RestoreSelection,
+) -> anyhow::Result<DescribedPlan> {
+    let names = selection.topics.clone().unwrap_or_default();
+    let has_all = |_: &Image, deleted: &DeletedTopics| {
+        names.iter().all(|name| !deleted.find(name).is_empty())
+    };
+    let (current, history) = block_on(DeletedTopics::read(controllers, names.clone(), has_all))??;
+    let plan =
+        RestorePlan::from_history(&current.image, &history, selection, SystemClock::new().now())?;
+    let lines = format_plan(None, &current.image, selection, &plan);
+    Ok(DescribedPlan { plan, cluster_id: current.cluster_id, lines })
 }
 
 fn plan_from_backups(
     controllers: &BootstrapControllers,
     from: &Path,
     args: &RestoreArgs,
-    wanted: &RestoreSelection,
-) -> anyhow::Result<ShownPlan> {
+    selection: &RestoreSelection,
+) -> anyhow::Result<DescribedPlan> {
     let (backups, unusable) = Backup::find_all(from)?;
     for note in unusable {
         print_line(&format!("Warning: {note}."))?;
     }
     let newest = backups.first().with_context(|| format!("{} holds no backup", from.display()))?;
-    let mut comparison = Comparison::of(controllers, newest)?;
+    let mut comparison = Comparison::new(controllers, newest)?;
     let mut older = Vec::new();
     if args.topic.is_empty() {
         older = older_objects(&backups, &comparison)?;
-    } else if let Some(backup) = newest_with(&args.topic, &backups, &comparison) {
-        comparison = Comparison::of(controllers, backup)?;
+    } else if let Some(backup) = newest_backup_with_topics(&args.topic, &backups, &comparison) {
+        comparison = Comparison::new(controllers, backup)?;
     }
-    let Comparison { backup, then, now, history } = comparison;
+    let Comparison { backup, backed_up, current, history } = comparison;
     let time = SystemClock::new().now();
-    let plan = RestorePlan::from_backup(&then.image, &now.image, &history, wanted, time)?;
-    let (directory, taken) = (backup.directory.display(), date(backup.taken));
-    let mut lines = vec![format!("Current metadata compared with {directory}, taken {taken}:")];
-    lines.extend(format_plan(Some(&then.image), &now.image, wanted, &plan));
+    let plan =
+        RestorePlan::from_backup(&backed_up.image, &current.image, &history, selection, time)?;
+    let (directory, created_at) = (backup.directory.display(), date(backup.taken));
+    let mut lines =
+        vec![format!("Current metadata compared with {directory}, taken {created_at}:")];
+    lines.extend(format_plan(Some(&backed_up.image), &current.image, selection, &plan));
     lines.extend(older.iter().map(OlderObjects::text));
-    Ok(ShownPlan { plan, cluster_id: now.cluster_id, lines })
+    Ok(DescribedPlan { plan, cluster_id: current.cluster_id, lines })
 }
 
 /// A backup beside the current metadata.
 struct Comparison<'a> {
     backup: &'a Backup,
-    then: ClusterState,
-    now: ClusterState,
+    backed_up: ClusterState,
+    current: ClusterState,
     history: DeletedTopics,
 }
 
 impl<'a> Comparison<'a> {
-    fn of(controllers: &BootstrapControllers, backup: &'a Backup) -> anyhow::Result<Self> {
-        let then = backup.state()?;
+    fn new(controllers: &BootstrapControllers, backup: &'a Backup) -> anyhow::Result<Self> {
+        let backed_up = backup.state()?;
         // Only later changes are fetched. They also tell which brokers were offline at a deletion.
-        let (now, history) = wait_for(DeletedTopics::read_since(controllers, &then))??;
-        Ok(Self { backup, then, now, history })
+        let (current, history) = block_on(DeletedTopics::read_since(controllers, &backed_up))??;
+        Ok(Self { backup, backed_up, current, history })
     }
 }
 
 /// The newest backup that has all these topics, if that is an older one, and the topics were deleted since.
-fn newest_with<'a>(
+fn newest_backup_with_topics<'a>(
     topics: &[String],
     backups: &'a [Backup],
-    Comparison { then, now, .. }: &Comparison<'_>,
+    Comparison { backed_up, current, .. }: &Comparison<'_>,
 ) -> Option<&'a Backup> {
-    let has_deleted = |then: &Image| {
-        let ids = topics.iter().map(|name| then.topic_by_name(name).map(TopicView::id));
-        { ids }.all(|id| id.is_some_and(|id| now.image.topic(id).is_none()))
+    let has_deleted = |backed_up: &Image| {
+        let ids = topics.iter().map(|name| backed_up.topic_by_name(name).map(TopicView::id));
+        { ids }.all(|id| id.is_some_and(|id| current.image.topic(id).is_none()))
     };
-    let is_in_newest = |name: &String| then.image.topic_by_name(name).is_some();
+    let is_in_newest = |name: &String| backed_up.image.topic_by_name(name).is_some();
     if topics.iter().all(is_in_newest) {
         return None;
     }
     // A damaged backup has none.
-    backups.iter().skip(1).find(|it| it.state().is_ok_and(|then| has_deleted(&then.image)))
+    backups
+        .iter()
+        .skip(1)
+        .find(|backup| backup.state().is_ok_and(|backed_up| has_deleted(&backed_up.image)))
 }
 
 /// What only an older backup has.
@@ -198,17 +206,17 @@ struct OlderObjects<'a> {
 
 impl OlderObjects<'_> {
     fn text(&self) -> String {
-        let (directory, taken) = (self.backup.directory.display(), date(self.backup.taken));
-        let title = format!("Deleted earlier, and still in {directory}, taken {taken}:");
+        let (directory, created_at) = (self.backup.directory.display(), date(self.backup.taken));
+        let title = format!("Deleted earlier, and still in {directory}, taken {created_at}:");
         let directory = shell_word(directory);
-        let how = match self.topics.first() {
+        let hint = match self.topics.first() {
             Some(topic) => format!(
                 "  To restore them: --topic {topic}, or all of a kind with --from {directory}"
             ),
             None => format!("  To restore them: --from {directory}"),
         };
-        let mut lines = listed(&title, &self.texts);
-        lines.push(how);
+        let mut lines = format_list(&title, &self.texts);
+        lines.push(hint);
         lines.join("\n")
     }
 }
@@ -219,13 +227,13 @@ fn older_objects<'a>(
     comparison: &Comparison<'_>,
 ) -> anyhow::Result<Vec<OlderObjects<'a>>> {
     let (mut known, mut older) = (BTreeSet::new(), Vec::new());
-    let mut newer = comparison.then.image.clone();
+    let mut newer = comparison.backed_up.image.clone();
     for pair in backups.windows(2) {
         let backup = &pair[1];
         if pair[0].lacks_deleted == Some(false) {
             continue;
         }
-        let then = match backup.state() {
+        let backed_up = match backup.state() {
             Ok(state) => state.image,
             Err(error) => {
                 print_line(&format!("Warning: skipped a backup: {error:#}."))?;
@@ -233,12 +241,15 @@ fn older_objects<'a>(
             }
         };
         let (mut topics, mut texts) = (BTreeSet::new(), Vec::new());
-        let gone = diff_states(&then, &newer).into_iter().map(|it| (it.action, it.key));
-        let gone: BTreeSet<_> = gone.filter(|(action, _)| REMOVALS.contains(action)).collect();
-        for ChangeDescription { action, key, text, .. } in diff_states(&then, &comparison.now.image)
+        let removals =
+            diff_states(&backed_up, &newer).into_iter().map(|change| (change.action, change.key));
+        let removals: BTreeSet<_> =
+            removals.filter(|(action, _)| REMOVALS.contains(action)).collect();
+        for ChangeDescription { action, key, text, .. } in
+            diff_states(&backed_up, &comparison.current.image)
         {
             let change = (action, key);
-            if !gone.contains(&change) || !known.insert(change.clone()) {
+            if !removals.contains(&change) || !known.insert(change.clone()) {
                 continue;
             }
             if action == "topic.delete" {
@@ -250,7 +261,7 @@ fn older_objects<'a>(
         if !texts.is_empty() {
             older.push(OlderObjects { backup, topics, texts });
         }
-        newer = then;
+        newer = backed_up;
     }
     Ok(older)
 }

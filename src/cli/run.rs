@@ -31,7 +31,7 @@ const LOG_FILTER: &str = "warn,yakt=info,kafka.authorizer.logger=info,openraft=e
 /// The variable of Apache's container image for options of `kafka-storage format`.
 const FORMAT_OPTIONS: &str = "STORAGE_FORMAT_ARGS";
 /// Time for blocking threads to end after the node. One may wait for a name server that does not answer.
-const THREADS_END_WITHIN: Duration = Duration::from_secs(1);
+const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Args)]
 pub(super) struct RunArgs {
@@ -101,8 +101,10 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     let has_log = Quorum::has_log(&settings.metadata_log_dir);
     format::lost_log_recovery::check_lost_log(&mut settings, &opened, has_log, now, &random)?;
     opened.lines.iter().for_each(|line| print_or_warn(line));
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(workers()).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(worker_count())
+        .enable_all()
+        .build();
     let runtime = runtime.context("cannot start the worker threads")?;
     let reload = || match load(file, &args.overrides) {
         Ok(settings) => {
@@ -120,20 +122,29 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         reload: is_service.then_some(&reload),
     };
     let has_defaults = file.is_none() && args.mounted.is_none();
-    finish(runtime, node::run(settings, opened, process_hooks, |up| print_banner(up, has_defaults)))
+    run_and_shut_down(
+        runtime,
+        node::run(settings, opened, process_hooks, |started_node| {
+            print_banner(started_node, has_defaults)
+        }),
+    )
 }
 
 /// Prints the banner. A node without a properties file first prepares the configuration of a broker.
-fn print_banner(up: &StartedNode<'_>, has_defaults: bool) {
+fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool) {
     let mut broker = None;
-    if has_defaults && up.voters.len() <= 1 && local_broker::is_suitable(up.settings) {
+    if has_defaults
+        && started_node.voters.len() <= 1
+        && local_broker::is_suitable(started_node.settings)
+    {
         let folder = Path::new(local_broker::FOLDER);
-        match local_broker::prepare(folder, up.settings, &bootstrap_servers(up)) {
+        match local_broker::prepare(folder, started_node.settings, &bootstrap_servers(started_node))
+        {
             Ok(prepared) => broker = Some(prepared),
             Err(error) => tracing::warn!("no broker configuration was written: {error:#}"),
         }
     }
-    print_or_warn(&banner(up, broker.as_ref()));
+    print_or_warn(&banner(started_node, broker.as_ref()));
 }
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,
@@ -151,30 +162,33 @@ fn format_with_options(
     let cluster_id = cluster_id.with_context(|| {
         format!("{FORMAT_OPTIONS}={options}: CLUSTER_ID must be set, too, the same for all nodes")
     })?;
-    let ask = format_options(cluster_id, options);
-    let mut ask = ask.with_context(|| format!("{FORMAT_OPTIONS}={options}"))?;
+    let parsed_options = format_options(cluster_id, options);
+    let mut parsed_options =
+        parsed_options.with_context(|| format!("{FORMAT_OPTIONS}={options}"))?;
     // A container does this at each start, also on a volume that was lost.
-    ask.is_unattended = true;
-    format::format(settings, &ask, now, random)?.iter().for_each(|line| print_or_warn(line));
+    parsed_options.is_unattended = true;
+    format::format(settings, &parsed_options, now, random)?
+        .iter()
+        .for_each(|line| print_or_warn(line));
     Ok(())
 }
 
 /// The cluster id for this start. Bitnami's variable counts at the first start only, as in its image.
 fn cluster_id(args: &RunArgs, settings: &Settings) -> anyhow::Result<Option<String>> {
     let variable = |name: &str| std::env::var(name).ok();
-    let given = args.cluster_id.clone().or_else(|| variable("CLUSTER_ID"));
-    if given.is_some() || MetaProperties::read(&settings.metadata_log_dir)?.is_some() {
-        return Ok(given);
+    let explicit_id = args.cluster_id.clone().or_else(|| variable("CLUSTER_ID"));
+    if explicit_id.is_some() || MetaProperties::read(&settings.metadata_log_dir)?.is_some() {
+        return Ok(explicit_id);
     }
     Ok(variable("KAFKA_KRAFT_CLUSTER_ID"))
 }
 
 /// Runs the node to its end, and abandons threads that do not end. The node has closed its store by then, and
 /// other writes of these threads can be interrupted at any moment.
-fn finish<T>(runtime: Runtime, node: impl Future<Output = T>) -> T {
-    let ended = runtime.block_on(node);
-    runtime.shutdown_timeout(THREADS_END_WITHIN);
-    ended
+fn run_and_shut_down<T>(runtime: Runtime, node: impl Future<Output = T>) -> T {
+    let result = runtime.block_on(node);
+    runtime.shutdown_timeout(THREAD_SHUTDOWN_TIMEOUT);
+    result
 }
 
 /// A full disk behind standard output, or a closed one, does not stop the node.
@@ -187,7 +201,7 @@ fn print_or_warn(text: &str) {
 /// Number of threads that share all tasks: one for each two cores. The tasks of a request follow one another,
 /// so a further worker would mostly wake up for nothing. The threads that write the log, serve HTTP and read
 /// from disk need cores as well.
-fn workers() -> usize {
+fn worker_count() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     (cores / 2).max(1)
 }
@@ -213,8 +227,8 @@ fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&Settings)> 
 
 /// The log filter of `RUST_LOG`, else of `yakt.log`.
 fn filter(settings: &Settings) -> EnvFilter {
-    let wanted = std::env::var("RUST_LOG").ok().or_else(|| settings.yakt_log.clone());
-    EnvFilter::builder().parse_lossy(wanted.as_deref().unwrap_or(LOG_FILTER))
+    let directives = std::env::var("RUST_LOG").ok().or_else(|| settings.yakt_log.clone());
+    EnvFilter::builder().parse_lossy(directives.as_deref().unwrap_or(LOG_FILTER))
 }
 
 /// The list of keys for `yakt run --help`.
@@ -250,33 +264,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_takes_its_own_file_unless_variables_say_which_controller_it_is() {
+    fn container_uses_default_file_without_identity_variables() {
         let folder = tempfile::tempdir().unwrap();
         let args = RunArgs {
             mounted: Some(folder.path().to_owned()),
             otherwise: Some("own".into()),
             ..RunArgs::default()
         };
-        let found = |variables: &[&str]| args.properties(variables.iter().map(OsString::from));
-        for sets in [
+        let config_file =
+            |variables: &[&str]| args.properties(variables.iter().map(OsString::from));
+        for variable in [
             "YAKT_LOG",
             "KAFKA_HEAP_OPTS",
             "KAFKA_NUM_PARTITIONS",
             "KAFKA_LOG_DIRS",
             "KAFKA_ADVERTISED_LISTENERS",
         ] {
-            assert_eq!(found(&["PATH", sets]), Some("own".into()), "{sets}");
+            assert_eq!(config_file(&["PATH", variable]), Some("own".into()), "{variable}");
         }
-        for describes in ["KAFKA_NODE_ID", "KAFKA_CFG_PROCESS_ROLES", "KAFKA_LISTENERS"] {
-            assert_eq!(found(&["PATH", describes, "KAFKA_HEAP_OPTS"]), None, "{describes}");
+        for variable in ["KAFKA_NODE_ID", "KAFKA_CFG_PROCESS_ROLES", "KAFKA_LISTENERS"] {
+            assert_eq!(config_file(&["PATH", variable, "KAFKA_HEAP_OPTS"]), None, "{variable}");
         }
         let mounted = folder.path().join("server.properties");
         std::fs::write(&mounted, "").unwrap();
-        assert_eq!(found(&["KAFKA_NODE_ID"]), Some(mounted));
+        assert_eq!(config_file(&["KAFKA_NODE_ID"]), Some(mounted));
     }
 
     #[test]
-    fn a_container_is_formatted_by_the_options_that_apaches_takes() {
+    fn container_is_formatted_with_storage_format_args() {
         let folder = tempfile::tempdir().unwrap();
         let log_dir = folder.path().join("data");
         let settings = Settings {
@@ -285,31 +300,31 @@ mod tests {
             ..Settings::default()
         };
         let format = |id, options| {
-            let told =
+            let result =
                 format_with_options(&settings, id, options, 0, &RandomSource::from_entropy());
-            told.map_err(|error| format!("{error:#}"))
+            result.map_err(|error| format!("{error:#}"))
         };
         assert_eq!(format(None, " "), Ok(()));
         assert!(format(None, "--standalone").unwrap_err().contains("CLUSTER_ID must be set"));
-        let wrong = format(Some("x"), "--alone").unwrap_err();
-        assert!(wrong.contains("STORAGE_FORMAT_ARGS=--alone: unexpected argument"), "{wrong}");
+        let error = format(Some("x"), "--alone").unwrap_err();
+        assert!(error.contains("STORAGE_FORMAT_ARGS=--alone: unexpected argument"), "{error}");
         assert!(MetaProperties::read(&log_dir).unwrap().is_none());
         assert_eq!(format(Some("x"), "--no-initial-controllers"), Ok(()));
         assert_eq!(MetaProperties::read(&log_dir).unwrap().unwrap().cluster_id, "x");
     }
 
     #[test]
-    fn a_thread_that_hangs_does_not_keep_the_process() {
-        let (begun, is_begun) = tokio::sync::oneshot::channel();
-        let (_never, waits) = mpsc::channel::<()>();
-        let hangs = move || {
-            begun.send(()).ok();
-            waits.recv().ok();
+    fn hung_thread_does_not_block_exit() {
+        let (started_tx, started_rx) = tokio::sync::oneshot::channel();
+        let (_sender, receiver) = mpsc::channel::<()>();
+        let blocking_task = move || {
+            started_tx.send(()).ok();
+            receiver.recv().ok();
         };
-        let ended = finish(Runtime::new().unwrap(), async {
-            tokio::task::spawn_blocking(hangs);
-            is_begun.await
+        let result = run_and_shut_down(Runtime::new().unwrap(), async {
+            tokio::task::spawn_blocking(blocking_task);
+            started_rx.await
         });
-        assert_eq!(ended, Ok(()));
+        assert_eq!(result, Ok(()));
     }
 }

@@ -29,28 +29,30 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
     let file = &args.file;
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let split = |new_id| {
-        let halves = split_combined_mode::split(&text, new_id);
-        halves.with_context(|| format!("cannot split {}", file.display()))
+        let configs = split_combined_mode::split(&text, new_id);
+        configs.with_context(|| format!("cannot split {}", file.display()))
     };
-    let mut halves = split(NewNodeId::Broker(args.broker_id))?;
-    let data = found_data(&halves)?;
-    let continues = data.is_some() && args.broker_id.is_none();
-    if continues {
-        halves = split(NewNodeId::Controller)?;
+    let mut configs = split(NewNodeId::Broker(args.broker_id))?;
+    let data = find_formatted_directory(&configs)?;
+    let keeps_data = data.is_some() && args.broker_id.is_none();
+    if keeps_data {
+        configs = split(NewNodeId::Controller)?;
     }
     let (controller, broker) = (path_beside(file, "controller"), path_beside(file, "broker"));
     for path in [&controller, &broker] {
         ensure!(!path.exists(), "{} already exists; move it away first", path.display());
     }
-    write(&controller, &halves.controller)?;
-    write(&broker, &halves.broker)?;
+    write(&controller, &configs.controller)?;
+    write(&broker, &configs.broker)?;
     let (controller, broker) = (shell_word(controller.display()), shell_word(broker.display()));
-    let told = format!(
+    let summary = format!(
         "{controller} is for YAKt, node {}; {broker} for the broker beside it, node {}:\n",
-        halves.controller_id, halves.broker_id
+        configs.controller_id, configs.broker_id
     );
     Ok(match data {
-        Some((_, meta)) if continues => told + &migration(&halves, &meta, &controller, &broker),
+        Some((_, meta)) if keeps_data => {
+            summary + &migration_instructions(&configs, &meta, &controller, &broker)
+        }
         data => {
             let warning = data.map(|(directory, meta)| {
                 format!(
@@ -61,7 +63,7 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
                 )
             });
             format!(
-                "{told}\x20 yakt run {controller}\n\
+                "{summary}\x20 yakt run {controller}\n\
                  \x20 kafka-storage.sh format -t ID -c {broker} --no-initial-controllers    (yakt run prints the ID)\n\
                  \x20 kafka-server-start.sh {broker}{}",
                 warning.unwrap_or_default()
@@ -71,19 +73,19 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
 }
 
 /// How a combined server continues with its data.
-fn migration(
-    halves: &SplitConfig,
+fn migration_instructions(
+    configs: &SplitConfig,
     meta: &MetaProperties,
     controller: &str,
     broker: &str,
 ) -> String {
-    let directory = shell_word(halves.metadata_dir.display());
+    let directory = shell_word(configs.metadata_dir.display());
     let cluster_id = shell_word(&meta.cluster_id);
-    let take_over = if halves.controllers.contains(',') {
+    let take_over = if configs.controllers.contains(',') {
         format!(
             "\x20 yakt take-over -c {controller} --follow {}    (on one server; it says which ones to stop)\n\
              \x20 yakt run {controller} --cluster-id {cluster_id}    (on that server first)\n",
-            shell_word(&halves.controllers)
+            shell_word(&configs.controllers)
         )
     } else {
         format!(
@@ -107,14 +109,16 @@ fn path_beside(file: &Path, role: &str) -> PathBuf {
 }
 
 fn write(path: &Path, text: &[u8]) -> anyhow::Result<()> {
-    let made = File::options().write(true).create_new(true).open(path);
-    let written = made.and_then(|mut file| file.write_all(text));
+    let created = File::options().write(true).create_new(true).open(path);
+    let written = created.and_then(|mut file| file.write_all(text));
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The first data directory that belongs to a cluster, and to which one.
-fn found_data(halves: &SplitConfig) -> anyhow::Result<Option<(PathBuf, MetaProperties)>> {
-    for directory in &halves.log_dirs {
+fn find_formatted_directory(
+    configs: &SplitConfig,
+) -> anyhow::Result<Option<(PathBuf, MetaProperties)>> {
+    for directory in &configs.log_dirs {
         if let Some(meta) = MetaProperties::read(directory)? {
             return Ok(Some((directory.clone(), meta)));
         }

@@ -9,16 +9,17 @@ use crate::settings::listeners::join;
 use crate::text_escaping::shell_word;
 
 /// The addresses of the node, its cluster, and the commands for a first broker.
-pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> String {
+pub(super) fn banner(started_node: &StartedNode<'_>, broker: Option<&LocalBroker>) -> String {
     let list = |addresses: &[SocketAddr]| {
-        let shown: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
-        if shown.is_empty() { "off".to_owned() } else { shown.join(", ") }
+        let texts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
+        if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
     };
-    let (node, cluster) = (up.settings.node_id.0, &up.settings.cluster_id);
+    let (node, cluster) = (started_node.settings.node_id.0, &started_node.settings.cluster_id);
     // Earlier versions kept the line break at the end of a variable as part of the id. Brokers need the same
     // id.
     let cluster = shell_word(cluster);
-    let servers = format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(up));
+    let servers =
+        format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(started_node));
     let commands = match broker {
         Some(broker) => local_broker_commands(broker, &cluster, &servers),
         None => format!(
@@ -34,10 +35,10 @@ pub(super) fn banner(up: &StartedNode<'_>, broker: Option<&LocalBroker>) -> Stri
          \x20 Console  {}\n\
          \x20 Data     {}\n\
          {commands}",
-        list(up.kafka),
-        list(up.http),
-        console_url(up).as_deref().unwrap_or("off"),
-        up.settings.metadata_log_dir.display(),
+        list(started_node.kafka),
+        list(started_node.http),
+        console_url(started_node).as_deref().unwrap_or("off"),
+        started_node.settings.metadata_log_dir.display(),
     )
 }
 
@@ -66,10 +67,10 @@ fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> 
 }
 
 /// The address of the console on the first HTTP listener; `None` if it is off.
-fn console_url(up: &StartedNode<'_>) -> Option<String> {
-    let settings = up.settings;
+fn console_url(started_node: &StartedNode<'_>) -> Option<String> {
+    let settings = started_node.settings;
     let listener = settings.yakt_http_listeners.first().filter(|_| settings.yakt_http_console)?;
-    let address = up.http.first()?;
+    let address = started_node.http.first()?;
     let endpoint = settings.controller_endpoint();
     let host = if !address.ip().is_unspecified() {
         &listener.host
@@ -84,28 +85,30 @@ fn console_url(up: &StartedNode<'_>) -> Option<String> {
 
 /// All known controllers. Brokers find the quorum through this list only, so a broker that knows a single
 /// controller loses the quorum with it.
-pub(super) fn bootstrap_servers(up: &StartedNode<'_>) -> String {
-    let settings = up.settings;
-    let at = |(host, port): &(String, u16)| join(host, *port);
-    let given: Vec<_> = settings.controller_quorum_bootstrap_servers.iter().map(at).collect();
+pub(super) fn bootstrap_servers(started_node: &StartedNode<'_>) -> String {
+    let settings = started_node.settings;
+    let address = |(host, port): &(String, u16)| join(host, *port);
+    let bootstrap: Vec<_> =
+        settings.controller_quorum_bootstrap_servers.iter().map(address).collect();
     let configured = settings.controller_quorum_voters.iter();
     let configured: Vec<_> = configured.map(|(_, host, port)| join(host, *port)).collect();
-    let known = up.voters.iter().filter_map(|voter| voter.endpoints.first());
+    let known = started_node.voters.iter().filter_map(|voter| voter.endpoints.first());
     let known: Vec<_> = known.map(|Endpoint { host, port, .. }| join(host, *port)).collect();
     // A node that is no voter anywhere joins the quorum of the servers that it was given.
-    let joins = configured.is_empty() && known.is_empty() && !given.is_empty();
-    let lists = [&known, &given, &configured];
-    match lists.into_iter().find(|list| list.len() > 1).or_else(|| joins.then_some(&given)) {
+    let is_joining = configured.is_empty() && known.is_empty() && !bootstrap.is_empty();
+    let lists = [&known, &bootstrap, &configured];
+    match lists.into_iter().find(|list| list.len() > 1).or_else(|| is_joining.then_some(&bootstrap))
+    {
         Some(list) => list.join(","),
-        None => bootstrap_server(up),
+        None => bootstrap_server(started_node),
     }
 }
 
 /// A port that the system chose is not in the settings, only in the address of the socket.
-fn bootstrap_server(up: &StartedNode<'_>) -> String {
-    match (up.settings.controller_endpoint().port, up.kafka.first()) {
+fn bootstrap_server(started_node: &StartedNode<'_>) -> String {
+    match (started_node.settings.controller_endpoint().port, started_node.kafka.first()) {
         (0, Some(address)) => address.to_string(),
-        _ => up.settings.bootstrap_server(),
+        _ => started_node.settings.bootstrap_server(),
     }
 }
 
@@ -117,22 +120,22 @@ mod tests {
     use crate::settings::listeners::HttpListener;
 
     #[test]
-    fn brokers_learn_of_all_controllers() {
-        let place = |host: &str| (host.to_owned(), 9093);
-        let servers = |hosts: &[&str]| hosts.iter().copied().map(place).collect();
-        let told = |settings: &Settings, voters: &[Voter]| {
+    fn bootstrap_servers_list_all_controllers() {
+        let server = |host: &str| (host.to_owned(), 9093);
+        let servers = |hosts: &[&str]| hosts.iter().copied().map(server).collect();
+        let servers_of = |settings: &Settings, voters: &[Voter]| {
             bootstrap_servers(&StartedNode { settings, kafka: &[], http: &[], voters })
         };
         let configured = (1..).zip(["c1", "c2", "c3"]);
         let configured = configured.map(|(id, host)| (BrokerId(id), host.to_owned(), 9093));
-        let three =
+        let static_quorum =
             Settings { controller_quorum_voters: configured.collect(), ..Settings::default() };
-        assert_eq!(told(&three, &[]), "c1:9093,c2:9093,c3:9093");
-        let joins = Settings {
+        assert_eq!(servers_of(&static_quorum, &[]), "c1:9093,c2:9093,c3:9093");
+        let joining = Settings {
             controller_quorum_bootstrap_servers: servers(&["c1"]),
             ..Settings::default()
         };
-        assert_eq!(told(&joins, &[]), "c1:9093");
+        assert_eq!(servers_of(&joining, &[]), "c1:9093");
         // The quorum has grown since.
         let voter = |(id, host): (i32, &str)| Voter {
             id: BrokerId(id),
@@ -140,7 +143,7 @@ mod tests {
             endpoints: vec![Endpoint { name: String::new(), host: host.to_owned(), port: 9093 }],
         };
         let voters = [(1, "c1"), (2, "c2")].map(voter);
-        assert_eq!(told(&joins, &voters), "c1:9093,c2:9093");
+        assert_eq!(servers_of(&joining, &voters), "c1:9093,c2:9093");
     }
 
     fn banner_of(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_node_names_the_key_for_brokers() {
+    fn banner_names_bootstrap_servers_key() {
         let settings = Settings { cluster_id: "abc".to_owned(), ..Settings::default() };
         expect_test::expect![[r#"
             YAKt node 3000 of cluster abc is up.

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::cluster_args::ClusterArgs;
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::node::{self, ClusterStatus, QuorumStatus, VoterStatus};
@@ -30,8 +30,8 @@ pub(super) struct StatusArgs {
 /// answers.
 pub(super) fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let status = match args.cluster_options.http_client()? {
-        Some(web) => wait_for(node::status_over_http(&web))??,
-        None => wait_for(node::status(&args.cluster_options.bootstrap_controllers()?))??,
+        Some(client) => block_on(node::status_over_http(&client))??,
+        None => block_on(node::status(&args.cluster_options.bootstrap_controllers()?))??,
     };
     print_line(&if args.json { format_json(&status)? } else { format_status(&status) })?;
     let is_healthy = status.health.problems.is_empty();
@@ -41,8 +41,8 @@ pub(super) fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
-        let voters = quorum.voters.iter().map(|it| {
-            json!({"id": it.id.0, "address": it.address, "lag": it.lag, "behind_ms": it.behind_ms})
+        let voters = quorum.voters.iter().map(|voter| {
+            json!({"id": voter.id.0, "address": voter.address, "lag": voter.lag, "behind_ms": voter.behind_ms})
         });
         json!({
             "leader": quorum.leader.0,
@@ -52,7 +52,7 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
     });
     let brokers = status.brokers.iter().map(|(id, fenced)| json!({"id": id.0, "fenced": fenced}));
     let health = &status.health;
-    let whole = json!({
+    let document = json!({
         "status": health.status(),
         "node_id": health.node_id,
         "is_complete": health.is_complete,
@@ -64,17 +64,17 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
         "topics": status.topics,
         "partitions": status.partitions,
     });
-    Ok(serde_json::to_string_pretty(&whole)?)
+    Ok(serde_json::to_string_pretty(&document)?)
 }
 
 /// The status as text, on one screen.
 fn format_status(status: &ClusterStatus) -> String {
     let mut text = format!("Cluster     {}\n", status.cluster_id);
     text += &match &status.quorum {
-        Some(quorum) => of_quorum(quorum),
+        Some(quorum) => format_quorum(quorum),
         None => "Quorum      no leader\n".to_owned(),
     };
-    text += &of_brokers(&status.brokers);
+    text += &format_brokers(&status.brokers);
     let ClusterStatus { topics, partitions, leaderless, under_replicated, health, .. } = status;
     let topics = many(*topics, "topic");
     text += &format!(
@@ -88,65 +88,65 @@ fn format_status(status: &ClusterStatus) -> String {
     text += "Problems";
     for problem in &health.problems {
         let HealthProblem { severity, count, summary, hint, objects, .. } = problem;
-        let mut named = objects.join(", ");
+        let mut names = objects.join(", ");
         if !objects.is_empty() {
             let more = count.saturating_sub(objects.len());
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            named = format!(": {named}{more}");
+            names = format!(": {names}{more}");
         }
-        text += &format!("\n  {:8}  {summary}{named}\n            {hint}", severity.name());
+        text += &format!("\n  {:8}  {summary}{names}\n            {hint}", severity.name());
     }
     text
 }
 
-fn of_quorum(quorum: &QuorumStatus) -> String {
+fn format_quorum(quorum: &QuorumStatus) -> String {
     let QuorumStatus { leader, epoch, voters, is_by_leader, .. } = quorum;
     if !is_by_leader {
-        let voters: Vec<_> = voters.iter().map(|it| it.id).collect();
+        let voters: Vec<_> = voters.iter().map(|voter| voter.id).collect();
         return format!(
             "Quorum      node {} leads in epoch {epoch}; ask it for the state of the voters: {}\n",
             leader.0,
-            ids(&voters)
+            format_ids(&voters)
         );
     }
-    let follow = voters.iter().filter(|it| it.id == *leader || !it.is_behind()).count();
+    let in_sync = voters.iter().filter(|voter| voter.id == *leader || !voter.is_behind()).count();
     let mut text = format!(
-        "Quorum      node {} leads in epoch {epoch}; {follow} of {} voters are up to date\n",
+        "Quorum      node {} leads in epoch {epoch}; {in_sync} of {} voters are up to date\n",
         leader.0,
         voters.len()
     );
     for voter in voters {
         let VoterStatus { id, address, lag, behind_ms } = voter;
-        let how = match behind_ms {
+        let state = match behind_ms {
             _ if id == leader => "leads".to_owned(),
             Some(_) if !voter.is_behind() => "follows".to_owned(),
             Some(ms) => format!("lags by {lag} records for {} s", ms / 1_000),
             None => "no fetch received by this leader".to_owned(),
         };
         let address = address.as_deref().unwrap_or("address not known");
-        text += &format!("            {}  {address}  {how}\n", id.0);
+        text += &format!("            {}  {address}  {state}\n", id.0);
     }
     text
 }
 
-fn of_brokers(brokers: &[(BrokerId, bool)]) -> String {
-    let fenced: Vec<_> = brokers.iter().filter(|it| it.1).map(|it| it.0).collect();
+fn format_brokers(brokers: &[(BrokerId, bool)]) -> String {
+    let fenced: Vec<_> = brokers.iter().filter(|broker| broker.1).map(|broker| broker.0).collect();
     if brokers.is_empty() {
         return "Brokers     none has registered\n".to_owned();
     }
     let alive = brokers.len() - fenced.len();
     let mut text = format!("Brokers     {alive} of {} are alive", brokers.len());
     if !fenced.is_empty() {
-        text += &format!("; fenced: {}", ids(&fenced));
+        text += &format!("; fenced: {}", format_ids(&fenced));
     }
     text + "\n"
 }
 
-fn ids(list: &[BrokerId]) -> String {
-    let named = listed(list.iter().copied().take(NAMED_MAX));
+fn format_ids(list: &[BrokerId]) -> String {
+    let names = listed(list.iter().copied().take(NAMED_MAX));
     let more = list.len().saturating_sub(NAMED_MAX);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    named + &more
+    names + &more
 }
 
 #[cfg(test)]
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn one_screen_tells_whether_all_is_well() {
+    fn status_shows_health_and_problems() {
         let voters = vec![voter(1, 0, Some(0)), voter(2, 0, Some(400)), voter(3, 0, Some(12))];
         let quorum =
             QuorumStatus { leader: BrokerId(1), epoch: 3, is_by_leader: true, now: 0, voters };
@@ -210,8 +210,8 @@ mod tests {
         assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
-        let without = ClusterStatus::default().with_health(None);
-        let text = format_status(&without);
+        let leaderless = ClusterStatus::default().with_health(None);
+        let text = format_status(&leaderless);
         assert!(
             text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
             "{text}"

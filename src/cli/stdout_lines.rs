@@ -13,7 +13,7 @@ use tokio::net::unix::pipe;
 use crate::text_escaping::escape_line;
 
 /// Size of the output buffer.
-const PIECE_BYTES: usize = 64 * 1024;
+const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The reader has closed standard output, as `| head` does. That ends a command, but is no error.
 #[derive(Debug, thiserror::Error)]
@@ -36,17 +36,17 @@ pub(super) struct Lines(BufWriter<io::Stdout>);
 
 impl Lines {
     pub(super) fn new() -> Self {
-        Self(BufWriter::with_capacity(PIECE_BYTES, io::stdout()))
+        Self(BufWriter::with_capacity(BUFFER_BYTES, io::stdout()))
     }
 
     /// Prints one line, with control characters escaped. It may stay in the buffer for a while.
     pub(super) fn write_line(&mut self, line: impl fmt::Display) -> anyhow::Result<()> {
-        written(writeln!(self.0, "{}", escape_line(&line.to_string())))
+        check_write_result(writeln!(self.0, "{}", escape_line(&line.to_string())))
     }
 
     /// Writes the rest of the buffer.
     pub(super) fn flush(&mut self) -> anyhow::Result<()> {
-        written(self.0.flush())
+        check_write_result(self.0.flush())
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn wait_until_closed() {
 }
 
 /// Recognizes a closed standard output in the result of a write.
-pub(super) fn written(result: io::Result<()>) -> anyhow::Result<()> {
+pub(super) fn check_write_result(result: io::Result<()>) -> anyhow::Result<()> {
     result.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => StdoutClosed.into(),
         _ => anyhow::Error::new(error).context("cannot write to standard output"),

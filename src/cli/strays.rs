@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{print_line, wait_for};
+use super::{block_on, print_line};
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
@@ -36,7 +36,7 @@ pub(super) struct StraysArgs {
 
 /// Lists the stray replicas, and restores them if the code of exactly this list is given.
 pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
-    wait_for(async {
+    block_on(async {
         let options = StrayOptions {
             topics: args.topic.iter().cloned().collect(),
             is_separate: args.separate,
@@ -63,28 +63,28 @@ pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
 fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     let (broker, file) = (strays.owner.node_id.0, shell_word(args.config.display()));
     if strays.found.is_empty() {
-        let of = if args.topic.is_empty() {
+        let topic_suffix = if args.topic.is_empty() {
             String::new()
         } else {
             format!(" of {}", args.topic.join(", "))
         };
-        return format!("Broker {broker} has no stray replicas{of}.");
+        return format!("Broker {broker} has no stray replicas{topic_suffix}.");
     }
     let mut lines = vec![format!("Stray replicas of broker {broker}:")];
-    lines.extend(strays.found.iter().map(described));
-    let left_out = || strays.found.iter().filter(|it| !it.is_restored());
-    let remedies: BTreeSet<_> = left_out().filter_map(|it| remedy(&it.state)).collect();
+    lines.extend(strays.found.iter().map(format_stray));
+    let not_restored = || strays.found.iter().filter(|stray| !stray.is_restored());
+    let remedies: BTreeSet<_> = not_restored().filter_map(|stray| remedy(&stray.state)).collect();
     lines.extend(remedies.into_iter().map(str::to_owned));
-    if left_out().next().is_some() {
+    if not_restored().next().is_some() {
         lines.push(
             "To restore the others as well, as topics of their own, add --separate.".to_owned(),
         );
     }
-    let names: BTreeSet<_> = strays.found.iter().map(|it| &it.replica.name).collect();
+    let names: BTreeSet<_> = strays.found.iter().map(|stray| &stray.replica.name).collect();
     if args.topic.is_empty() && names.len() > 1 {
         lines.push("To restore only some of these topics, add --topic NAME.".to_owned());
     }
-    if strays.found.iter().any(|it| it.state == StrayState::Gone && !it.is_in_history) {
+    if strays.found.iter().any(|stray| stray.state == StrayState::Gone && !stray.is_in_history) {
         lines.push(
             "Other brokers may have newer records of the same partitions: check them first."
                 .to_owned(),
@@ -102,7 +102,7 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
         (false, false) => return lines.join("\n"),
     };
     let mut options: String =
-        args.topic.iter().map(|it| format!(" --topic {}", shell_word(it))).collect();
+        args.topic.iter().map(|topic| format!(" --topic {}", shell_word(topic))).collect();
     options.extend(args.separate.then_some(" --separate"));
     options.extend(args.unclean.then_some(" --unclean"));
     lines.push(format!(
@@ -129,7 +129,8 @@ fn remedy(state: &StrayState) -> Option<&'static str> {
 
 /// What was done, and what is left to do.
 fn format_result(strays: &StrayReplicas) -> String {
-    let count = |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|it| test(it)).count();
+    let count =
+        |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|stray| test(stray)).count();
     let (restored, kept) = (count(FoundStray::is_restored), count(FoundStray::is_kept));
     let mut lines = Vec::new();
     if restored > 0 {
@@ -149,7 +150,7 @@ fn format_result(strays: &StrayReplicas) -> String {
     if lines.is_empty() { "Nothing was restored.".to_owned() } else { lines.join("\n") }
 }
 
-fn described(FoundStray { replica: stray, state, new_topic, .. }: &FoundStray) -> String {
+fn format_stray(FoundStray { replica: stray, state, new_topic, .. }: &FoundStray) -> String {
     let state = match state {
         StrayState::Known => "can be restored: this broker leads the partition".to_owned(),
         StrayState::Gone => "can be restored: the topic or partition was deleted".to_owned(),
@@ -165,7 +166,8 @@ fn described(FoundStray { replica: stray, state, new_topic, .. }: &FoundStray) -
         StrayState::Ambiguous => "several deleted topics had this name".to_owned(),
         StrayState::Incomplete { reason, others } => {
             let end = end_offset(&stray.directory);
-            let end = end.map_or_else(|error| format!("unknown ({error})"), |it| it.to_string());
+            let end =
+                end.map_or_else(|error| format!("unknown ({error})"), |offset| offset.to_string());
             let others = listed(others.iter().copied());
             format!("{reason}; its end offset is {end}, and broker {others} may have more records")
         }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
+use super::block_on_multi_thread;
 use super::history_source::{HistorySource, TimeOption, warn};
-use super::run_to_end;
 use super::stdout_lines::{Lines, wait_until_closed};
 use crate::describe::ResourceNames;
 use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
@@ -92,9 +92,9 @@ impl FilterArgs {
             ("by", by),
             ("q", search),
         ];
-        let given = all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        let present = all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
         // All releases know this name.
-        given.chain(routine.then_some(("chatter", "true")))
+        present.chain(routine.then_some(("chatter", "true")))
     }
 
     fn query(&self) -> String {
@@ -104,21 +104,21 @@ impl FilterArgs {
 
 /// Prints changes until it is stopped; those of a file or of a stopped node to their end.
 pub(super) fn tail(args: &TailArgs) -> anyhow::Result<()> {
-    args.since.iter().chain(&args.until).for_each(TimeOption::warn_of_zone);
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
     let mut printer = Printer { lines: Lines::new(), json: args.json };
-    let at = args.at.as_deref().or(args.config.as_deref());
-    match run_to_end(HistorySource::open(at, args.command_config.as_deref()))?? {
-        HistorySource::Http(web) => from_node(args, &web, &mut printer),
+    let location = args.at.as_deref().or(args.config.as_deref());
+    match block_on_multi_thread(HistorySource::open(location, args.command_config.as_deref()))?? {
+        HistorySource::Http(client) => tail_node(args, &client, &mut printer),
         HistorySource::Log(source) => {
-            let printed = from_log(args, &source, &mut printer);
+            let result = tail_log(args, &source, &mut printer);
             source.close();
             printer.lines.flush()?;
-            printed
+            result
         }
     }
 }
 
-fn from_node(args: &TailArgs, web: &HttpClient, printer: &mut Printer) -> anyhow::Result<()> {
+fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> anyhow::Result<()> {
     let query = ChangeQuery {
         since: args.since.as_ref().map(TimeOption::query_value),
         until: match &args.until {
@@ -128,9 +128,9 @@ fn from_node(args: &TailArgs, web: &HttpClient, printer: &mut Printer) -> anyhow
         },
         parameters: format!("before=true&{}", args.filter.query()),
     };
-    let mut tell = |news| match news {
+    let mut on_event = |event| match event {
         WatchEvent::Change(entry) => {
-            printer.entry(&entry)?;
+            printer.print_entry(&entry)?;
             printer.lines.flush()
         }
         WatchEvent::Warning(text) => {
@@ -138,49 +138,55 @@ fn from_node(args: &TailArgs, web: &HttpClient, printer: &mut Printer) -> anyhow
             Ok(())
         }
     };
-    run_to_end(async {
+    block_on_multi_thread(async {
         tokio::select! {
-            ended = web.read_changes(&query, &mut tell) => ended,
+            result = client.read_changes(&query, &mut on_event) => result,
             () = wait_until_closed() => Ok(()),
         }
     })?
 }
 
-fn from_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
+fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
     args.filter
         .parameters()
         .filter_map(|(name, value)| ChangeFilter::unknown_value(name, value))
-        .for_each(|it| warn(&it));
+        .for_each(|warning| warn(&warning));
     let filter = ChangeFilter::from_query(&args.filter.query())?;
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
     let last = source.image().unwrap_or_default();
     let end = Stamp { offset: last.end_offset(), time: last.last_time() };
     let names = ResourceNames::new(last);
     let position =
-        |option: Option<&TimeOption>| option.map(|it| it.position(end.offset)).transpose();
-    let (since, until) =
-        (position(args.since.as_ref())?, position(args.until.as_ref().filter(|it| !it.is_now()))?);
+        |option: Option<&TimeOption>| option.map(|option| option.position(end.offset)).transpose();
+    let (since, until) = (
+        position(args.since.as_ref())?,
+        position(args.until.as_ref().filter(|option| !option.is_now()))?,
+    );
     let mut state = source.first_state().ok();
     let mut is_first = true;
     source.batches(0, &mut |logged| {
         let batch = &logged.batch;
         if std::mem::take(&mut is_first) {
-            warn_of_start(since, Stamp { offset: batch.base_offset(), time: batch.time() });
+            warn_if_log_starts_later(
+                since,
+                Stamp { offset: batch.base_offset(), time: batch.time() },
+            );
         }
-        let is_known = state.as_ref().is_some_and(|it| it.end_offset() == batch.base_offset());
-        if since.is_none_or(|it| !is_before(batch, it))
-            && until.is_none_or(|it| is_before(batch, it))
+        let is_known =
+            state.as_ref().is_some_and(|image| image.end_offset() == batch.base_offset());
+        if since.is_none_or(|bound| !is_before(batch, bound))
+            && until.is_none_or(|bound| is_before(batch, bound))
         {
             let before = state.as_ref().filter(|_| is_known);
             let entries = matching_audit_entries(&logged, &names, &filter, before)?;
-            entries.iter().try_for_each(|entry| printer.entry(entry))?;
+            entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
         }
         // Without a state, changes are printed without old values.
-        state.take_if(|it| is_known && it.apply_batch(batch, &logged.sessionless).is_err());
+        state.take_if(|image| is_known && image.apply_batch(batch, &logged.sessionless).is_err());
         Ok(())
     })?;
     if is_first {
-        warn_of_start(since, end);
+        warn_if_log_starts_later(since, end);
     }
     Ok(())
 }
@@ -193,7 +199,7 @@ fn is_before(batch: &Batch, position: OffsetOrTime) -> bool {
 }
 
 /// Warns if the log begins after the requested start.
-fn warn_of_start(since: Option<OffsetOrTime>, first: Stamp) {
+fn warn_if_log_starts_later(since: Option<OffsetOrTime>, first: Stamp) {
     let is_earlier = match since {
         Some(OffsetOrTime::Time(time)) => time <= first.time,
         Some(OffsetOrTime::Offset(offset)) => offset < first.offset,
@@ -215,36 +221,38 @@ struct Printer {
 
 impl Printer {
     /// Prints what one request changed, or the controller's own work.
-    fn entry(&mut self, entry: &Value) -> anyhow::Result<()> {
+    fn print_entry(&mut self, entry: &Value) -> anyhow::Result<()> {
         if self.json {
             return self.lines.write_line(entry);
         }
         let time = utc(entry["time"].as_i64().unwrap_or_default());
-        let who = who(entry);
+        let author = format_author(entry);
         for change in entry["changes"].as_array().into_iter().flatten() {
             let text = change["text"].as_str().unwrap_or_default();
-            self.lines.write_line(format_args!("{time}  {who}{text}"))?;
+            self.lines.write_line(format_args!("{time}  {author}{text}"))?;
         }
         // Nodes of older releases send only the first changes of an entry.
         match entry["more"].as_u64() {
             None | Some(0) => Ok(()),
-            Some(more) => self.lines.write_line(format_args!("{time}  {who}{more} more changes")),
+            Some(more) => {
+                self.lines.write_line(format_args!("{time}  {author}{more} more changes"))
+            }
         }
     }
 }
 
 /// `User:alice (kafka-topics, 10.0.0.9): `, or the reason of a change by the controller; empty if the log
 /// does not say.
-fn who(entry: &Value) -> String {
-    let said = |name: &str| entry[name].as_str().filter(|text| !text.is_empty());
-    if let Some(why) = said("because") {
-        return format!("({why}) ");
+fn format_author(entry: &Value) -> String {
+    let field = |name: &str| entry[name].as_str().filter(|text| !text.is_empty());
+    if let Some(reason) = field("because") {
+        return format!("({reason}) ");
     }
-    let by: Vec<&str> = ["client_id", "host"].into_iter().filter_map(said).collect();
-    match (said("principal"), by.is_empty()) {
+    let client: Vec<&str> = ["client_id", "host"].into_iter().filter_map(field).collect();
+    match (field("principal"), client.is_empty()) {
         (None, _) => String::new(),
         (Some(principal), true) => format!("{principal}: "),
-        (Some(principal), false) => format!("{principal} ({}): ", by.join(", ")),
+        (Some(principal), false) => format!("{principal} ({}): ", client.join(", ")),
     }
 }
 
@@ -255,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_author_of_a_change_is_shown_as_far_as_it_is_known() {
+    fn author_is_formatted_from_known_fields() {
         let entry = |principal: &str, client: &str, host: &str| json!({"principal": principal, "client_id": client, "host": host, "because": null});
         for (entry, expected) in [
             (entry("User:a", "kafka-topics", "::1"), "User:a (kafka-topics, ::1): "),
@@ -263,7 +271,7 @@ mod tests {
             (json!({"principal": null}), ""),
             (json!({"because": "leaders are balanced"}), "(leaders are balanced) "),
         ] {
-            assert_eq!(who(&entry), expected);
+            assert_eq!(format_author(&entry), expected);
         }
         assert_eq!(utc(1_700_000_000_123), "2023-11-14T22:13:20Z");
     }

@@ -6,7 +6,7 @@ use std::slice;
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use super::{NodeFile, load, print_line, run_to_end};
+use super::{NodeFile, block_on_multi_thread, load, print_line};
 use crate::features;
 use crate::input_grammar::parse_addresses;
 use crate::node;
@@ -19,7 +19,7 @@ use crate::takeover::log_follower::LogFollower;
 use crate::takeover::migration_checks::{MigrationFindings, check_migration};
 
 /// Name of the folder for a follower's copy, in the metadata directory.
-const FOLLOWED: &str = "followed";
+const LOG_COPY_DIRECTORY: &str = "followed";
 
 #[derive(Debug, Args)]
 pub(super) struct TakeOverArgs {
@@ -41,7 +41,7 @@ pub(super) struct TakeOverArgs {
 /// Prints what was found, and creates the node's directory from it.
 pub(super) fn take_over(args: &TakeOverArgs) -> anyhow::Result<()> {
     let settings = load(args.node.path(), &[])?;
-    run_to_end(async {
+    block_on_multi_thread(async {
         match &args.follow {
             None => from_directories(settings, &args.from, args.check).await,
             Some(servers) => from_running(settings, servers, args.check).await,
@@ -50,79 +50,78 @@ pub(super) fn take_over(args: &TakeOverArgs) -> anyhow::Result<()> {
 }
 
 async fn from_directories(settings: Settings, from: &[PathBuf], check: bool) -> anyhow::Result<()> {
-    let found = KafkaQuorumCopies::read(from)?;
-    let findings_of_check = migration_findings(&found, &settings, &[])?;
+    let copies = KafkaQuorumCopies::read(from)?;
+    let findings = migration_findings(&copies, &settings, &[])?;
     if check {
-        return print_line(match findings_of_check.running.as_slice() {
+        return print_line(match findings.running.as_slice() {
             [] => "No obstacles found.",
             _ => "No obstacles found; stop all controllers before the migration.",
         });
     }
-    ensure!(
-        findings_of_check.running.is_empty(),
-        "{}: stop it first",
-        findings_of_check.running.join(", ")
-    );
-    finish(settings, &found).await
+    ensure!(findings.running.is_empty(), "{}: stop it first", findings.running.join(", "));
+    finish(settings, &copies).await
 }
 
 async fn from_running(settings: Settings, servers: &str, check: bool) -> anyhow::Result<()> {
     let servers = parse_addresses(servers).map_err(anyhow::Error::msg).context("--follow")?;
-    let servers: Vec<_> = servers.into_iter().map(|it| (it.host, it.port)).collect();
+    let servers: Vec<_> = servers.into_iter().map(|address| (address.host, address.port)).collect();
     let security = ConnectionSecurity::load(&settings)?;
-    let directory = settings.metadata_log_dir.join(FOLLOWED);
-    let followed = LogCopyWriter::begin(&directory)?;
-    let tell = |text: &str| {
+    let directory = settings.metadata_log_dir.join(LOG_COPY_DIRECTORY);
+    let writer = LogCopyWriter::begin(&directory)?;
+    let print_progress = |text: &str| {
         print_line(text).ok(); // a closed standard output does not stop the migration
     };
-    let mut follower = LogFollower::begin(&security, &servers, followed, &tell).await?;
+    let mut follower = LogFollower::begin(&security, &servers, writer, &print_progress).await?;
     let warnings = follower.check_voters().await?;
     follower.catch_up().await?;
-    migration_findings(&complete(&directory, &follower)?, &settings, &warnings)?;
+    migration_findings(&read_complete_copy(&directory, &follower)?, &settings, &warnings)?;
     if check {
         return print_line("No obstacles found.");
     }
     follower.follow_until_stopped().await?;
-    finish(settings, &complete(&directory, &follower)?).await
+    finish(settings, &read_complete_copy(&directory, &follower)?).await
 }
 
 /// The copy of a follower, which has everything that its leader had.
-fn complete(directory: &Path, follower: &LogFollower<'_>) -> anyhow::Result<KafkaQuorumCopies> {
-    let found = KafkaQuorumCopies::read(slice::from_ref(&directory.to_owned()))?;
-    Ok(KafkaQuorumCopies { is_complete: true, controllers: follower.controllers(), ..found })
+fn read_complete_copy(
+    directory: &Path,
+    follower: &LogFollower<'_>,
+) -> anyhow::Result<KafkaQuorumCopies> {
+    let copies = KafkaQuorumCopies::read(slice::from_ref(&directory.to_owned()))?;
+    Ok(KafkaQuorumCopies { is_complete: true, controllers: follower.controllers(), ..copies })
 }
 
 /// Prints what was found, with warnings. It fails if something prevents the migration.
 fn migration_findings(
-    found: &KafkaQuorumCopies,
+    copies: &KafkaQuorumCopies,
     settings: &Settings,
     warnings: &[String],
 ) -> anyhow::Result<MigrationFindings> {
-    print_line(&format_copies(found))?;
-    let findings_of_check = check_migration(found, settings);
-    let upgrade = kafka_3_9::upgrade_warning(&found.image);
-    for warning in warnings.iter().chain(&findings_of_check.warnings).chain(&upgrade) {
+    print_line(&format_copies(copies))?;
+    let findings = check_migration(copies, settings);
+    let upgrade = kafka_3_9::upgrade_warning(&copies.image);
+    for warning in warnings.iter().chain(&findings.warnings).chain(&upgrade) {
         print_line(&format!("Warning: {warning}."))?;
     }
-    ensure!(findings_of_check.obstacles.is_empty(), "{}", findings_of_check.obstacles.join("; "));
-    node::check_migration_target(settings, &found.best().owner.cluster_id)?;
-    Ok(findings_of_check)
+    ensure!(findings.obstacles.is_empty(), "{}", findings.obstacles.join("; "));
+    node::check_migration_target(settings, &copies.best().owner.cluster_id)?;
+    Ok(findings)
 }
 
-async fn finish(settings: Settings, found: &KafkaQuorumCopies) -> anyhow::Result<()> {
-    let told = format!(
+async fn finish(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Result<()> {
+    let message = format!(
         "{} now has all metadata for node {}, which starts after epoch {}. Prevent the old controllers from starting \
          again, and start this node.",
         settings.metadata_log_dir.display(),
         settings.node_id.0,
-        found.next_epoch()
+        copies.next_epoch()
     );
-    node::migrate_from_kafka(settings, found).await?;
-    print_line(&told)
+    node::migrate_from_kafka(settings, copies).await?;
+    print_line(&message)
 }
 
-fn format_copies(found: &KafkaQuorumCopies) -> String {
-    let (best, image) = (found.best(), &found.image);
+fn format_copies(copies: &KafkaQuorumCopies) -> String {
+    let (best, image) = (copies.best(), &copies.image);
     let level = image.features().metadata_version().and_then(features::metadata_version);
     let level = level.map_or_else(|| "none".to_owned(), |level| level.to_string());
     let counts = image.counts();
@@ -144,11 +143,11 @@ fn format_copies(found: &KafkaQuorumCopies) -> String {
     lines.extend(
         (protected > 0).then(|| format!("  topics that are protected by name: {protected}")),
     );
-    for (place, copy) in found.copies.iter().enumerate() {
-        let is_best = place == 0 && found.copies.len() > 1;
+    for (index, copy) in copies.copies.iter().enumerate() {
+        let is_best = index == 0 && copies.copies.len() > 1;
         lines.push(format!(
             "  {}: ends at offset {}, epoch {}{}",
-            found.owner_name(copy),
+            copies.owner_name(copy),
             copy.end.end_offset,
             copy.end.epoch,
             if is_best { "; selected" } else { "" }

@@ -18,7 +18,7 @@ use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 
 /// The client configuration and its certificates are read again after this time.
-const RELOAD_AFTER: Duration = Duration::from_secs(60);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Opens connections to brokers. Clones share the client configuration.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub(crate) struct BrokerConnector {
 
 impl BrokerConnector {
     /// `None` if `yakt.moves.sizes` is false: then a controller connects to no broker.
-    pub(crate) fn of(settings: &Arc<Settings>) -> Option<Self> {
+    pub(crate) fn from_settings(settings: &Arc<Settings>) -> Option<Self> {
         let connector = Self { settings: Arc::clone(settings), security: Arc::default() };
         settings.yakt_moves_sizes.then_some(connector)
     }
@@ -39,16 +39,16 @@ impl BrokerConnector {
         let Some(file) = self.settings.yakt_moves_client_config.clone() else {
             return Ok(ConnectionSecurity::none());
         };
-        if let Some((_, known)) =
-            lock(&self.security).clone().filter(|it| it.0.elapsed() < RELOAD_AFTER)
+        if let Some((_, cached)) =
+            lock(&self.security).clone().filter(|entry| entry.0.elapsed() < RELOAD_INTERVAL)
         {
-            return Ok(known);
+            return Ok(cached);
         }
-        let loading = spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             let (listener, keys) = client_security(&read_properties(&file)?)?;
             ConnectionSecurity::to_dial(listener, &keys)
         });
-        let security = loading.await?.context("yakt.moves.client.config")?;
+        let security = task.await?.context("yakt.moves.client.config")?;
         *lock(&self.security) = Some((Instant::now(), security.clone()));
         Ok(security)
     }
@@ -59,22 +59,22 @@ impl BrokerConnector {
         listeners: &[BrokerEndpoint],
         security: &ConnectionSecurity,
     ) -> Result<KafkaClient> {
-        let own = security.at("");
-        let protocol = match (own.sasl.is_some(), own.tls.is_some()) {
+        let listener_security = security.at("");
+        let protocol = match (listener_security.sasl.is_some(), listener_security.tls.is_some()) {
             (false, false) => "PLAINTEXT",
             (false, true) => "SSL",
             (true, false) => "SASL_PLAINTEXT",
             (true, true) => "SASL_SSL",
         };
         let name = self.settings.yakt_moves_listener_name.as_deref();
-        let found = listeners.iter().find(|it| {
-            security_protocol(it.security_protocol) == Some(protocol)
-                && name.is_none_or(|name| it.name.eq_ignore_ascii_case(name))
+        let matching = listeners.iter().find(|listener| {
+            security_protocol(listener.security_protocol) == Some(protocol)
+                && name.is_none_or(|name| listener.name.eq_ignore_ascii_case(name))
         });
-        let at = found.with_context(|| {
-            let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
-            format!("it has no {protocol} listener{named}; name a client configuration in yakt.moves.client.config")
+        let endpoint = matching.with_context(|| {
+            let name_suffix = name.map(|name| format!(" named {name}")).unwrap_or_default();
+            format!("it has no {protocol} listener{name_suffix}; name a client configuration in yakt.moves.client.config")
         })?;
-        KafkaClient::connect(security, &(at.host.clone(), at.port)).await
+        KafkaClient::connect(security, &(endpoint.host.clone(), endpoint.port)).await
     }
 }

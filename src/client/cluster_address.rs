@@ -39,25 +39,29 @@ impl ClusterAddress {
     }
 
     /// Connects to find out which protocol these addresses speak. If none responds, their form decides, and the command
-    /// reports the error. `login`: the file of `--command-config`.
-    pub async fn identify(text: &str, login: Option<&Path>) -> Result<Self> {
+    /// reports the error. `command_config`: the file of `--command-config`.
+    pub async fn identify(text: &str, command_config: Option<&Path>) -> Result<Self> {
         let addresses = parse_addresses(text).map_err(anyhow::Error::msg)?;
-        let probes = addresses.iter().map(|it| probe(it, login).boxed_local());
-        let found = timeout(PROBE_TIMEOUT, select_ok(probes)).await.ok().and_then(Result::ok);
-        let as_typed = || addresses.iter().find_map(|it| http_listener(it, it.scheme));
-        Ok(match found.map_or_else(as_typed, |(listener, _)| listener) {
-            Some(listener) => Self::Http(http_client(&listener, login)?),
-            None => Self::Controllers(controllers(&addresses, login)?),
+        let probes = addresses.iter().map(|address| probe(address, command_config).boxed_local());
+        let probed = timeout(PROBE_TIMEOUT, select_ok(probes)).await.ok().and_then(Result::ok);
+        let as_typed =
+            || addresses.iter().find_map(|address| http_listener(address, address.scheme));
+        Ok(match probed.map_or_else(as_typed, |(listener, _)| listener) {
+            Some(listener) => Self::Http(http_client(&listener, command_config)?),
+            None => Self::Controllers(controllers(&addresses, command_config)?),
         })
     }
 
     /// The controller listeners. An HTTP listener names those of the voters.
-    pub async fn into_controllers(self, login: Option<&Path>) -> Result<BootstrapControllers> {
-        let web = match self {
+    pub async fn into_controllers(
+        self,
+        command_config: Option<&Path>,
+    ) -> Result<BootstrapControllers> {
+        let http = match self {
             Self::Controllers(controllers) => return Ok(controllers),
-            Self::Http(web) => web,
+            Self::Http(http) => http,
         };
-        let quorum = web.json(Method::GET, "/v1/quorum").await?;
+        let quorum = http.json(Method::GET, "/v1/quorum").await?;
         let server = |voter: &Value| {
             let endpoint = &voter["endpoint"];
             Some((
@@ -67,48 +71,53 @@ impl ClusterAddress {
         };
         let servers: Vec<_> =
             quorum["voters"].as_array().into_iter().flatten().filter_map(server).collect();
-        ensure!(!servers.is_empty(), "{web} knows no voters: name a controller listener");
-        let found = BootstrapControllers::find(Some(servers), None, login, &Settings::default())?;
+        ensure!(!servers.is_empty(), "{http} knows no voters: name a controller listener");
+        let controllers =
+            BootstrapControllers::find(Some(servers), None, command_config, &Settings::default())?;
         // Advertised addresses such as localhost can lead to another cluster from this machine.
-        let (cluster_id, _) = found.ask_any(async |mut client| client.cluster().await).await.with_context(|| {
-            format!("this command needs a controller listener, and those that {web} names do not respond")
+        let (cluster_id, _) = controllers.send_to_any(async |mut client| client.cluster().await).await.with_context(|| {
+            format!("this command needs a controller listener, and those that {http} names do not respond")
         })?;
-        check_cluster_id(&web, &cluster_id).await?;
-        Ok(found)
+        check_cluster_id(&http, &cluster_id).await?;
+        Ok(controllers)
     }
 }
 
 impl BootstrapControllers {
-    /// A client for the HTTP listener of one of these controllers. `here` has the login if `login` is `None`.
-    pub async fn find_http(&self, login: Option<&Path>, here: &Settings) -> Result<HttpClient> {
+    /// A client for the HTTP listener of one of these controllers. `settings` has the login if `command_config` is `None`.
+    pub async fn find_http(
+        &self,
+        command_config: Option<&Path>,
+        settings: &Settings,
+    ) -> Result<HttpClient> {
         let mut causes = Vec::new();
         for server in &self.servers {
-            match self.http_of(server, login, here).await {
-                Ok(web) => return Ok(web),
+            match self.http_client_for(server, command_config, settings).await {
+                Ok(http) => return Ok(http),
                 Err(error) => causes.push(format!("{error:#}")),
             }
         }
         Err(anyhow!("{}", causes.join("; ")))
     }
 
-    async fn http_of(
+    async fn http_client_for(
         &self,
         server: &(String, u16),
-        login: Option<&Path>,
-        here: &Settings,
+        command_config: Option<&Path>,
+        settings: &Settings,
     ) -> Result<HttpClient> {
         let mut client = KafkaClient::connect(&self.security, server).await?;
         let mut request = DescribeClusterRequest::default();
         request.unknown_tagged_fields.insert(HTTP_LISTENERS_TAG, Bytes::new());
         let response = client.send(0, &request).await?;
-        let listed =
+        let encoded =
             response.unknown_tagged_fields.get(&HTTP_LISTENERS_TAG).cloned().unwrap_or_default();
         let listeners =
-            parse_http(&String::from_utf8_lossy(&listed)).map_err(anyhow::Error::msg)?;
+            parse_http(&String::from_utf8_lossy(&encoded)).map_err(anyhow::Error::msg)?;
         // Only the addresses of this machine can be bound.
         let is_local = UdpSocket::bind((&*server.0, 0)).await.is_ok();
         let mut cause = anyhow!("{} names no HTTP listener", client.address);
-        for mut listener in listeners.into_iter().filter(|it| it.port != 0) {
+        for mut listener in listeners.into_iter().filter(|listener| listener.port != 0) {
             if listener.is_loopback() && !is_local {
                 cause = anyhow!(
                     "{} serves HTTP only on its own machine, at {listener}",
@@ -119,12 +128,12 @@ impl BootstrapControllers {
             if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
                 listener.host.clone_from(&server.0);
             }
-            let checked = async {
-                let web = HttpClient::at(Some(&listener.to_string()), login, here)?;
-                check_cluster_id(&web, &response.cluster_id).await.map(|()| web)
+            let attempt = async {
+                let http = HttpClient::at(Some(&listener.to_string()), command_config, settings)?;
+                check_cluster_id(&http, &response.cluster_id).await.map(|()| http)
             };
-            match checked.await {
-                Ok(web) => return Ok(web),
+            match attempt.await {
+                Ok(http) => return Ok(http),
                 Err(error) => cause = error,
             }
         }
@@ -132,19 +141,22 @@ impl BootstrapControllers {
     }
 }
 
-async fn check_cluster_id(web: &HttpClient, expected: &str) -> Result<()> {
-    let cluster = web.json(Method::GET, "/v1/cluster").await?;
+async fn check_cluster_id(http: &HttpClient, expected: &str) -> Result<()> {
+    let cluster = http.json(Method::GET, "/v1/cluster").await?;
     let id = cluster["cluster_id"].as_str().unwrap_or_default();
     ensure!(
         id == expected,
-        "{web} belongs to cluster {id}, but the controller listener to cluster {expected}"
+        "{http} belongs to cluster {id}, but the controller listener to cluster {expected}"
     );
     Ok(())
 }
 
 /// The HTTP listener at this address; `None`: it is a controller listener. The protocol that the form names is tried
 /// first, so that a correct address causes no warning in a node's log.
-async fn probe(address: &TypedAddress, login: Option<&Path>) -> Result<Option<HttpListener>> {
+async fn probe(
+    address: &TypedAddress,
+    command_config: Option<&Path>,
+) -> Result<Option<HttpListener>> {
     use AddressScheme::{Http, Https, Kafka, Unspecified};
     let schemes = match address.scheme {
         Kafka | Unspecified => &[Kafka, Https, Http][..],
@@ -154,10 +166,14 @@ async fn probe(address: &TypedAddress, login: Option<&Path>) -> Result<Option<Ht
     };
     for scheme in schemes {
         let listener = http_listener(address, *scheme);
-        let responded = async {
+        let attempt = async {
             match &listener {
                 Some(listener) => {
-                    match http_client(listener, login)?.without_login().get("/healthz").await {
+                    match http_client(listener, command_config)?
+                        .without_login()
+                        .get("/healthz")
+                        .await
+                    {
                         Err(error) if !error.is::<HttpStatusError>() => Err(error),
                         _ => Ok(()),
                     }
@@ -166,14 +182,14 @@ async fn probe(address: &TypedAddress, login: Option<&Path>) -> Result<Option<Ht
                     let request = async |mut client: KafkaClient| {
                         client.send(0, &ApiVersionsRequest::default()).await
                     };
-                    controllers(std::slice::from_ref(address), login)?
-                        .ask_any(request)
+                    controllers(std::slice::from_ref(address), command_config)?
+                        .send_to_any(request)
                         .await
                         .map(drop)
                 }
             }
         };
-        if responded.await.is_ok() {
+        if attempt.await.is_ok() {
             return Ok(listener);
         }
     }
@@ -189,11 +205,14 @@ fn http_listener(address: &TypedAddress, scheme: AddressScheme) -> Option<HttpLi
     })
 }
 
-fn http_client(listener: &HttpListener, login: Option<&Path>) -> Result<HttpClient> {
-    HttpClient::at(Some(&listener.to_string()), login, &Settings::default())
+fn http_client(listener: &HttpListener, command_config: Option<&Path>) -> Result<HttpClient> {
+    HttpClient::at(Some(&listener.to_string()), command_config, &Settings::default())
 }
 
-fn controllers(addresses: &[TypedAddress], login: Option<&Path>) -> Result<BootstrapControllers> {
-    let servers = addresses.iter().map(|it| (it.host.clone(), it.port)).collect();
-    BootstrapControllers::find(Some(servers), None, login, &Settings::default())
+fn controllers(
+    addresses: &[TypedAddress],
+    command_config: Option<&Path>,
+) -> Result<BootstrapControllers> {
+    let servers = addresses.iter().map(|address| (address.host.clone(), address.port)).collect();
+    BootstrapControllers::find(Some(servers), None, command_config, &Settings::default())
 }

@@ -16,24 +16,33 @@ use crate::settings::{Settings, listener_security};
 
 impl HttpClient {
     /// The listener at `http://host:port` (or `host:port`, or https), by default the first one of these
-    /// settings. `login`: a file as Kafka's tools take it for `--command-config`, with the certificates that
+    /// settings. `command_config`: a file as Kafka's tools take it for `--command-config`, with the certificates that
     /// https needs, and the user or the token.
-    pub fn at(address: Option<&str>, login: Option<&Path>, here: &Settings) -> Result<Self> {
+    pub fn at(
+        address: Option<&str>,
+        command_config: Option<&Path>,
+        settings: &Settings,
+    ) -> Result<Self> {
         let listeners = match address {
             Some(address) if address.contains("://") => parse_http(address),
             Some(address) => parse_http(&format!("http://{address}")),
-            None => Ok(here.yakt_http_listeners.clone()),
+            None => Ok(settings.yakt_http_listeners.clone()),
         };
         let listener = listeners.map_err(anyhow::Error::msg)?.into_iter().next();
         let mut listener = listener.context("this node has no HTTP listener")?;
         if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
             "localhost".clone_into(&mut listener.host);
         }
-        let mut keys = match login {
-            Some(login) => kafka_client::client_security(&kafka_client::read_properties(login)?)?.1,
+        let mut keys = match command_config {
+            Some(command_config) => {
+                kafka_client::client_security(&kafka_client::read_properties(command_config)?)?.1
+            }
             None => ListenerSecurityKeys {
-                tls: here.yakt_http_tls.clone(),
-                sasl: listener_security::of_broker(&here.given).map_err(anyhow::Error::msg)?.1.sasl,
+                tls: settings.yakt_http_tls.clone(),
+                sasl: listener_security::of_broker(&settings.given)
+                    .map_err(anyhow::Error::msg)?
+                    .1
+                    .sasl,
             },
         };
         keys.tls = keys.tls.filter(|_| listener.is_tls);
@@ -43,19 +52,21 @@ impl HttpClient {
         );
         // Over plain HTTP others could read the credentials, and the node would refuse them.
         let is_private = listener.is_tls || is_loopback(&listener.host);
-        let proof = HttpClientCredentials::find(&keys).transpose()?.filter(|_| is_private);
+        let credentials = HttpClientCredentials::find(&keys).transpose()?.filter(|_| is_private);
         let tls = ListenerSecurityKeys { tls: keys.tls, sasl: None };
-        Ok(Self::new(listener, ConnectionSecurity::to_dial(String::new(), &tls)?, proof))
+        Ok(Self::new(listener, ConnectionSecurity::to_dial(String::new(), &tls)?, credentials))
     }
 }
 
 impl HttpClientCredentials {
     fn find(keys: &ListenerSecurityKeys) -> Option<Result<Self>> {
         match keys.sasl.as_ref()?.outbound.as_ref()? {
-            OutboundLogin::Password(_, login) => Some(Ok(Self::Password(login.clone()))),
+            OutboundLogin::Password(_, credentials) => {
+                Some(Ok(Self::Password(credentials.clone())))
+            }
             OutboundLogin::Token(_) => {
-                let dialling = ConnectionSecurity::to_dial(String::new(), keys);
-                dialling.map(|it| it.at("").tokens.map(Self::Token)).transpose()
+                let loaded = ConnectionSecurity::to_dial(String::new(), keys);
+                loaded.map(|security| security.at("").tokens.map(Self::Token)).transpose()
             }
         }
     }

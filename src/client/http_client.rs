@@ -23,9 +23,9 @@ use crate::settings::listeners::HttpListener;
 use crate::settings::sasl::LoginCredentials;
 
 /// Timeout of a connection attempt.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the start of a response, and for each further chunk.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a JSON response, and of an event.
 pub(crate) const TEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// An error shows this much of a body that is not JSON.
@@ -35,7 +35,7 @@ const ERROR_CHARS_MAX: usize = 200;
 pub struct HttpClient {
     listener: HttpListener,
     security: ConnectionSecurity,
-    proof: Option<HttpClientCredentials>,
+    credentials: Option<HttpClientCredentials>,
 }
 
 /// How to log in, besides a certificate.
@@ -65,18 +65,18 @@ impl fmt::Display for HttpClient {
 }
 
 impl HttpClient {
-    /// A client that connects with `security`, and logs in with `proof`.
+    /// A client that connects with `security`, and logs in with `credentials`.
     pub(super) fn new(
         listener: HttpListener,
         security: ConnectionSecurity,
-        proof: Option<HttpClientCredentials>,
+        credentials: Option<HttpClientCredentials>,
     ) -> Self {
-        Self { listener, security, proof }
+        Self { listener, security, credentials }
     }
 
     /// The same client without user and token.
     pub(super) fn without_login(self) -> Self {
-        Self { proof: None, ..self }
+        Self { credentials: None, ..self }
     }
 
     /// Sends a GET request. A refusal becomes an error with its reason.
@@ -90,10 +90,10 @@ impl HttpClient {
     }
 
     /// Writes a response to a file.
-    pub(crate) async fn save(&self, path: &str, to: &mut impl Write) -> Result<()> {
+    pub(crate) async fn save(&self, path: &str, writer: &mut impl Write) -> Result<()> {
         let mut body = self.get(path).await?.into_body();
-        while let Some(chunk) = timeout(ANSWER_WITHIN, chunk(&mut body)).await? {
-            to.write_all(&chunk?)?;
+        while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunk(&mut body)).await? {
+            writer.write_all(&chunk?)?;
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl HttpClient {
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
         let HttpListener { host, port, .. } = &self.listener;
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
-        let stream = self.security.connect(&[endpoint], CONNECTED_WITHIN).await?;
+        let stream = self.security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // The connection makes progress only while it is polled, and ends with the response.
@@ -110,23 +110,24 @@ impl HttpClient {
         let authority = authority.split_once("://").map_or("", |(_, authority)| authority);
         let mut request =
             Request::builder().method(method).uri(path).header(header::HOST, authority);
-        if let Some(proof) = &self.proof {
-            request = request.header(header::AUTHORIZATION, proof.header().await?);
+        if let Some(credentials) = &self.credentials {
+            request = request.header(header::AUTHORIZATION, credentials.header().await?);
         }
-        let answer = timeout(ANSWER_WITHIN, sender.send_request(request.body(String::new())?));
-        let answer = answer.await.with_context(|| format!("{self} does not answer"))??;
-        if !answer.status().is_success() {
-            let status = answer.status();
-            let retry_after = answer.headers().get(header::RETRY_AFTER);
-            let retry_after = retry_after.and_then(|it| it.to_str().ok()?.trim().parse().ok());
+        let response = timeout(RESPONSE_TIMEOUT, sender.send_request(request.body(String::new())?));
+        let response = response.await.with_context(|| format!("{self} does not answer"))??;
+        if !response.status().is_success() {
+            let status = response.status();
+            let retry_after = response.headers().get(header::RETRY_AFTER);
+            let retry_after =
+                retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());
             bail!(HttpStatusError {
                 server: self.to_string(),
                 status,
                 retry_after: retry_after.map(Duration::from_secs),
-                why: error_message(&body(answer).await?),
+                why: error_message(&body(response).await?),
             });
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -134,8 +135,8 @@ impl HttpClientCredentials {
     async fn header(&self) -> Result<Vec<u8>> {
         Ok(match self {
             Self::Password(LoginCredentials { username, password }) => {
-                let both = [username.as_bytes(), b":", &password.0].concat();
-                format!("Basic {}", STANDARD.encode(both)).into_bytes()
+                let user_and_password = [username.as_bytes(), b":", &password.0].concat();
+                format!("Basic {}", STANDARD.encode(user_and_password)).into_bytes()
             }
             Self::Token(tokens) => [b"Bearer ", &*tokens.get().await?.0].concat(),
             Self::ServiceAccount(token) => [b"Bearer ", &**token].concat(),
@@ -144,14 +145,14 @@ impl HttpClientCredentials {
 }
 
 /// The warnings of a response about its query.
-pub(crate) fn warnings(answer: &Response<Incoming>) -> Vec<String> {
-    let headers = answer.headers().get_all("yakt-warning");
-    headers.iter().map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()).collect()
+pub(crate) fn warnings(response: &Response<Incoming>) -> Vec<String> {
+    let headers = response.headers().get_all("yakt-warning");
+    headers.iter().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect()
 }
 
 /// Parses a response as JSON.
-pub(crate) async fn json(answer: Response<Incoming>) -> Result<Value> {
-    Ok(serde_json::from_slice(&body(answer).await?)?)
+pub(crate) async fn json(response: Response<Incoming>) -> Result<Value> {
+    Ok(serde_json::from_slice(&body(response).await?)?)
 }
 
 /// The message in the body of an error. The Kubernetes API calls it `message`, and proxies send plain text.
@@ -165,9 +166,9 @@ fn error_message(body: &[u8]) -> String {
     json["error"].as_str().or_else(|| json["message"].as_str()).unwrap_or_default().to_owned()
 }
 
-async fn body(answer: Response<Incoming>) -> Result<Vec<u8>> {
-    let (mut body, mut text) = (answer.into_body(), Vec::new());
-    while let Some(chunk) = timeout(ANSWER_WITHIN, chunk(&mut body)).await? {
+async fn body(response: Response<Incoming>) -> Result<Vec<u8>> {
+    let (mut body, mut text) = (response.into_body(), Vec::new());
+    while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunk(&mut body)).await? {
         text.extend_from_slice(&chunk?);
         ensure!(text.len() <= TEXT_BYTES_MAX, "an answer of more than {TEXT_BYTES_MAX} bytes");
     }

@@ -26,13 +26,13 @@ use crate::settings::{Settings, config_providers, jaas_file, listener_security, 
 use crate::sockets::ConnectionStream;
 
 /// Timeout of a connection attempt.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a response.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of requests that measure the round trip.
 const ROUND_TRIPS: usize = 5;
 /// Maximum size of a response.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The error if a listener closes the connection without a response.
 const CLOSED: &str =
     "it closed the connection; it may require TLS or authentication (--command-config)";
@@ -50,65 +50,66 @@ pub struct BootstrapControllers {
 
 impl BootstrapControllers {
     /// The controllers at these addresses, or those that this properties file names; without either, the node
-    /// of these settings. `login`: a file as Kafka's tools take it for `--command-config`.
+    /// of these settings. `command_config`: a file as Kafka's tools take it for `--command-config`.
     pub fn find(
         addresses: Option<Vec<(String, u16)>>,
         file: Option<&Path>,
-        login: Option<&Path>,
-        here: &Settings,
+        command_config: Option<&Path>,
+        settings: &Settings,
     ) -> Result<Self> {
-        let given = file.map(read_properties).transpose()?.unwrap_or_else(|| here.given.clone());
+        let properties =
+            file.map(read_properties).transpose()?.unwrap_or_else(|| settings.given.clone());
         let servers = match addresses {
             Some(servers) => servers,
-            None => match (bootstrap_controllers(&given)?, file) {
+            None => match (bootstrap_controllers(&properties)?, file) {
                 (servers, _) if !servers.is_empty() => servers,
                 (_, Some(file)) => bail!("{} names no controllers", file.display()),
-                (_, None) => vec![own_address(here)],
+                (_, None) => vec![local_address(settings)],
             },
         };
-        let (listener, keys) = match login {
-            Some(login) => client_security(&read_properties(login)?)?,
-            None => listener_security::of_broker(&given).map_err(anyhow::Error::msg)?,
+        let (listener, keys) = match command_config {
+            Some(command_config) => client_security(&read_properties(command_config)?)?,
+            None => listener_security::of_broker(&properties).map_err(anyhow::Error::msg)?,
         };
         Ok(Self { servers, security: ConnectionSecurity::to_dial(listener, &keys)? })
     }
 
     /// Asks the controllers one after another until one of them answers.
-    pub(crate) async fn ask_any<T>(
+    pub(crate) async fn send_to_any<T>(
         &self,
-        ask: impl AsyncFn(KafkaClient) -> Result<T>,
+        send: impl AsyncFn(KafkaClient) -> Result<T>,
     ) -> Result<T> {
-        let mut failed = Vec::new();
+        let mut errors = Vec::new();
         for server in &self.servers {
-            let asked = async { ask(KafkaClient::connect(&self.security, server).await?).await };
-            match asked.await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => failed.push(format!("{error:#}")),
+            let attempt = async { send(KafkaClient::connect(&self.security, server).await?).await };
+            match attempt.await {
+                Ok(response) => return Ok(response),
+                Err(error) => errors.push(format!("{error:#}")),
             }
         }
-        bail!("{}", failed.join("; "))
+        bail!("{}", errors.join("; "))
     }
 }
 
 /// The security settings in a file as Kafka's tools take it for `--command-config`. A node's own file works
 /// as well.
 pub(crate) fn client_security(
-    given: &BTreeMap<String, String>,
+    properties: &BTreeMap<String, String>,
 ) -> Result<(String, ListenerSecurityKeys)> {
-    let is_clients = given.contains_key("security.protocol");
-    let keys = if is_clients {
-        listener_security::of_client(given)
+    let is_client_config = properties.contains_key("security.protocol");
+    let keys = if is_client_config {
+        listener_security::of_client(properties)
     } else {
-        listener_security::of_broker(given)
+        listener_security::of_broker(properties)
     };
     keys.map_err(anyhow::Error::msg)
 }
 
 /// The address of this node on its own machine.
-pub(crate) fn own_address(here: &Settings) -> (String, u16) {
-    let own = here.controller_endpoint();
-    let host = if own.is_wildcard() { "localhost" } else { &own.host };
-    (host.to_owned(), own.port)
+pub(crate) fn local_address(settings: &Settings) -> (String, u16) {
+    let endpoint = settings.controller_endpoint();
+    let host = if endpoint.is_wildcard() { "localhost" } else { &endpoint.host };
+    (host.to_owned(), endpoint.port)
 }
 
 /// An open connection to a node.
@@ -126,7 +127,7 @@ impl KafkaClient {
         let (host, port) = server.clone();
         let address = join(&host, port);
         let endpoint = Endpoint { name: String::new(), host, port };
-        let stream = security.connect(&[endpoint], CONNECTED_WITHIN).await?;
+        let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         Ok(Self { stream, address })
     }
 
@@ -147,9 +148,9 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
-        let answered = timeout(ANSWER_WITHIN, self.exchange(version, request)).await;
-        let answered = answered.context("no answer came in time").and_then(|answer| answer);
-        answered.with_context(|| format!("{} does not answer", self.address))
+        let result = timeout(RESPONSE_TIMEOUT, self.exchange(version, request)).await;
+        let result = result.context("no answer came in time").and_then(|response| response);
+        result.with_context(|| format!("{} does not answer", self.address))
     }
 
     async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes> {
@@ -166,8 +167,8 @@ impl KafkaClient {
         self.stream.write_all(&frame).await?;
         self.stream.flush().await?;
         let length = self.stream.read_i32().await.context(CLOSED)?;
-        let is_web = length.to_be_bytes() == *b"HTTP";
-        ensure!(!is_web, "this is an HTTP port; use the port of a Kafka listener");
+        let is_http = length.to_be_bytes() == *b"HTTP";
+        ensure!(!is_http, "this is an HTTP port; use the port of a Kafka listener");
         // The first bytes of a TLS record, usually an alert.
         let is_tls = matches!(length.to_be_bytes(), [0x14..=0x17, 3, ..]);
         ensure!(
@@ -175,22 +176,22 @@ impl KafkaClient {
             "the listener uses TLS; name a file with security.protocol=SSL or SASL_SSL as --command-config"
         );
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        ensure!(length <= ANSWER_BYTES_MAX, "its answer has {length} bytes");
-        let mut answer = Vec::new();
-        (&mut self.stream).take(length as u64).read_to_end(&mut answer).await?;
-        ensure!(answer.len() == length, "it closed the connection");
-        let mut answer = Bytes::from(answer);
-        ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
-        Ok(answer)
+        ensure!(length <= RESPONSE_BYTES_MAX, "its answer has {length} bytes");
+        let mut response = Vec::new();
+        (&mut self.stream).take(length as u64).read_to_end(&mut response).await?;
+        ensure!(response.len() == length, "it closed the connection");
+        let mut response = Bytes::from(response);
+        ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
+        Ok(response)
     }
 
     /// The shortest of several round trips, because the machine may be busy.
     pub(crate) async fn round_trip(&mut self) -> Result<Duration> {
-        let mut shortest = ANSWER_WITHIN;
+        let mut shortest = RESPONSE_TIMEOUT;
         for _ in 0..ROUND_TRIPS {
-            let begun = Instant::now();
+            let start = Instant::now();
             self.send(0, &ApiVersionsRequest::default()).await?;
-            shortest = shortest.min(begun.elapsed());
+            shortest = shortest.min(start.elapsed());
         }
         Ok(shortest)
     }
@@ -200,33 +201,34 @@ impl KafkaClient {
         let request = MetadataRequest::default()
             .with_topics(Some(Vec::new()))
             .with_allow_auto_topic_creation(false);
-        let answer: MetadataResponse = self.send(METADATA_VERSION, &request).await?;
-        let leads = |it: &&MetadataResponseBroker| it.node_id == answer.controller_id;
-        let leader = answer.brokers.iter().find(leads);
-        let leader = leader.map(|it| (it.host.to_string(), u16::try_from(it.port).unwrap_or(0)));
-        Ok((answer.cluster_id.map(|id| id.to_string()).unwrap_or_default(), leader))
+        let response: MetadataResponse = self.send(METADATA_VERSION, &request).await?;
+        let is_leader = |broker: &&MetadataResponseBroker| broker.node_id == response.controller_id;
+        let leader = response.brokers.iter().find(is_leader);
+        let leader =
+            leader.map(|broker| (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)));
+        Ok((response.cluster_id.map(|id| id.to_string()).unwrap_or_default(), leader))
     }
 }
 
 /// Reads a properties file, and resolves its config providers.
 pub(crate) fn read_properties(file: &Path) -> Result<BTreeMap<String, String>> {
     let text = std::fs::read(file).map_err(anyhow::Error::from);
-    let given = text.and_then(|text| parse_properties(&text));
-    let mut given = given.with_context(|| format!("cannot read {}", file.display()))?;
+    let properties = text.and_then(|text| parse_properties(&text));
+    let mut properties = properties.with_context(|| format!("cannot read {}", file.display()))?;
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    config_providers::resolve(&mut given, &environment, &read_kubernetes_secrets::read_object)
+    config_providers::resolve(&mut properties, &environment, &read_kubernetes_secrets::read_object)
         .map_err(anyhow::Error::msg)?;
-    jaas_file::resolve(&mut given, &environment).map_err(anyhow::Error::msg)?;
-    Ok(given)
+    jaas_file::resolve(&mut properties, &environment).map_err(anyhow::Error::msg)?;
+    Ok(properties)
 }
 
 /// The controllers that a broker's or a controller's properties name, if any.
 pub(crate) fn bootstrap_controllers(
-    given: &BTreeMap<String, String>,
+    properties: &BTreeMap<String, String>,
 ) -> Result<Vec<(String, u16)>> {
-    let text = |key: &str| given.get(key).map_or("", String::as_str);
+    let text = |key: &str| properties.get(key).map_or("", String::as_str);
     let voters = text("controller.quorum.voters");
     // Each is `id@host:port`.
     let voters = voters.split(',').filter_map(|voter| Some(voter.split_once('@')?.1));

@@ -62,46 +62,49 @@ impl LeaderConnection {
         security: &ConnectionSecurity,
         servers: &[(String, u16)],
     ) -> Result<Option<Self>> {
-        let (mut told, mut is_there) = (Vec::new(), false);
+        let (mut errors, mut is_reachable) = (Vec::new(), false);
         for server in servers {
-            match Self::by(security, server).await {
+            match Self::find_via(security, server).await {
                 Ok(Some(leader)) => return Ok(Some(leader)),
-                Ok(None) => is_there = true,
-                Err(error) => told.push(format!("{error:#}")),
+                Ok(None) => is_reachable = true,
+                Err(error) => errors.push(format!("{error:#}")),
             }
         }
-        ensure!(is_there, "{}", told.join("; "));
+        ensure!(is_reachable, "{}", errors.join("; "));
         Ok(None)
     }
 
     /// The leader that this controller names, which may be itself.
-    async fn by(security: &ConnectionSecurity, server: &(String, u16)) -> Result<Option<Self>> {
+    async fn find_via(
+        security: &ConnectionSecurity,
+        server: &(String, u16),
+    ) -> Result<Option<Self>> {
         let connection = ControllerConnection::open(security, server).await?;
-        let named = Self::named_by(security, connection).await;
-        named.with_context(|| format!("{}:{}", server.0, server.1))
+        let leader = Self::connect_to_named_leader(security, connection).await;
+        leader.with_context(|| format!("{}:{}", server.0, server.1))
     }
 
-    async fn named_by(
+    async fn connect_to_named_leader(
         security: &ConnectionSecurity,
         mut connection: ControllerConnection,
     ) -> Result<Option<Self>> {
         // No controller serves epoch 0, but each names the current epoch and leader in its response.
-        let answer = connection.send(&request(0, SnapshotId::default()), 17).await?;
-        check(answer.error_code)?;
-        let named = partition(&answer)?.current_leader.clone();
-        let (id, epoch) = (named.leader_id, named.leader_epoch);
-        let Some(at) = answer.node_endpoints.iter().find(|node| node.node_id == id) else {
+        let response = connection.send(&request(0, SnapshotId::default()), 17).await?;
+        check_error_code(response.error_code)?;
+        let current_leader = partition(&response)?.current_leader.clone();
+        let (id, epoch) = (current_leader.leader_id, current_leader.leader_epoch);
+        let Some(endpoint) = response.node_endpoints.iter().find(|node| node.node_id == id) else {
             return Ok(None);
         };
         // Only the leader accepts a request for an offset beyond every log, and answers it at once. If this
         // is the leader, the connection stays: the address that it advertises may not work from here.
-        let beyond = SnapshotId { epoch, end_offset: Offset::MAX };
-        let answer = connection.send(&request(epoch, beyond), 17).await?;
-        if partition(&answer)?.error_code != 0 {
-            let address = (at.host.to_string(), u16::try_from(at.port)?);
-            let shown = || format!("the leader, node {}, at {}:{}", id.0, address.0, address.1);
+        let past_end = SnapshotId { epoch, end_offset: Offset::MAX };
+        let response = connection.send(&request(epoch, past_end), 17).await?;
+        if partition(&response)?.error_code != 0 {
+            let address = (endpoint.host.to_string(), u16::try_from(endpoint.port)?);
+            let context = || format!("the leader, node {}, at {}:{}", id.0, address.0, address.1);
             connection =
-                ControllerConnection::open(security, &address).await.with_context(shown)?;
+                ControllerConnection::open(security, &address).await.with_context(context)?;
         }
         Ok(Some(Self { epoch, connection }))
     }
@@ -116,7 +119,7 @@ impl LeaderConnection {
 pub(crate) async fn cluster_id(controller: &mut ControllerConnection) -> Result<String> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let cluster = controller.send(&request, 1).await?;
-    check(cluster.error_code).context("it did not return its cluster id")?;
+    check_error_code(cluster.error_code).context("it did not return its cluster id")?;
     Ok(cluster.cluster_id.to_string())
 }
 
@@ -138,11 +141,11 @@ pub(crate) async fn fetch_as(
 ) -> Result<FetchedLog> {
     let mut request = request(epoch, end);
     request.replica_state.replica_id = consumer;
-    let mut answer = leader.send(&request, 17).await?;
-    check(answer.error_code).context("it refused the fetch request")?;
-    let high_watermark = partition(&answer)?.high_watermark;
-    let partition = &mut answer.responses[0].partitions[0];
-    check(partition.error_code).context("it does not lead")?;
+    let mut response = leader.send(&request, 17).await?;
+    check_error_code(response.error_code).context("it refused the fetch request")?;
+    let high_watermark = partition(&response)?.high_watermark;
+    let partition = &mut response.responses[0].partitions[0];
+    check_error_code(partition.error_code).context("it does not lead")?;
     if partition.diverging_epoch.epoch >= 0 {
         return Ok(FetchedLog { high_watermark, next: FetchedNext::Diverging });
     }
@@ -154,9 +157,9 @@ pub(crate) async fn fetch_as(
         });
     }
     let records = partition.records.take().unwrap_or_default();
-    let is_level = records.is_empty();
+    let is_caught_up = records.is_empty();
     let batches = Batch::split(records, CutTail::Ignore)?;
-    ensure!(is_level || !batches.is_empty(), "it sent an incomplete batch");
+    ensure!(is_caught_up || !batches.is_empty(), "it sent an incomplete batch");
     let mut next = end.end_offset;
     for batch in &batches {
         batch.verify()?;
@@ -180,8 +183,8 @@ fn request(epoch: Epoch, end: SnapshotId) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-fn partition(answer: &FetchResponse) -> Result<&PartitionData> {
-    let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
+fn partition(response: &FetchResponse) -> Result<&PartitionData> {
+    let partition = response.responses.first().and_then(|topic| topic.partitions.first());
     partition.context("its response does not contain the metadata log")
 }
 
@@ -192,12 +195,12 @@ pub(crate) async fn download(
     id: SnapshotId,
     file: &mut File,
 ) -> Result<()> {
-    let on_wire = SnapshotIdOnWire::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
+    let wire_id = SnapshotIdOnWire::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
     let mut position = 0;
     loop {
         let partition = PartitionSnapshot::default()
             .with_current_leader_epoch(epoch)
-            .with_snapshot_id(on_wire.clone())
+            .with_snapshot_id(wire_id.clone())
             .with_position(position);
         let topic = TopicSnapshot::default()
             .with_name(TopicName(METADATA_TOPIC.into()))
@@ -206,22 +209,22 @@ pub(crate) async fn download(
             .with_replica_id(BrokerId(-1))
             .with_max_bytes(FETCH_BYTES)
             .with_topics(vec![topic]);
-        let answer = leader.send(&request, 1).await?;
-        let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let response = leader.send(&request, 1).await?;
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         let partition = partition.context("it did not return its snapshot")?;
-        check(partition.error_code).context("it did not return its snapshot")?;
+        check_error_code(partition.error_code).context("it did not return its snapshot")?;
         ensure!(partition.position == position, "it returned a wrong part of its snapshot");
-        let piece = &partition.unaligned_records;
-        file.write_all(piece).context("cannot write it")?;
-        position += piece.len() as i64;
+        let chunk = &partition.unaligned_records;
+        file.write_all(chunk).context("cannot write it")?;
+        position += chunk.len() as i64;
         if position >= partition.size {
             return Ok(());
         }
-        ensure!(!piece.is_empty(), "it did not return the rest of its snapshot");
+        ensure!(!chunk.is_empty(), "it did not return the rest of its snapshot");
     }
 }
 
-fn check(code: i16) -> Result<()> {
+fn check_error_code(code: i16) -> Result<()> {
     match ResponseError::try_from_code(code) {
         None => Ok(()),
         Some(error) => bail!("{error:?} ({code})"),

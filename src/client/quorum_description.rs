@@ -16,28 +16,28 @@ pub(crate) struct QuorumDescription {
     pub(crate) leader: BrokerId,
     pub(crate) epoch: Epoch,
     pub(crate) voters: Vec<Voter>,
-    /// Voters that have not fetched from the leader for [`SILENT_MS`], or never.
-    pub(crate) silent: Vec<BrokerId>,
+    /// Voters that have not fetched from the leader for [`INACTIVE_TIMEOUT_MS`], or never.
+    pub(crate) inactive_voters: Vec<BrokerId>,
 }
 
 /// A follower that runs sends several requests in this time.
-const SILENT_MS: i64 = 10_000;
+const INACTIVE_TIMEOUT_MS: i64 = 10_000;
 
 /// Asks these controllers for their leader.
 pub(crate) async fn find(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],
 ) -> Result<QuorumDescription> {
-    let mut told = Vec::new();
+    let mut errors = Vec::new();
     for server in servers {
-        let described =
+        let attempt =
             async { describe(&mut ControllerConnection::open(security, server).await?).await };
-        match described.await {
+        match attempt.await {
             Ok(quorum) => return Ok(quorum),
-            Err(error) => told.push(format!("{}:{}: {error:#}", server.0, server.1)),
+            Err(error) => errors.push(format!("{}:{}: {error:#}", server.0, server.1)),
         }
     }
-    bail!("{}", told.join("; "))
+    bail!("{}", errors.join("; "))
 }
 
 /// The address of a voter's first listener.
@@ -56,18 +56,18 @@ pub(crate) async fn describe(controller: &mut ControllerConnection) -> Result<Qu
     quorum(&controller.send(&request, 2).await?)
 }
 
-fn quorum(answer: &DescribeQuorumResponse) -> Result<QuorumDescription> {
-    ensure!(answer.error_code == 0, "error {}", answer.error_code);
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+fn quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {
+    ensure!(response.error_code == 0, "error {}", response.error_code);
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.context("its response does not contain the metadata log")?;
     ensure!(partition.error_code == 0 && partition.leader_id.0 >= 0, "it does not lead");
     let endpoints = |id: BrokerId| {
-        let node = answer.nodes.iter().find(|node| node.node_id == id);
+        let node = response.nodes.iter().find(|node| node.node_id == id);
         let listeners = node.iter().flat_map(|node| &node.listeners);
-        let endpoint = listeners.map(|it| Endpoint {
-            name: it.name.to_string(),
-            host: it.host.to_string(),
-            port: it.port,
+        let endpoint = listeners.map(|listener| Endpoint {
+            name: listener.name.to_string(),
+            host: listener.host.to_string(),
+            port: listener.port,
         });
         endpoint.collect()
     };
@@ -77,14 +77,15 @@ fn quorum(answer: &DescribeQuorumResponse) -> Result<QuorumDescription> {
         endpoints: endpoints(voter.replica_id),
     });
     // The leader reports its current time for itself.
-    let fetched = |id| partition.current_voters.iter().find(|voter| voter.replica_id == id);
-    let now = fetched(partition.leader_id).map_or(0, |leader| leader.last_fetch_timestamp);
-    let is_silent = |time: i64| time < now.saturating_sub(SILENT_MS);
-    let silent = partition.current_voters.iter().filter(|it| is_silent(it.last_fetch_timestamp));
+    let voter_state = |id| partition.current_voters.iter().find(|voter| voter.replica_id == id);
+    let now = voter_state(partition.leader_id).map_or(0, |leader| leader.last_fetch_timestamp);
+    let is_inactive = |time: i64| time < now.saturating_sub(INACTIVE_TIMEOUT_MS);
+    let inactive_voters =
+        partition.current_voters.iter().filter(|voter| is_inactive(voter.last_fetch_timestamp));
     Ok(QuorumDescription {
         leader: partition.leader_id,
         epoch: partition.leader_epoch,
         voters: voters.collect(),
-        silent: silent.map(|voter| voter.replica_id).collect(),
+        inactive_voters: inactive_voters.map(|voter| voter.replica_id).collect(),
     })
 }

@@ -27,20 +27,22 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Attempts to reach the API, which may restart at the same time as this pod.
 const ATTEMPTS: u32 = 5;
 /// The pause after the first attempt; it doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 /// The longest pause that the API can request with `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
 /// Reads the entries of an object. An error is a clause that names the object and the cause.
 pub fn read_object(object: &ObjectReference) -> Result<BTreeMap<String, String>, String> {
     // Configurations are also read on threads that run a runtime already.
-    let reading = thread::scope(|scope| scope.spawn(|| read_now(object)).join());
-    let read = reading.unwrap_or_else(|_| Err(anyhow::anyhow!("the request panicked")));
+    let joined = thread::scope(|scope| scope.spawn(|| read_blocking(object)).join());
+    let read = joined.unwrap_or_else(|_| Err(anyhow::anyhow!("the request panicked")));
     read.map_err(|error| format!("{object} cannot be read: {error:#}"))
 }
 
-fn read_now(object: &ObjectReference) -> Result<BTreeMap<String, String>> {
-    let api = KubernetesApi::of_pod(|name| std::env::var(name).ok().filter(|it| !it.is_empty()))?;
+fn read_blocking(object: &ObjectReference) -> Result<BTreeMap<String, String>> {
+    let api = KubernetesApi::from_environment(|name| {
+        std::env::var(name).ok().filter(|value| !value.is_empty())
+    })?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(api.read(object))
 }
@@ -52,14 +54,14 @@ struct KubernetesApi {
 }
 
 impl KubernetesApi {
-    fn of_pod(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
+    fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let host = variable("KUBERNETES_SERVICE_HOST");
         let host =
             host.context("KUBERNETES_SERVICE_HOST is not set: this is not a pod of Kubernetes")?;
         let port = variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".to_owned());
         let port = port.parse().with_context(|| format!("KUBERNETES_SERVICE_PORT={port}"))?;
-        let file = |name: &str, otherwise: &str| {
-            variable(name).unwrap_or_else(|| format!("{SERVICE_ACCOUNT}/{otherwise}"))
+        let file = |name: &str, default_name: &str| {
+            variable(name).unwrap_or_else(|| format!("{SERVICE_ACCOUNT}/{default_name}"))
         };
         let token = read_text(&file("KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN", "token"))?;
         let namespace = match variable("KUBERNETES_NAMESPACE") {
@@ -87,28 +89,30 @@ impl KubernetesApi {
             ObjectKind::ConfigMap => "configmaps",
         };
         let path = format!("/api/v1/namespaces/{namespace}/{kind}/{}", object.name);
-        let mut pause = FIRST_PAUSE;
-        let mut left = ATTEMPTS;
+        let mut backoff = INITIAL_BACKOFF;
+        let mut attempts_left = ATTEMPTS;
         loop {
-            left -= 1;
+            attempts_left -= 1;
             match self.client.json(Method::GET, &path).await {
-                Err(error) if left > 0 && may_pass(&error) => {
-                    let refused = error.downcast_ref::<HttpStatusError>();
-                    let requested = refused.and_then(|it| it.retry_after).unwrap_or_default();
-                    tokio::time::sleep(pause.max(requested.min(RETRY_AFTER_MAX))).await;
+                Err(error) if attempts_left > 0 && is_retriable(&error) => {
+                    let status_error = error.downcast_ref::<HttpStatusError>();
+                    let requested =
+                        status_error.and_then(|error| error.retry_after).unwrap_or_default();
+                    tokio::time::sleep(backoff.max(requested.min(RETRY_AFTER_MAX))).await;
                 }
-                answer => return entries(object.kind, &answer?),
+                response => return entries(object.kind, &response?),
             }
-            pause *= 2;
+            backoff *= 2;
         }
     }
 }
 
 /// Whether a later attempt may succeed.
-fn may_pass(error: &anyhow::Error) -> bool {
-    let refused = error.downcast_ref::<HttpStatusError>();
-    refused
-        .is_none_or(|it| !it.status.is_client_error() || it.status == StatusCode::TOO_MANY_REQUESTS)
+fn is_retriable(error: &anyhow::Error) -> bool {
+    let status_error = error.downcast_ref::<HttpStatusError>();
+    status_error.is_none_or(|error| {
+        !error.status.is_client_error() || error.status == StatusCode::TOO_MANY_REQUESTS
+    })
 }
 
 /// The `data` of an object. Secrets are encoded in base64.

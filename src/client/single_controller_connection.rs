@@ -14,15 +14,15 @@ use crate::security::ConnectionSecurity;
 use crate::sockets::ConnectionStream;
 
 /// Timeout of a connection attempt.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of a response.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response: more than the largest batch and the fields around it.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) struct ControllerConnection {
     stream: ConnectionStream,
-    correlation: i32,
+    correlation_id: i32,
 }
 
 impl ControllerConnection {
@@ -32,8 +32,8 @@ impl ControllerConnection {
         (host, port): &(String, u16),
     ) -> Result<Self> {
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
-        let stream = security.connect(&[endpoint], CONNECTED_WITHIN).await?;
-        Ok(Self { stream, correlation: 0 })
+        let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
+        Ok(Self { stream, correlation_id: 0 })
     }
 
     /// Sends a request in this version, and waits for the response.
@@ -42,11 +42,11 @@ impl ControllerConnection {
         request: &R,
         version: i16,
     ) -> Result<R::Response> {
-        self.correlation = self.correlation.wrapping_add(1);
+        self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.correlation)
+            .with_correlation_id(self.correlation_id)
             .with_client_id(Some("yakt".into()));
         let mut frame = BytesMut::new();
         frame.put_i32(0);
@@ -54,15 +54,15 @@ impl ControllerConnection {
         request.encode(&mut frame, version)?;
         let length = i32::try_from(frame.len() - 4).context("the request is too large")?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        let answer = timeout(ANSWERED_WITHIN, self.exchange(&frame)).await;
-        let mut answer = answer.context("it does not answer")??;
-        ensure!(answer.len() >= 4, "its answer is {} bytes long", answer.len());
-        let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
+        let response = timeout(RESPONSE_TIMEOUT, self.exchange(&frame)).await;
+        let mut response = response.context("it does not answer")??;
+        ensure!(response.len() >= 4, "its answer is {} bytes long", response.len());
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
         ensure!(
-            header.correlation_id == self.correlation,
+            header.correlation_id == self.correlation_id,
             "its response has a wrong correlation id"
         );
-        R::Response::decode(&mut answer, version)
+        R::Response::decode(&mut response, version)
     }
 
     async fn exchange(&mut self, frame: &[u8]) -> Result<Bytes> {
@@ -71,13 +71,13 @@ impl ControllerConnection {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).await?;
         let length = (&length[..]).get_u32() as usize;
-        ensure!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
-        let mut answer = BytesMut::new();
+        ensure!(length <= RESPONSE_BYTES_MAX, "an answer of {length} bytes");
+        let mut response = BytesMut::new();
         // Allocates memory only for bytes that have arrived.
         let mut body = (&mut self.stream).take(length as u64);
-        while answer.len() < length {
-            ensure!(body.read_buf(&mut answer).await? > 0, "it closed the connection");
+        while response.len() < length {
+            ensure!(body.read_buf(&mut response).await? > 0, "it closed the connection");
         }
-        Ok(answer.freeze())
+        Ok(response.freeze())
     }
 }

@@ -70,19 +70,19 @@ impl BatchAccumulator {
         origin: &RecordOrigin,
         ahead: &mut Image,
     ) -> Result<(), Rejected> {
-        let begin = self.builder.mark();
+        let mark = self.builder.mark();
         let version = metadata_version(ahead, records);
         for record in records {
             if let Err(error) = self.builder.push(record, version) {
-                self.builder.undo(begin);
+                self.builder.undo(mark);
                 return Err(Rejected::Unencodable(error.to_string()));
             }
         }
-        let written = self.builder.read_since(begin);
+        let records_read = self.builder.read_since(mark);
         let (epoch, time) = (self.builder.epoch(), self.builder.time());
         let (offset, features_before) = (ahead.end_offset(), ahead.features().epoch());
-        let applied = ahead.apply_read(offset, epoch, time, written, sessionless);
-        applied.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
+        let result = ahead.apply_read(offset, epoch, time, records_read, sessionless);
+        result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
         // records must be the last ones.
         self.complete |= !sessionless.is_empty() || ahead.features().epoch() != features_before;
@@ -116,8 +116,8 @@ pub(super) fn control(
     let time = now.max(ahead.last_time());
     let batch = Batch::control(ahead.end_offset(), epoch, time, records);
     let batch = batch.map_err(|error| Rejected::Unencodable(error.to_string()))?;
-    let applied = ahead.apply_batch(&batch, &[]);
-    applied.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
+    let result = ahead.apply_batch(&batch, &[]);
+    result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
     let origins = vec![(records.len() as u32, RecordOrigin::background_task(BackgroundTask::Term))];
     Ok(AccumulatedBatch { batch, sessionless: Vec::new(), origins })
 }
@@ -125,7 +125,7 @@ pub(super) fn control(
 /// The metadata.version for encoding the records: the finalized one, or, in an empty log, the one that these
 /// records set.
 fn metadata_version(image: &Image, records: &[Record]) -> i16 {
-    let first = || {
+    let initial_version = || {
         records.iter().find_map(|record| match record {
             Record::FeatureLevel(level) if level.name == features::METADATA_VERSION => {
                 Some(level.feature_level)
@@ -133,7 +133,11 @@ fn metadata_version(image: &Image, records: &[Record]) -> i16 {
             _ => None,
         })
     };
-    image.features().metadata_version().or_else(first).unwrap_or(features::METADATA_VERSION_MIN)
+    image
+        .features()
+        .metadata_version()
+        .or_else(initial_version)
+        .unwrap_or(features::METADATA_VERSION_MIN)
 }
 
 #[cfg(test)]
@@ -156,43 +160,43 @@ mod tests {
     }
 
     #[test]
-    fn what_several_decide_is_one_batch_and_leads_to_one_image() {
+    fn several_decisions_share_one_batch() {
         let (mut ahead, before) = (Image::default(), Image::default());
-        let mut draft = BatchAccumulator::begin(&ahead, 3, 1_000);
+        let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
         for (id, client) in [(1, "a"), (2, "a"), (3, "b")] {
             let records = topic(&format!("t{id}"), id);
-            let added = draft.add(&records, &[], &origin(client), &mut ahead);
-            assert!(added.is_ok() && ahead.topic_by_name(&format!("t{id}")).is_some());
+            let result = accumulator.add(&records, &[], &origin(client), &mut ahead);
+            assert!(result.is_ok() && ahead.topic_by_name(&format!("t{id}")).is_some());
         }
-        let written = draft.finish().unwrap();
-        assert_eq!(written.batch.record_count(), 3);
-        assert_eq!(written.origins, [(2, origin("a")), (1, origin("b"))]);
-        let mut followed = before;
-        followed.apply_batch(&written.batch, &written.sessionless).unwrap();
-        assert_eq!(followed, ahead);
+        let accumulated = accumulator.finish().unwrap();
+        assert_eq!(accumulated.batch.record_count(), 3);
+        assert_eq!(accumulated.origins, [(2, origin("a")), (1, origin("b"))]);
+        let mut follower_image = before;
+        follower_image.apply_batch(&accumulated.batch, &accumulated.sessionless).unwrap();
+        assert_eq!(follower_image, ahead);
     }
 
     #[test]
-    fn what_cannot_be_written_leaves_no_trace() {
+    fn unencodable_decision_changes_nothing() {
         let mut ahead = Image::default();
-        let mut draft = BatchAccumulator::begin(&ahead, 3, 1_000);
-        let added = draft.add(&topic("good", 1), &[], &origin("a"), &mut ahead);
-        assert!(added.is_ok());
-        let mut bad = topic("half", 2);
-        bad.extend(topic(&"x".repeat(100_000), 3));
-        let added = draft.add(&bad, &[], &origin("a"), &mut ahead);
-        assert!(matches!(added, Err(Rejected::Unencodable(_))));
+        let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
+        let result = accumulator.add(&topic("good", 1), &[], &origin("a"), &mut ahead);
+        assert!(result.is_ok());
+        let mut bad_records = topic("half", 2);
+        bad_records.extend(topic(&"x".repeat(100_000), 3));
+        let result = accumulator.add(&bad_records, &[], &origin("a"), &mut ahead);
+        assert!(matches!(result, Err(Rejected::Unencodable(_))));
         assert!(ahead.topic_by_name("half").is_none());
-        assert_eq!(draft.finish().unwrap().batch.record_count(), 1);
+        assert_eq!(accumulator.finish().unwrap().batch.record_count(), 1);
     }
 
     #[test]
-    fn what_cannot_be_applied_spoils_the_draft() {
+    fn inapplicable_decision_aborts_the_batch() {
         let mut ahead = Image::default();
-        let mut draft = BatchAccumulator::begin(&ahead, 3, 1_000);
-        let mut twice = topic("t", 1);
-        twice.extend(topic("t", 1));
-        let added = draft.add(&twice, &[], &origin("a"), &mut ahead);
-        assert!(matches!(added, Err(Rejected::BatchAborted(_))));
+        let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
+        let mut duplicates = topic("t", 1);
+        duplicates.extend(topic("t", 1));
+        let result = accumulator.add(&duplicates, &[], &origin("a"), &mut ahead);
+        assert!(matches!(result, Err(Rejected::BatchAborted(_))));
     }
 }

@@ -36,40 +36,40 @@ pub const HEALTH_TAG: i32 = 20_100;
 /// Version of DescribeQuorum that carries it.
 pub const DESCRIBE_QUORUM_VERSION: i16 = 2;
 /// Interval at which nodes exchange their conditions.
-const EXCHANGE_EVERY: Duration = Duration::from_secs(5);
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest wait for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A condition or a list that is older than this does not count any more.
-const VALID_MS: i64 = 20_000;
+const AGE_MS_MAX: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
 const NODES_MAX: usize = 100;
 
 /// Judges the health of the cluster, on any node.
 pub struct HealthMonitor {
     published: watch::Receiver<Arc<PublishedState>>,
-    feed: FetchServer,
+    fetch_server: FetchServer,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    known: Mutex<KnownHealth>,
+    state: Mutex<HealthState>,
     policy: Mutex<PolicyCache>,
     /// Set by [`Self::run`].
     moves: OnceLock<Arc<MoveService>>,
 }
 
 #[derive(Default)]
-struct KnownHealth {
+struct HealthState {
     /// What other nodes have reported, by node id.
     conditions: BTreeMap<i32, (Ticks, NodeCondition)>,
     /// The result of the last exchange.
     latest: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
-    leading: Option<(Epoch, Ticks)>,
+    leader_since: Option<(Epoch, Ticks)>,
 }
 
 /// The health that an exchange resulted in. It does not outlive the leader.
 struct ExchangedHealth {
-    at: Ticks,
+    received_at: Ticks,
     leader: Option<BrokerId>,
     epoch: Epoch,
     health: ClusterHealth,
@@ -78,7 +78,7 @@ struct ExchangedHealth {
 impl HealthMonitor {
     /// A monitor of this node.
     pub fn new(
-        feed: FetchServer,
+        fetch_server: FetchServer,
         published: watch::Receiver<Arc<PublishedState>>,
         settings: Arc<Settings>,
         clock: Arc<dyn Clock>,
@@ -86,11 +86,11 @@ impl HealthMonitor {
     ) -> Self {
         Self {
             published,
-            feed,
+            fetch_server,
             settings,
             clock,
             metrics,
-            known: Mutex::default(),
+            state: Mutex::default(),
             policy: Mutex::default(),
             moves: OnceLock::new(),
         }
@@ -103,10 +103,10 @@ impl HealthMonitor {
             let before = self.published();
             let (leader_id, epoch) = (before.quorum.leader, before.quorum.epoch);
             let health = self.ask(&leader).await;
-            let at = self.clock.ticks();
-            lock(&self.known).latest =
-                Some(ExchangedHealth { at, leader: leader_id, epoch, health });
-            tokio::time::sleep(EXCHANGE_EVERY).await;
+            let received_at = self.clock.ticks();
+            lock(&self.state).latest =
+                Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
+            tokio::time::sleep(EXCHANGE_INTERVAL).await;
         }
     }
 
@@ -115,33 +115,34 @@ impl HealthMonitor {
         if !leader.is_leader_remote() {
             return self.evaluate();
         }
-        let request = health_request(Some(&self.own_condition()));
+        let request = health_request(Some(&self.local_condition()));
         let call = KafkaRequest {
             api: ApiKey::DescribeQuorum,
             version: DESCRIBE_QUORUM_VERSION,
             body: request,
             caller: Arc::new(Caller::internal()),
         };
-        let answer = tokio::time::timeout(LEADER_TIMEOUT, leader.ask_remote_leader(&call)).await;
-        let Ok(Ok(body)) = answer else {
+        let response = tokio::time::timeout(LEADER_TIMEOUT, leader.ask_remote_leader(&call)).await;
+        let Ok(Ok(body)) = response else {
             let mut health = self.evaluate();
             health.add_unreachable_leader();
             return health;
         };
         // A leader of an older release sends none.
-        health_in(body).map_or_else(|| self.evaluate(), |health| self.with_policy_problems(health))
+        decode_health(body)
+            .map_or_else(|| self.evaluate(), |health| self.with_policy_problems(health))
     }
 
     /// The result of the last exchange, without a request and without work.
     pub fn latest(&self) -> ClusterHealth {
-        let (now, ticks) = (self.published(), self.clock.ticks());
-        let known = lock(&self.known);
-        let valid = known.latest.as_ref().filter(|it| {
-            (it.leader, it.epoch) == (now.quorum.leader, now.quorum.epoch)
-                && ticks.ms_since(it.at) <= VALID_MS
+        let (published, ticks) = (self.published(), self.clock.ticks());
+        let state = lock(&self.state);
+        let valid = state.latest.as_ref().filter(|latest| {
+            (latest.leader, latest.epoch) == (published.quorum.leader, published.quorum.epoch)
+                && ticks.ms_since(latest.received_at) <= AGE_MS_MAX
         });
-        let health = valid.map(|it| it.health.clone());
-        drop(known);
+        let health = valid.map(|latest| latest.health.clone());
+        drop(state);
         health.unwrap_or_else(|| self.evaluate())
     }
 
@@ -153,10 +154,10 @@ impl HealthMonitor {
             && let Ok(Some(condition)) = serde_json::from_slice::<Option<NodeCondition>>(report)
         {
             let now = self.clock.ticks();
-            let mut known = lock(&self.known);
-            known.conditions.retain(|_, (at, _)| now.ms_since(*at) <= VALID_MS);
-            if known.conditions.len() < NODES_MAX {
-                known.conditions.insert(condition.node_id, (now, condition));
+            let mut state = lock(&self.state);
+            state.conditions.retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
+            if state.conditions.len() < NODES_MAX {
+                state.conditions.insert(condition.node_id, (now, condition));
             }
         }
         let mut health = self.evaluate();
@@ -166,40 +167,41 @@ impl HealthMonitor {
 
     /// The health as far as this node knows it.
     fn evaluate(&self) -> ClusterHealth {
-        let (now, ticks) = (self.published(), self.clock.ticks());
-        let quorum = &now.quorum;
-        let mut nodes = vec![self.own_condition()];
-        let mut known = lock(&self.known);
+        let (published, ticks) = (self.published(), self.clock.ticks());
+        let quorum = &published.quorum;
+        let mut nodes = vec![self.local_condition()];
+        let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
-            let reported = known.conditions.values();
-            let valid = reported.filter(|(at, _)| ticks.ms_since(*at) <= VALID_MS);
+            let reported = state.conditions.values();
+            let valid =
+                reported.filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
             nodes.extend(valid.map(|(_, condition)| condition.clone()));
-            let since = known.leading.filter(|(epoch, _)| *epoch == quorum.epoch);
-            let (_, since) = *known.leading.insert(since.unwrap_or((quorum.epoch, ticks)));
+            let since = state.leader_since.filter(|(epoch, _)| *epoch == quorum.epoch);
+            let (_, since) = *state.leader_since.insert(since.unwrap_or((quorum.epoch, ticks)));
             leading_ms = ticks.ms_since(since);
         }
-        drop(known);
+        drop(state);
         nodes.sort_by_key(|node| node.node_id);
         nodes.dedup_by_key(|node| node.node_id);
         let mut replicas = quorum.replicas.as_ref().clone();
-        replicas.extend(self.feed.observer_rows(quorum.epoch));
+        replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
         let mut health = health::evaluate(&ClusterCondition {
-            view: view(&now, &self.settings, &Caller::internal(), 0),
+            view: view(&published, &self.settings, &Caller::internal(), 0),
             replicas: &replicas,
-            diverged_brokers: &self.feed.observers().diverged_brokers().all(),
+            diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
             refused_brokers: &self.metrics.refused_brokers(ticks),
-            divergence: now.divergence.as_deref(),
+            divergence: published.divergence.as_deref(),
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
         });
         if let Some(moves) = self.moves.get().filter(|_| quorum.active) {
             health.add_paths(&moves.paths_of(&health.failed_dirs));
-            if let Some(report) = moves.current(&now) {
+            if let Some(report) = moves.current(&published) {
                 health.add_moves(
                     &report,
-                    &OperationKind::requested(&MoveIntent::of(&now.image), &now.image),
+                    &OperationKind::requested(&MoveIntent::of(&published.image), &published.image),
                 );
             }
         }
@@ -207,15 +209,15 @@ impl HealthMonitor {
     }
 
     fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
-        let (now, caller) = (self.published(), Caller::internal());
-        let view = view(&now, &self.settings, &caller, 0);
+        let (published, caller) = (self.published(), Caller::internal());
+        let view = view(&published, &self.settings, &caller, 0);
         if let Some(policy) = TopicPolicy::cached(&view, &lock(&self.policy)) {
             health.add_policy_problems(&view, &policy);
         }
         health
     }
 
-    fn own_condition(&self) -> NodeCondition {
+    fn local_condition(&self) -> NodeCondition {
         let bytes = |bytes: i64| u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
         NodeCondition {
             node_id: self.settings.node_id.0,
@@ -227,8 +229,8 @@ impl HealthMonitor {
     }
 
     fn published(&self) -> Arc<PublishedState> {
-        let now = Arc::clone(&self.published.borrow());
-        now.for_users(self.clock.ticks(), self.settings.controller_quorum_fetch_timeout_ms)
+        let published = Arc::clone(&self.published.borrow());
+        published.for_users(self.clock.ticks(), self.settings.controller_quorum_fetch_timeout_ms)
     }
 }
 
@@ -251,11 +253,11 @@ fn health_request(condition: Option<&NodeCondition>) -> Bytes {
 }
 
 /// The health in the body of a DescribeQuorum response, if it has any.
-fn health_in(mut body: Bytes) -> Option<ClusterHealth> {
+fn decode_health(mut body: Bytes) -> Option<ClusterHealth> {
     health_of(&DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?)
 }
 
 /// The health in a DescribeQuorum response. `None`: the node runs an older release.
-pub fn health_of(answer: &DescribeQuorumResponse) -> Option<ClusterHealth> {
-    serde_json::from_slice(answer.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
+pub fn health_of(response: &DescribeQuorumResponse) -> Option<ClusterHealth> {
+    serde_json::from_slice(response.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
 }

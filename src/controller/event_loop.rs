@@ -29,20 +29,20 @@ const REQUESTS_PER_POLL_MAX: usize = 64;
 
 /// The loop and its inputs.
 pub struct ControllerLoop {
-    core: QuorumController,
+    controller: QuorumController,
     clock: Arc<dyn Clock>,
-    propose: Arc<dyn RaftClient>,
+    raft_client: Arc<dyn RaftClient>,
     events: mpsc::UnboundedReceiver<QuorumEvent>,
     clients: mpsc::Receiver<QueuedRequest>,
     brokers: mpsc::Receiver<QueuedRequest>,
-    touches: Arc<Mutex<Vec<SeenHeartbeat>>>,
+    heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
     disconnects: mpsc::Receiver<DisconnectedBroker>,
     fetches: mpsc::Receiver<BrokerFetch>,
     mutations: Arc<Mutex<QuotaBuckets>>,
     observers: Arc<Observers>,
     /// Whether `QuorumController` was notified of diverged brokers.
-    is_warned: bool,
-    meter: ControllerMetrics,
+    has_reported_divergence: bool,
+    loop_metrics: ControllerMetrics,
     operator_log: OperatorLog,
     policy_log: PolicyLog,
 }
@@ -51,42 +51,42 @@ impl ControllerLoop {
     /// Creates the loop and its handle. The length of `events` is bounded by the proposals in flight: each
     /// gets one outcome.
     pub fn new(
-        core: QuorumController,
+        controller: QuorumController,
         clock: Arc<dyn Clock>,
-        propose: Arc<dyn RaftClient>,
+        raft_client: Arc<dyn RaftClient>,
         events: mpsc::UnboundedReceiver<QuorumEvent>,
     ) -> (Self, ControllerHandle) {
-        let (clients_in, clients) = mpsc::channel(MAILBOX_MAX);
-        let (brokers_in, brokers) = mpsc::channel(BROKER_MAILBOX_MAX);
-        let (disconnects_in, disconnects) = mpsc::channel(DISCONNECTS_MAX);
-        let (fetches_in, fetches) = mpsc::channel(FETCHES_MAX);
-        let touches = Arc::new(Mutex::new(Vec::new()));
+        let (client_sender, clients) = mpsc::channel(MAILBOX_MAX);
+        let (broker_sender, brokers) = mpsc::channel(BROKER_MAILBOX_MAX);
+        let (disconnect_sender, disconnects) = mpsc::channel(DISCONNECTS_MAX);
+        let (fetch_sender, fetches) = mpsc::channel(FETCHES_MAX);
+        let heartbeats = Arc::new(Mutex::new(Vec::new()));
         let mutations = Arc::<Mutex<QuotaBuckets>>::default();
         let handle = ControllerHandle {
-            clients: clients_in,
-            brokers: brokers_in,
-            touches: Arc::clone(&touches),
-            disconnects: disconnects_in,
-            fetches: fetches_in,
+            clients: client_sender,
+            brokers: broker_sender,
+            heartbeats: Arc::clone(&heartbeats),
+            disconnects: disconnect_sender,
+            fetches: fetch_sender,
             clock: Arc::clone(&clock),
             mutations: Arc::clone(&mutations),
         };
-        let meter = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
+        let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
         (
             Self {
-                core,
+                controller,
                 clock,
-                propose,
+                raft_client,
                 events,
                 clients,
                 brokers,
-                touches,
+                heartbeats,
                 disconnects,
                 fetches,
                 mutations,
                 observers: Arc::default(),
-                is_warned: false,
-                meter,
+                has_reported_divergence: false,
+                loop_metrics,
                 operator_log: OperatorLog::default(),
                 policy_log: PolicyLog::default(),
             },
@@ -96,7 +96,7 @@ impl ControllerLoop {
 
     /// Sets where metrics are recorded.
     pub fn with_metrics(mut self, metrics: Arc<Metrics>) -> Self {
-        self.meter.metrics = metrics;
+        self.loop_metrics.metrics = metrics;
         self
     }
 
@@ -112,29 +112,29 @@ impl ControllerLoop {
         let mut from_clients = Vec::new();
         let mut fetches = Vec::new();
         loop {
-            let wake = self.wake();
-            let takes_requests = self.core.takes_requests();
+            let timer = self.wait_for_deadline();
+            let takes_requests = self.controller.takes_requests();
             tokio::select! {
                 biased;
                 event = self.events.recv() => match event {
                     Some(event) => self.step(ControllerEvent::Quorum(event)),
                     None => return,
                 },
-                Some(gone) = self.disconnects.recv() => {
+                Some(disconnected) = self.disconnects.recv() => {
                     // A heartbeat on another connection may have come first.
-                    self.step_touches();
-                    self.step(ControllerEvent::Disconnected(gone));
+                    self.step_heartbeats();
+                    self.step(ControllerEvent::Disconnected(disconnected));
                 }
-                taken = self.brokers.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
-                    if taken == 0 { return }
-                    self.step_touches();
+                count = self.brokers.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                    if count == 0 { return }
+                    self.step_heartbeats();
                     self.step_requests(std::mem::take(&mut from_brokers));
                 }
-                () = wake => {
-                    let in_slices = self.core.busy();
-                    self.step_touches();
+                () = timer => {
+                    let has_slices = self.controller.busy();
+                    self.step_heartbeats();
                     self.step(ControllerEvent::Tick);
-                    if in_slices {
+                    if has_slices {
                         // tokio polls sockets only when a worker is idle. Yielding between two slices lets
                         // other requests in.
                         tokio::task::yield_now().await;
@@ -143,8 +143,8 @@ impl ControllerLoop {
                 1.. = self.fetches.recv_many(&mut fetches, FETCHES_MAX) => {
                     self.step(ControllerEvent::Fetches(std::mem::take(&mut fetches)));
                 }
-                taken = self.clients.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
-                    if taken == 0 { return }
+                count = self.clients.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                    if count == 0 { return }
                     self.step_requests(std::mem::take(&mut from_clients));
                 }
             }
@@ -152,13 +152,13 @@ impl ControllerLoop {
     }
 
     /// Waits until the next deadline of `QuorumController`; forever if there is none.
-    fn wake(&self) -> impl Future<Output = ()> + use<> {
+    fn wait_for_deadline(&self) -> impl Future<Output = ()> + use<> {
         let now = self.clock.ticks();
-        let wait = match (self.core.busy(), self.core.wake_at()) {
+        let wait = match (self.controller.busy(), self.controller.wake_at()) {
             (true, _) => Some(Duration::ZERO),
-            (false, at) => {
-                at.map(|at| Duration::from_micros(at.0.saturating_sub(now.0).max(0) as u64))
-            }
+            (false, deadline) => deadline.map(|deadline| {
+                Duration::from_micros(deadline.0.saturating_sub(now.0).max(0) as u64)
+            }),
         };
         async move {
             match wait {
@@ -169,62 +169,63 @@ impl ControllerLoop {
         }
     }
 
-    fn step_touches(&mut self) {
-        let mut touches = lock(&self.touches);
-        let taken = std::mem::take(&mut *touches);
-        drop(touches);
-        if !taken.is_empty() {
-            if let Some(ahead) = self.core.ahead() {
-                self.meter.note_heartbeats(&taken, ahead);
+    fn step_heartbeats(&mut self) {
+        let mut heartbeats = lock(&self.heartbeats);
+        let pending = std::mem::take(&mut *heartbeats);
+        drop(heartbeats);
+        if !pending.is_empty() {
+            if let Some(ahead) = self.controller.ahead() {
+                self.loop_metrics.note_heartbeats(&pending, ahead);
             }
-            self.step(ControllerEvent::Heartbeats(taken));
+            self.step(ControllerEvent::Heartbeats(pending));
         }
     }
 
     /// Passes on what the logs of brokers have shown, while diverged brokers can block registrations or a
     /// request needs to know the followers.
-    fn step_broker_logs(&mut self, asks: &[QueuedRequest]) {
+    fn step_broker_logs(&mut self, requests: &[QueuedRequest]) {
         let diverged_brokers = self.observers.diverged_brokers().all();
         let needs_observer_positions =
-            asks.iter().any(|ask| ask.request.needs_observer_positions());
-        if diverged_brokers.is_empty() && !self.is_warned && !needs_observer_positions {
+            requests.iter().any(|queued| queued.request.needs_observer_positions());
+        if diverged_brokers.is_empty() && !self.has_reported_divergence && !needs_observer_positions
+        {
             return;
         }
-        self.is_warned = !diverged_brokers.is_empty();
-        let epoch = self.core.ahead().map_or(0, |ahead| ahead.last_epoch());
+        self.has_reported_divergence = !diverged_brokers.is_empty();
+        let epoch = self.controller.ahead().map_or(0, |ahead| ahead.last_epoch());
         let followers = self.observers.rows(epoch, self.clock.ticks());
-        let agreeing = followers.iter().map(|row| (row.id, row.end_offset)).collect();
-        let may_be_given = self.propose.supports_quorum_transfer();
+        let end_offsets = followers.iter().map(|row| (row.id, row.end_offset)).collect();
+        let supports_migration = self.raft_client.supports_quorum_transfer();
         self.step(ControllerEvent::BrokerLogs(BrokerLogPositions {
             diverged: diverged_brokers,
-            agreeing,
+            agreeing: end_offsets,
             followers,
-            supports_handover: may_be_given,
+            supports_handover: supports_migration,
         }));
     }
 
-    fn step_requests(&mut self, mut asks: Vec<QueuedRequest>) {
-        self.step_broker_logs(&asks);
-        asks.iter_mut().for_each(|ask| self.meter.note_dequeued(ask));
-        self.step(ControllerEvent::Requests(asks));
+    fn step_requests(&mut self, mut requests: Vec<QueuedRequest>) {
+        self.step_broker_logs(&requests);
+        requests.iter_mut().for_each(|queued| self.loop_metrics.note_dequeued(queued));
+        self.step(ControllerEvent::Requests(requests));
     }
 
     fn step(&mut self, event: ControllerEvent) {
         let now = StepTime { millis: self.clock.now(), ticks: self.clock.ticks() };
-        let mut ended = None;
-        if let ControllerEvent::Quorum(news) = &event {
-            self.meter.note_event(news, self.core.node_id());
-            match news {
-                QuorumEvent::Outcome { ticket, outcome } => ended = Some((*ticket, *outcome)),
+        let mut completed = None;
+        if let ControllerEvent::Quorum(quorum_event) = &event {
+            self.loop_metrics.note_event(quorum_event, self.controller.node_id());
+            match quorum_event {
+                QuorumEvent::Outcome { ticket, outcome } => completed = Some((*ticket, *outcome)),
                 QuorumEvent::Following { .. } => {
-                    self.operator_log.forget();
+                    self.operator_log.clear();
                     *lock(&self.mutations) = QuotaBuckets::default();
                 }
                 _ => {}
             }
         }
-        let effects = self.core.step(event, now);
-        self.meter.stepped(now.ticks, &effects);
+        let effects = self.controller.step(event, now);
+        self.loop_metrics.note_step(now.ticks, &effects);
         let StepEffects {
             proposals,
             replies,
@@ -233,15 +234,15 @@ impl ControllerLoop {
             elections: _,
             fences: _,
             mutations,
-            admitted_brokers: let_in,
+            admitted_brokers,
             policy_violations,
         } = effects;
         for proposal in proposals {
-            self.operator_log.proposed(&proposal);
-            self.propose.propose(proposal);
+            self.operator_log.note_proposal(&proposal);
+            self.raft_client.propose(proposal);
         }
         // Before the response, because the operator may start the broker as soon as it arrives.
-        for replica in let_in {
+        for replica in admitted_brokers {
             tracing::warn!(
                 "broker {} is admitted; the replicas that `yakt let-go` listed will become stray",
                 replica.0.0
@@ -249,22 +250,22 @@ impl ControllerLoop {
             self.observers.diverged_brokers().allow_registration(replica);
         }
         for (origin, violations) in policy_violations {
-            self.policy_log.note(&origin, &violations, &self.meter.metrics, now.ticks);
+            self.policy_log.note(&origin, &violations, &self.loop_metrics.metrics, now.ticks);
         }
-        for (reply, replied) in replies {
-            reply(replied);
+        for (reply, result) in replies {
+            reply(result);
         }
         for (owner, bucket) in mutations {
             lock(&self.mutations).put(owner, bucket);
         }
-        if let Some((ticket, outcome)) = ended {
-            self.operator_log.ended(ticket, outcome, now.ticks);
+        if let Some((ticket, outcome)) = completed {
+            self.operator_log.note_outcome(ticket, outcome, now.ticks);
         }
         if let Some(epoch) = barrier {
-            self.propose.barrier(epoch);
+            self.raft_client.barrier(epoch);
         }
         if let Some(epoch) = resign {
-            self.propose.resign(epoch);
+            self.raft_client.resign(epoch);
         }
     }
 }

@@ -19,42 +19,42 @@ pub(super) struct ControllerMetrics {
     pub(super) metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     /// Proposals in flight by ticket, with the time of each proposal.
-    proposed: VecDeque<(u64, Ticks)>,
+    in_flight: VecDeque<(u64, Ticks)>,
     leader: Option<BrokerId>,
     /// Since when no leader has been known.
-    leaderless: Option<Ticks>,
+    leaderless_since: Option<Ticks>,
 }
 
 impl ControllerMetrics {
     pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
-        let leaderless = Some(clock.ticks());
-        Self { metrics, clock, proposed: VecDeque::new(), leader: None, leaderless }
+        let leaderless_since = Some(clock.ticks());
+        Self { metrics, clock, in_flight: VecDeque::new(), leader: None, leaderless_since }
     }
 
     /// Records that a request leaves the mailbox: its queue time ends and its processing time begins.
-    pub(super) fn note_dequeued(&self, ask: &mut QueuedRequest) {
-        let begun = self.clock.ticks();
+    pub(super) fn note_dequeued(&self, queued: &mut QueuedRequest) {
+        let started_at = self.clock.ticks();
         self.metrics.operations_started.inc();
-        self.metrics.queue_time.note(ask.arrived, begun);
-        let queue_us = begun.0.saturating_sub(ask.arrived.0);
-        let heartbeat = ask.request.heartbeat().is_some();
-        let is_registration = ask.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
-        let registers = ask.request.broker().filter(|_| is_registration);
+        self.metrics.queue_time.note(queued.arrived, started_at);
+        let queue_us = started_at.0.saturating_sub(queued.arrived.0);
+        let is_heartbeat = queued.request.heartbeat().is_some();
+        let is_registration = queued.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
+        let registering_broker = queued.request.broker().filter(|_| is_registration);
         let (metrics, clock) = (Arc::clone(&self.metrics), Arc::clone(&self.clock));
-        let reply = std::mem::replace(&mut ask.reply, Box::new(|_| {}));
-        ask.reply = Box::new(move |mut replied| {
-            let remote_us = clock.ticks().0.saturating_sub(begun.0);
+        let reply = std::mem::replace(&mut queued.reply, Box::new(|_| {}));
+        queued.reply = Box::new(move |mut response| {
+            let remote_us = clock.ticks().0.saturating_sub(started_at.0);
             metrics.processing_time.note_us(remote_us);
-            replied.times = RequestTimes { queue_us, remote_us };
-            match replied.result.as_ref().err().map(|(refusal, _)| refusal.code) {
+            response.times = RequestTimes { queue_us, remote_us };
+            match response.result.as_ref().err().map(|(refusal, _)| refusal.code) {
                 Some(ResponseError::RequestTimedOut) => {
                     metrics.operations_timed_out.inc();
-                    metrics.heartbeats_timed_out.add(u64::from(heartbeat));
+                    metrics.heartbeats_timed_out.add(u64::from(is_heartbeat));
                 }
                 Some(ResponseError::UnknownServerError) => metrics.faults.inc(),
                 _ => {}
             }
-            match (registers, replied.result.as_ref().err()) {
+            match (registering_broker, response.result.as_ref().err()) {
                 (Some(broker), None) => metrics.registration_accepted(broker),
                 (Some(broker), Some((refusal, _)))
                     if !matches!(
@@ -66,15 +66,15 @@ impl ControllerMetrics {
                 }
                 _ => {}
             }
-            reply(replied);
+            reply(response);
         });
     }
 
     /// Records heartbeats from the listener. They can claim any broker id, so only ids in this image count.
-    pub(super) fn note_heartbeats(&self, touches: &[SeenHeartbeat], image: &Image) {
+    pub(super) fn note_heartbeats(&self, heartbeats: &[SeenHeartbeat], image: &Image) {
         let is_registered = |broker| image.broker(broker).is_some();
-        for touch in touches.iter().filter(|touch| is_registered(touch.broker)) {
-            self.metrics.note_heartbeat(touch.broker, touch.at);
+        for heartbeat in heartbeats.iter().filter(|heartbeat| is_registered(heartbeat.broker)) {
+            self.metrics.note_heartbeat(heartbeat.broker, heartbeat.at);
         }
         self.metrics.remove_unregistered(image.brokers().len(), is_registered);
     }
@@ -84,15 +84,15 @@ impl ControllerMetrics {
         match event {
             QuorumEvent::Leading { .. } => self.note_leader(Some(node)),
             QuorumEvent::Following { leader, .. } => {
-                self.proposed.clear();
+                self.in_flight.clear();
                 self.note_leader(*leader);
             }
             QuorumEvent::Outcome { ticket, .. } => {
-                while let Some((proposed, at)) = self.proposed.front().copied()
-                    && proposed <= *ticket
+                while let Some((oldest_ticket, proposed_at)) = self.in_flight.front().copied()
+                    && oldest_ticket <= *ticket
                 {
-                    self.metrics.commit_latency.note(at, self.clock.ticks());
-                    self.proposed.pop_front();
+                    self.metrics.commit_latency.note(proposed_at, self.clock.ticks());
+                    self.in_flight.pop_front();
                 }
             }
             QuorumEvent::Barrier { .. }
@@ -108,24 +108,24 @@ impl ControllerMetrics {
         self.leader = leader;
         let now = self.clock.ticks();
         if leader.is_none() {
-            self.leaderless.get_or_insert(now);
+            self.leaderless_since.get_or_insert(now);
             return;
         }
         self.metrics.leaders_seen.inc();
-        if let Some(since) = self.leaderless.take() {
+        if let Some(since) = self.leaderless_since.take() {
             self.metrics.election_latency.note(since, now);
         }
     }
 
-    /// Records the effects and the duration of a step that began at `begun`.
-    pub(super) fn stepped(&mut self, begun: Ticks, effects: &StepEffects) {
+    /// Records the effects and the duration of a step that began at `started_at`.
+    pub(super) fn note_step(&mut self, started_at: Ticks, effects: &StepEffects) {
         let now = self.clock.ticks();
-        self.metrics.busy_us.add(u64::try_from(now.0 - begun.0).unwrap_or(0));
+        self.metrics.busy_us.add(u64::try_from(now.0 - started_at.0).unwrap_or(0));
         self.metrics.unclean_elections.add(effects.elections.unclean);
         self.metrics.eligible_elections.add(effects.elections.eligible);
         self.metrics.fenced_session_timeout.add(effects.fences.session_timeout);
         self.metrics.fenced_process_ended.add(effects.fences.process_ended);
-        self.proposed.extend(effects.proposals.iter().map(|it| (it.ticket, now)));
+        self.in_flight.extend(effects.proposals.iter().map(|proposal| (proposal.ticket, now)));
     }
 }
 
@@ -137,20 +137,21 @@ mod tests {
 
     #[test]
     fn only_registered_brokers_are_remembered() {
-        let meter = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
-        let heard = || meter.metrics.heartbeats().into_keys().map(|it| it.0).collect::<Vec<_>>();
-        let touches =
+        let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
+        let tracked_ids =
+            || loop_metrics.metrics.heartbeats().into_keys().map(|id| id.0).collect::<Vec<_>>();
+        let heartbeats =
             [1, 2, 3].map(|id| SeenHeartbeat { broker: BrokerId(id), epoch: 0, at: Ticks(0) });
         let mut image = Image::default();
         for broker_id in [BrokerId(1), BrokerId(2)] {
             let record = RegisterBrokerRecord { broker_id, ..RegisterBrokerRecord::default() };
             image.apply_records(image.end_offset(), 1, 0, &[record.into()], &[]).unwrap();
         }
-        meter.note_heartbeats(&touches, &image);
-        assert_eq!(heard(), [1, 2]);
-        let gone = UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 0 };
-        image.apply_records(image.end_offset(), 1, 0, &[gone.into()], &[]).unwrap();
-        meter.note_heartbeats(&touches[1..], &image);
-        assert_eq!(heard(), [2]);
+        loop_metrics.note_heartbeats(&heartbeats, &image);
+        assert_eq!(tracked_ids(), [1, 2]);
+        let unregister = UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 0 };
+        image.apply_records(image.end_offset(), 1, 0, &[unregister.into()], &[]).unwrap();
+        loop_metrics.note_heartbeats(&heartbeats[1..], &image);
+        assert_eq!(tracked_ids(), [2]);
     }
 }

@@ -90,14 +90,14 @@ pub fn put_change(
     caller: &Caller,
     change: &YaktRequest,
 ) -> Result<Bytes, Refusal> {
-    let passed = ForwardedChange {
+    let forwarded = ForwardedChange {
         cluster_id: cluster_id.to_owned(),
         principal: caller.principal.to_string(),
         host: caller.host.clone(),
         is_judged: !caller.is_trusted(),
         change,
     };
-    serde_json::to_vec(&passed).map(Bytes::from).map_err(|_| refusal::internal())
+    serde_json::to_vec(&forwarded).map(Bytes::from).map_err(|_| refusal::internal())
 }
 
 /// Decodes what [`put_change`] wrote. `None` if it is for another cluster.
@@ -105,33 +105,33 @@ pub(super) fn take_change(
     body: &[u8],
     cluster_id: &str,
 ) -> Option<Result<(YaktRequest, Caller), Refusal>> {
-    let Ok(passed) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
+    let Ok(forwarded) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
         // A newer follower can send changes that this node does not know. The connection stays open, because
         // it also carries other requests.
         return Some(Err(refusal::unsupported_version(UNKNOWN_REQUEST)));
     };
-    let ForwardedChange { principal, host, is_judged, change, .. } = passed;
+    let ForwardedChange { principal, host, is_judged, change, .. } = forwarded;
     let listener = if is_judged { Caller::WEB } else { Caller::HTTP }.to_owned();
     let caller = Caller { principal: principal.into(), host, listener, ..Caller::internal() };
-    text_normalization::is_same(&passed.cluster_id, cluster_id).then_some(Ok((change, caller)))
+    text_normalization::is_same(&forwarded.cluster_id, cluster_id).then_some(Ok((change, caller)))
 }
 
 /// Encodes the response to a forwarded [`YaktRequest`].
-pub(super) fn put_done(done: Result<YaktResponse, Refusal>, offset: Offset) -> Option<Bytes> {
-    let done = done.unwrap_or_else(|refusal| YaktResponse::refused(&refusal));
-    serde_json::to_vec(&ForwardedChangeResult { offset, done }).ok().map(Bytes::from)
+pub(super) fn put_result(result: Result<YaktResponse, Refusal>, offset: Offset) -> Option<Bytes> {
+    let result = result.unwrap_or_else(|refusal| YaktResponse::refused(&refusal));
+    serde_json::to_vec(&ForwardedChangeResult { offset, done: result }).ok().map(Bytes::from)
 }
 
-/// Decodes what [`put_done`] wrote.
-pub fn take_done(answer: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
-    let ForwardedChangeResult { offset, done } = serde_json::from_slice(&answer)?;
-    Ok((offset, Ok(Box::new(done))))
+/// Decodes what [`put_result`] wrote.
+pub fn take_done(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
+    let ForwardedChangeResult { offset, done: result } = serde_json::from_slice(&response)?;
+    Ok((offset, Ok(Box::new(result))))
 }
 
 /// Encodes a forwarded Kafka request.
 pub(super) fn put_call(call: &KafkaRequest, cluster_id: &str) -> Bytes {
     let Caller { principal, host, client_id, .. } = call.caller.as_ref();
-    let listener = listener_and_proof(&call.caller);
+    let listener = listener_with_auth_suffix(&call.caller);
     let mut out = BytesMut::with_capacity(call.body.len().saturating_add(128));
     for text in [cluster_id, &**principal, host, &listener] {
         put_text(&mut out, text);
@@ -147,19 +147,19 @@ pub(super) fn put_call(call: &KafkaRequest, cluster_id: &str) -> Bytes {
 }
 
 /// Suffix of the listener name if the client authenticated.
-const PROVEN: &str = " proven";
+const AUTHENTICATED_SUFFIX: &str = " proven";
 /// Suffix if it authenticated with a delegation token.
-const BY_TOKEN: &str = " token";
+const TOKEN_SUFFIX: &str = " token";
 /// Suffix from an older node if the client authenticated as a controller. It gives no rights to Kafka's requests.
-const CONTROLLER: &str = " controller";
+const CONTROLLER_SUFFIX: &str = " controller";
 
-fn listener_and_proof(caller: &Caller) -> String {
-    let proof = match caller {
-        Caller { token_authenticated: true, .. } => BY_TOKEN,
-        Caller { authenticated: true, .. } => PROVEN,
+fn listener_with_auth_suffix(caller: &Caller) -> String {
+    let suffix = match caller {
+        Caller { token_authenticated: true, .. } => TOKEN_SUFFIX,
+        Caller { authenticated: true, .. } => AUTHENTICATED_SUFFIX,
         _ => "",
     };
-    format!("{}{proof}", caller.listener)
+    format!("{}{suffix}", caller.listener)
 }
 
 /// Requests from an Envelope are never forwarded. So each text is at most one string of the Kafka protocol,
@@ -173,22 +173,23 @@ fn put_text(out: &mut BytesMut, text: &str) {
 
 /// Decodes a forwarded Kafka request. Its body is not yet checked against its schema.
 pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, CloseReason> {
-    if !take_text(&mut body)?.is_some_and(|theirs| text_normalization::is_same(&theirs, cluster_id))
-    {
+    if !take_text(&mut body)?.is_some_and(|sender_cluster_id| {
+        text_normalization::is_same(&sender_cluster_id, cluster_id)
+    }) {
         return Err(CloseReason::Peer);
     }
     let mut text = || take_text(&mut body);
     let (principal, host, listener, client_id) = (text()?, text()?, text()?, text()?);
     let listener = listener.ok_or(CloseReason::Peer)?;
-    let by_token = listener.strip_suffix(BY_TOKEN);
-    let proven = by_token.or_else(|| listener.strip_suffix(PROVEN));
-    let proven = proven.or_else(|| listener.strip_suffix(CONTROLLER));
+    let token_listener = listener.strip_suffix(TOKEN_SUFFIX);
+    let auth_listener = token_listener.or_else(|| listener.strip_suffix(AUTHENTICATED_SUFFIX));
+    let auth_listener = auth_listener.or_else(|| listener.strip_suffix(CONTROLLER_SUFFIX));
     let caller = Caller {
         principal: principal.ok_or(CloseReason::Peer)?.into(),
         host: host.ok_or(CloseReason::Peer)?,
-        listener: proven.unwrap_or(&listener).to_owned(),
-        authenticated: proven.is_some(),
-        token_authenticated: by_token.is_some(),
+        listener: auth_listener.unwrap_or(&listener).to_owned(),
+        authenticated: auth_listener.is_some(),
+        token_authenticated: token_listener.is_some(),
         client_id: client_id.map(Into::into),
         ..Caller::internal()
     };
@@ -211,16 +212,16 @@ fn take_text(body: &mut Bytes) -> Result<Option<String>, CloseReason> {
 }
 
 /// Decodes the leader's response to [`put_call`].
-pub(super) fn take_answer(answer: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
-    let (offset, body) = take_body(answer)?;
+pub(super) fn take_response(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
+    let (offset, body) = take_body(response)?;
     Ok((offset, Ok(Box::new(EncodedResponse(Ok(body))))))
 }
 
 /// The same, with the body as it was encoded.
-pub(super) fn take_body(mut answer: Bytes) -> anyhow::Result<(Offset, Bytes)> {
-    let offset = answer.try_get_i64()?;
-    anyhow::ensure!(!answer.is_empty(), "the leader does not answer it");
-    Ok((offset, answer))
+pub(super) fn take_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
+    let offset = response.try_get_i64()?;
+    anyhow::ensure!(!response.is_empty(), "the leader does not answer it");
+    Ok((offset, response))
 }
 
 #[cfg(test)]
@@ -228,16 +229,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_arrives_as_it_was_sent() {
-        let proofs = [(false, false), (true, false), (true, true)];
+    fn forwarded_request_round_trips() {
+        let auth_flags = [(false, false), (true, false), (true, true)];
         let client_ids = [None, Some("".into()), Some("kcat".into())];
-        for ((proven, token_authenticated), client_id) in proofs.into_iter().zip(client_ids) {
+        for ((authenticated, token_authenticated), client_id) in
+            auth_flags.into_iter().zip(client_ids)
+        {
             let caller = Caller {
                 principal: "User:alice".into(),
                 host: "::1".to_owned(),
                 listener: "SASL_SSL".to_owned(),
                 client_id,
-                authenticated: proven,
+                authenticated,
                 token_authenticated,
                 ..Caller::internal()
             };
@@ -248,13 +251,13 @@ mod tests {
                 body,
                 caller: Arc::new(caller),
             };
-            let sent = put_call(&call, "a cluster");
-            let read = take_call(sent.clone(), "a cluster").unwrap();
-            assert_eq!(format!("{read:?}"), format!("{call:?}"));
-            assert_eq!(take_call(sent.clone(), "another").unwrap_err(), CloseReason::Peer);
-            for end in 0..sent.len() - call.body.len() {
-                let cut = take_call(sent.slice(..end), "a cluster");
-                assert_eq!(cut.unwrap_err(), CloseReason::Peer);
+            let encoded = put_call(&call, "a cluster");
+            let decoded = take_call(encoded.clone(), "a cluster").unwrap();
+            assert_eq!(format!("{decoded:?}"), format!("{call:?}"));
+            assert_eq!(take_call(encoded.clone(), "another").unwrap_err(), CloseReason::Peer);
+            for end in 0..encoded.len() - call.body.len() {
+                let truncated = take_call(encoded.slice(..end), "a cluster");
+                assert_eq!(truncated.unwrap_err(), CloseReason::Peer);
             }
         }
     }

@@ -119,8 +119,8 @@ impl LeaderRouter {
             return self.write_here(call, request);
         }
         let body = forwarded_request_codec::put_call(&call, &self.settings.cluster_id);
-        let answer = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body);
-        self.await_leader(request, answer, forwarded_request_codec::take_answer)
+        let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body);
+        self.await_leader(request, response, forwarded_request_codec::take_response)
     }
 
     /// Decides a write on this node, and refuses it if this node does not lead. Forwarded requests are not
@@ -133,59 +133,59 @@ impl LeaderRouter {
     /// The same as [`Self::write`] for changes that no Kafka request can express. The response is a
     /// [`YaktResponse`].
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
-        let now = Arc::clone(&self.published.borrow());
-        if now.quorum.active {
-            return self.change_here(change, caller);
+        let published = Arc::clone(&self.published.borrow());
+        if published.quorum.active {
+            return self.change_locally(change, caller);
         }
         // The leader may know a topic that this node has not applied yet.
-        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(it) if now.image.topic(it.topic_id).is_none());
-        let may = match self.is_leader_remote() {
-            false if now.is_transferred() => Err(refusal::quorum_handed_over()),
-            false => Err(refusal::not_controller(now.quorum.leader)),
+        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published.image.topic(request.topic_id).is_none());
+        let precheck = match self.is_leader_remote() {
+            false if published.is_transferred() => Err(refusal::quorum_handed_over()),
+            false => Err(refusal::not_controller(published.quorum.leader)),
             true if is_unknown_topic => Ok(()),
             // The leader checks the ACLs, but leaders of older versions trust their followers, so this node
             // checks them too.
-            true => change.check(&view(&now, &self.settings, &caller, 0)),
+            true => change.check(&view(&published, &self.settings, &caller, 0)),
         };
-        let body = may.and_then(|()| {
+        let body = precheck.and_then(|()| {
             forwarded_request_codec::put_change(&self.settings.cluster_id, &caller, &change)
         });
         match body {
             Ok(body) => {
                 let key = forwarded_request_codec::CHANGE_KEY;
-                let answer = match &change {
+                let response = match &change {
                     // A plan can take seconds.
-                    YaktRequest::Moves(it) if !it.is_read() => {
+                    YaktRequest::Moves(request) if !request.is_read() => {
                         self.remote_leader.send_unordered(key, body)
                     }
                     // So can a report, and the wait for the voters.
                     YaktRequest::Maintenance(_) => self.remote_leader.send_unordered(key, body),
                     _ => self.remote_leader.send(key, body),
                 };
-                self.await_leader(Box::new(change), answer, forwarded_request_codec::take_done)
+                self.await_leader(Box::new(change), response, forwarded_request_codec::take_done)
             }
             Err(refusal) => WriteReply::Remote(Box::pin(ready(refuse(&change, refusal)))),
         }
     }
 
-    fn change_here(&self, change: YaktRequest, caller: Caller) -> WriteReply {
+    fn change_locally(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let source = if change.is_command() { ChangeSource::Command } else { ChangeSource::Http };
         if let YaktRequest::Moves(request) = change {
             let (moves, controller) = (Arc::clone(&self.moves), self.local_controller());
-            let answer = async move { moves.answer(&controller, request, caller, source).await };
-            return WriteReply::Remote(Box::pin(answer));
+            let response = async move { moves.handle(&controller, request, caller, source).await };
+            return WriteReply::Remote(Box::pin(response));
         }
         if let YaktRequest::Maintenance(request) = change {
             let (controller, caller) = (self.local_controller(), caller.into());
             let command = MaintenanceCommand { controller, request, caller, source };
-            return WriteReply::Remote(Box::pin(command.answer()));
+            return WriteReply::Remote(Box::pin(command.handle()));
         }
         if let YaktRequest::Policy(request) = &change
             && let Some(listing) = request.listing.clone()
         {
-            let answer =
-                policy_command::answer(self.local_controller(), request.clone(), listing, caller);
-            return WriteReply::Remote(Box::pin(answer));
+            let response =
+                policy_command::handle(self.local_controller(), request.clone(), listing, caller);
+            return WriteReply::Remote(Box::pin(response));
         }
         WriteReply::Local(self.mailbox.submit(Box::new(change), caller.into(), source, 0))
     }
@@ -194,18 +194,18 @@ impl LeaderRouter {
     /// respond, this node answers.
     pub fn ask_leader(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let body = forwarded_request_codec::put_call(&call, &self.settings.cluster_id);
-        let answer = match call.api {
+        let response = match call.api {
             ApiKey::DescribeQuorum => {
                 self.remote_leader.send(forwarded_request_codec::CALL_KEY, body)
             }
             // Voter changes can take long.
             _ => self.remote_leader.send_unordered(forwarded_request_codec::CALL_KEY, body),
         };
-        let here = Arc::clone(&self.quorum);
+        let local_handler = Arc::clone(&self.quorum);
         Box::pin(async move {
-            match answer.await.and_then(forwarded_request_codec::take_answer) {
-                Ok((_, answered)) => Some(answered),
-                Err(_) => here.serve(call).await,
+            match response.await.and_then(forwarded_request_codec::take_response) {
+                Ok((_, result)) => Some(result),
+                Err(_) => local_handler.serve(call).await,
             }
         })
     }
@@ -213,8 +213,8 @@ impl LeaderRouter {
     /// Sends a read to the leader if that is another node, and returns the body of its response.
     pub async fn ask_remote_leader(&self, call: &KafkaRequest) -> anyhow::Result<Bytes> {
         let body = forwarded_request_codec::put_call(call, &self.settings.cluster_id);
-        let answer = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body).await?;
-        Ok(forwarded_request_codec::take_body(answer)?.1)
+        let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body).await?;
+        Ok(forwarded_request_codec::take_body(response)?.1)
     }
 
     /// Decides a [`YaktRequest`] that a follower forwarded. `None` if it is for another cluster.
@@ -225,39 +225,39 @@ impl LeaderRouter {
     /// Decides a [`YaktRequest`] for `sender`, or without one for the caller that the request names. `None` if it is for
     /// another cluster.
     pub async fn decide_encoded(&self, body: &[u8], sender: Option<Caller>) -> Option<Bytes> {
-        let (done, offset) =
+        let (result, offset) =
             match forwarded_request_codec::take_change(body, &self.settings.cluster_id)? {
                 Ok((change, _))
                     if !change.is_open_to_clients()
-                        && sender.as_ref().is_some_and(|it| !it.is_trusted()) =>
+                        && sender.as_ref().is_some_and(|caller| !caller.is_trusted()) =>
                 {
                     let message = "This request needs the operation ClusterAction on the cluster.";
                     (Err(Refusal::new(ResponseError::ClusterAuthorizationFailed, message)), 0)
                 }
-                Ok((change, named)) => {
-                    match self.change_here(change, sender.unwrap_or(named)).await {
-                        Some(replied) => (YaktResponse::of(replied.result), replied.offset),
+                Ok((change, named_caller)) => {
+                    match self.change_locally(change, sender.unwrap_or(named_caller)).await {
+                        Some(reply) => (YaktResponse::of(reply.result), reply.offset),
                         None => (Err(refusal::outcome_unknown()), 0),
                     }
                 }
                 Err(refusal) => (Err(refusal), 0),
             };
-        forwarded_request_codec::put_done(done, offset)
+        forwarded_request_codec::put_result(result, offset)
     }
 
     /// The leader's response, once this node has applied the write.
     fn await_leader(
         &self,
         request: Box<dyn AnyWriteRequest>,
-        answer: BoxedFuture<anyhow::Result<Bytes>>,
-        take: fn(Bytes) -> anyhow::Result<(Offset, ApiResult)>,
+        response: BoxedFuture<anyhow::Result<Bytes>>,
+        decode: fn(Bytes) -> anyhow::Result<(Offset, ApiResult)>,
     ) -> WriteReply {
         let mut published = self.published.clone();
         WriteReply::Remote(Box::pin(async move {
-            match answer.await.and_then(take) {
+            match response.await.and_then(decode) {
                 Ok((offset, result)) => {
-                    let there = published.wait_for(|now| now.image.end_offset() >= offset);
-                    let _ = tokio::time::timeout(APPLY_TIMEOUT, there).await;
+                    let applied = published.wait_for(|state| state.image.end_offset() >= offset);
+                    let _ = tokio::time::timeout(APPLY_TIMEOUT, applied).await;
                     RequestResult { result, offset, times: RequestTimes::default() }
                 }
                 Err(error) => {
@@ -271,6 +271,6 @@ impl LeaderRouter {
 }
 
 fn refuse(request: &dyn AnyWriteRequest, refusal: Refusal) -> RequestResult {
-    let answer = request.refuse(&refusal);
-    RequestResult { result: Err((refusal, answer)), offset: 0, times: RequestTimes::default() }
+    let response = request.refuse(&refusal);
+    RequestResult { result: Err((refusal, response)), offset: 0, times: RequestTimes::default() }
 }

@@ -20,7 +20,7 @@ pub const MAILBOX_MAX: usize = 16_384;
 /// The same for brokers' own requests. They have a separate queue, which goes first.
 pub const BROKER_MAILBOX_MAX: usize = 16_384;
 /// Most heartbeats that the listener records between two steps of the controller.
-const TOUCHES_MAX: usize = 65_536;
+const HEARTBEATS_MAX: usize = 65_536;
 
 /// Most closed connections of brokers that wait for the controller. Further ones are ignored, so that those
 /// brokers keep their sessions.
@@ -33,7 +33,7 @@ pub(super) const FETCHES_MAX: usize = 16_384;
 pub struct ControllerHandle {
     pub(super) clients: mpsc::Sender<QueuedRequest>,
     pub(super) brokers: mpsc::Sender<QueuedRequest>,
-    pub(super) touches: Arc<Mutex<Vec<SeenHeartbeat>>>,
+    pub(super) heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
     pub(super) disconnects: mpsc::Sender<DisconnectedBroker>,
     pub(super) fetches: mpsc::Sender<BrokerFetch>,
     pub(super) clock: Arc<dyn Clock>,
@@ -54,7 +54,7 @@ pub trait Mailbox: Send + Sync {
     ) -> oneshot::Receiver<RequestResult>;
 
     /// Reports that a broker has closed its connections.
-    fn disconnect(&self, gone: DisconnectedBroker);
+    fn disconnect(&self, disconnected: DisconnectedBroker);
 
     /// Reports a Fetch of the metadata log. Without such reports a crashed broker is fenced when the others have
     /// sent their next heartbeats.
@@ -75,24 +75,25 @@ impl Mailbox for ControllerHandle {
         if let Some((broker, epoch)) = request.heartbeat() {
             // Recorded before the request is queued, so that a slow controller does not fence a broker that
             // sends heartbeats.
-            let mut touches = lock(&self.touches);
-            if touches.len() < TOUCHES_MAX {
-                touches.push(SeenHeartbeat { broker, epoch, at: arrived });
+            let mut heartbeats = lock(&self.heartbeats);
+            if heartbeats.len() < HEARTBEATS_MAX {
+                heartbeats.push(SeenHeartbeat { broker, epoch, at: arrived });
             }
         }
-        let reply = Box::new(move |replied| {
+        let reply = Box::new(move |result| {
             // The client may have disconnected; then the response is discarded.
-            let _ = sender.send(replied);
+            let _ = sender.send(result);
         });
-        let ask = QueuedRequest { request, caller, source, version, arrived, reply };
+        let queued = QueuedRequest { request, caller, source, version, arrived, reply };
         let mailbox = if broker.is_some() { &self.brokers } else { &self.clients };
-        if let Err(mpsc::error::TrySendError::Full(ask) | mpsc::error::TrySendError::Closed(ask)) =
-            mailbox.try_send(ask)
+        if let Err(
+            mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued),
+        ) = mailbox.try_send(queued)
         {
             let refusal = refusal::overloaded();
-            let answer = ask.request.refuse(&refusal);
-            (ask.reply)(RequestResult {
-                result: Err((refusal, answer)),
+            let response = queued.request.refuse(&refusal);
+            (queued.reply)(RequestResult {
+                result: Err((refusal, response)),
                 offset: 0,
                 times: RequestTimes::default(),
             });
@@ -100,9 +101,9 @@ impl Mailbox for ControllerHandle {
         receiver
     }
 
-    fn disconnect(&self, gone: DisconnectedBroker) {
+    fn disconnect(&self, disconnected: DisconnectedBroker) {
         // Without this report the session of the broker expires as usual.
-        let _ = self.disconnects.try_send(gone);
+        let _ = self.disconnects.try_send(disconnected);
     }
 
     fn report_fetch(&self, fetch: BrokerFetch) {
@@ -114,8 +115,8 @@ impl ControllerHandle {
     /// The number of requests that wait for a decision.
     pub fn waiting(&self) -> usize {
         let mailboxes = [&self.clients, &self.brokers];
-        let waiting = mailboxes.map(|it| it.max_capacity() - it.capacity());
-        waiting.into_iter().sum()
+        let lengths = mailboxes.map(|mailbox| mailbox.max_capacity() - mailbox.capacity());
+        lengths.into_iter().sum()
     }
 
     /// The remaining mutation quotas of all principals that have used them since this node became leader.

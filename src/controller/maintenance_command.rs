@@ -38,7 +38,7 @@ pub(super) struct MaintenanceCommand {
 
 impl MaintenanceCommand {
     /// The report, once the change, if there is one, is committed.
-    pub(super) async fn answer(self) -> RequestResult {
+    pub(super) async fn handle(self) -> RequestResult {
         let (result, offset) = match self.execute().await {
             Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
             Err(refusal) => {
@@ -61,12 +61,12 @@ impl MaintenanceCommand {
             let report = stop_check.ok_or_else(refusal::internal)?;
             return Ok((YaktResponse::StopCheck(Box::new(report)), 0));
         }
-        let can_stop = stop_check.as_ref().is_none_or(|it| it.can_stop);
+        let can_stop = stop_check.as_ref().is_none_or(|check| check.can_stop);
         let mut offset = 0;
         if can_stop && !self.request.is_dry_run && !self.request.is_read() {
             match self.submit(false).await? {
-                (YaktResponse::StopCheck(refused), _) => stop_check = Some(*refused),
-                (_, written) => offset = written,
+                (YaktResponse::StopCheck(failed_check), _) => stop_check = Some(*failed_check),
+                (_, end_offset) => offset = end_offset,
             }
         }
         let is_preview = can_stop && self.request.is_dry_run;
@@ -86,7 +86,7 @@ impl MaintenanceCommand {
             StopCheck { nodes: &nodes, unresponsive: &[], demoted: &[], began: liveness.now };
         let heartbeat = Duration::from_millis(self.controller.settings.raft_heartbeat_ms);
         let mut published = self.controller.published.clone();
-        let is_enough = |now: &Arc<PublishedState>| !check.is_refused_by_quorum(&now.quorum);
+        let is_enough = |state: &Arc<PublishedState>| !check.is_refused_by_quorum(&state.quorum);
         let time_limit = VOTERS_WAIT_MAX + 2 * heartbeat;
         // The report names the voters that have not responded in time.
         let _ = tokio::time::timeout(time_limit, published.wait_for(is_enough)).await;
@@ -95,9 +95,9 @@ impl MaintenanceCommand {
     async fn submit(&self, is_dry_run: bool) -> Result<(YaktResponse, Offset), Refusal> {
         let request = MaintenanceRequest { is_dry_run, ..self.request.clone() };
         let (request, caller) = (YaktRequest::Maintenance(request), Arc::clone(&self.caller));
-        let replied = self.controller.mailbox.submit(Box::new(request), caller, self.source, 0);
-        let replied = replied.await.map_err(|_| refusal::outcome_unknown())?;
-        YaktResponse::of(replied.result).map(|response| (response, replied.offset))
+        let reply = self.controller.mailbox.submit(Box::new(request), caller, self.source, 0);
+        let reply = reply.await.map_err(|_| refusal::outcome_unknown())?;
+        YaktResponse::of(reply.result).map(|response| (response, reply.offset))
     }
 
     /// Reads the published state on a blocking thread.
@@ -106,12 +106,12 @@ impl MaintenanceCommand {
         read: impl FnOnce(&MaintenanceRequest, &ReadContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let permit = REPORT_PERMITS.acquire().await.map_err(|_| refusal::internal())?;
-        let now = Arc::clone(&self.controller.published.borrow());
+        let published = Arc::clone(&self.controller.published.borrow());
         let (request, caller) = (self.request.clone(), Arc::clone(&self.caller));
         let settings = Arc::clone(&self.controller.settings);
         let work = move || {
             let _permit = permit;
-            read(&request, &view(&now, &settings, &caller, 0))
+            read(&request, &view(&published, &settings, &caller, 0))
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| refusal::internal())
     }

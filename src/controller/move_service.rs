@@ -39,9 +39,9 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
 /// The pause between two rounds.
-const ROUND_EVERY: Duration = Duration::from_millis(500);
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Sizes are requested again after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
-const MEASURE_EVERY_MS: Millis = 3_000;
+const MEASURE_INTERVAL_MS: Millis = 3_000;
 const PARTITIONS_PER_MS: usize = 20;
 
 /// Asks the brokers for the sizes of their replicas.
@@ -67,7 +67,7 @@ pub struct MoveService {
     /// With its term. It is locked for a whole round or request, so that each sees the result of the previous one.
     scheduler: tokio::sync::Mutex<(Epoch, MoveScheduler)>,
     /// Locked while brokers are asked.
-    measuring: tokio::sync::Mutex<()>,
+    measure_lock: tokio::sync::Mutex<()>,
     /// With the time at which the last broker had responded.
     sizes: Mutex<Option<(Millis, Arc<ReplicaSizes>)>>,
     /// The report of the last round, with its term.
@@ -91,7 +91,7 @@ impl MoveService {
             clock,
             source,
             scheduler: Default::default(),
-            measuring: Default::default(),
+            measure_lock: Default::default(),
             sizes: Mutex::default(),
             report: Mutex::default(),
             failed_paths: Mutex::default(),
@@ -105,22 +105,25 @@ impl MoveService {
                 if let Err(refusal) = self.run_round(&controller).await {
                     tracing::trace!("no round of moves: {}", refusal.text);
                 }
-                sleep(ROUND_EVERY).await;
+                sleep(ROUND_INTERVAL).await;
             }
         };
         // A broker that does not respond delays only this loop.
         let measurements = async {
             loop {
-                if let Ok(now) = leading(&controller) {
-                    self.find_failed_paths(&now.image).await;
+                if let Ok(published) = leader_state(&controller) {
+                    self.find_failed_paths(&published.image).await;
                 }
-                match leading(&controller) {
-                    Ok(now) if !MoveIntent::of(&now.image).is_idle() => {
-                        self.fresh_sizes(&now.image).await;
+                match leader_state(&controller) {
+                    Ok(published) if !MoveIntent::of(&published.image).is_idle() => {
+                        self.fresh_sizes(&published.image).await;
                     }
-                    _ => _ = lock(&self.sizes).take_if(|(at, _)| self.is_old(*at, 0)),
+                    _ => {
+                        _ = lock(&self.sizes)
+                            .take_if(|(measured_at, _)| self.is_old(*measured_at, 0))
+                    }
                 }
-                sleep(ROUND_EVERY).await;
+                sleep(ROUND_INTERVAL).await;
             }
         };
         tokio::join!(rounds, measurements);
@@ -128,44 +131,47 @@ impl MoveService {
 
     /// The report of the last round, if this node led this term then.
     pub fn latest(&self, epoch: Epoch) -> Option<Arc<MovesReport>> {
-        lock(&self.report).as_ref().filter(|(of, _)| *of == epoch).map(|(_, it)| Arc::clone(it))
+        lock(&self.report)
+            .as_ref()
+            .filter(|(report_epoch, _)| *report_epoch == epoch)
+            .map(|(_, report)| Arc::clone(report))
     }
 
     /// The same for this state, in which a broker that was empty in the last round may have replicas.
-    pub fn current(&self, now: &PublishedState) -> Option<Arc<MovesReport>> {
-        let latest = self.latest(now.quorum.epoch)?;
-        Some(latest.corrected_for(&now.image).map_or(latest, Arc::new))
+    pub fn current(&self, published: &PublishedState) -> Option<Arc<MovesReport>> {
+        let latest = self.latest(published.quorum.epoch)?;
+        Some(latest.corrected_for(&published.image).map_or(latest, Arc::new))
     }
 
     /// The paths of these directories, by broker. They are unknown at the first call, and on other nodes than the leader.
     pub(super) fn paths_of(&self, dirs: &FailedLogDirs) -> BTreeMap<BrokerId, Vec<String>> {
-        let mut known = lock(&self.failed_paths);
-        if known.requested != *dirs {
-            *known = FailedPaths { requested: dirs.clone(), paths: None };
+        let mut cached = lock(&self.failed_paths);
+        if cached.requested != *dirs {
+            *cached = FailedPaths { requested: dirs.clone(), paths: None };
         }
-        known.paths.clone().unwrap_or_default()
+        cached.paths.clone().unwrap_or_default()
     }
 
     async fn find_failed_paths(&self, image: &Image) {
         let requested = {
-            let known = lock(&self.failed_paths);
-            if known.requested.is_empty() || known.paths.is_some() {
+            let cached = lock(&self.failed_paths);
+            if cached.requested.is_empty() || cached.paths.is_some() {
                 return;
             }
-            known.requested.clone()
+            cached.requested.clone()
         };
         // Sizes from before the failure do not have it.
         lock(&self.sizes)
-            .take_if(|(_, it)| !requested.keys().all(|id| it.failed_dirs().contains_key(id)));
+            .take_if(|(_, sizes)| !requested.keys().all(|id| sizes.failed_dirs().contains_key(id)));
         let sizes = self.fresh_sizes(image).await;
-        let mut known = lock(&self.failed_paths);
-        if known.requested == requested {
-            known.paths = Some(sizes.failed_dirs().clone());
+        let mut cached = lock(&self.failed_paths);
+        if cached.requested == requested {
+            cached.paths = Some(sizes.failed_dirs().clone());
         }
     }
 
     /// Answers a request on the leader.
-    pub(super) async fn answer(
+    pub(super) async fn handle(
         &self,
         controller: &LocalController,
         request: MovesRequest,
@@ -190,37 +196,44 @@ impl MoveService {
         source: ChangeSource,
     ) -> Result<(YaktResponse, Offset), Refusal> {
         let respond = |report, refusal| YaktResponse::Moves { report: Box::new(report), refusal };
-        let (now, change) = (leading(controller)?, YaktRequest::Moves(request.clone()));
-        change.check(&view(&now, &controller.settings, &caller, 0))?;
+        let (published, change) = (leader_state(controller)?, YaktRequest::Moves(request.clone()));
+        change.check(&view(&published, &controller.settings, &caller, 0))?;
         if request.is_read() {
             // A read never waits, because followers forward it in one order with their writes.
-            let latest = self.current(&now).map(Arc::unwrap_or_clone);
+            let latest = self.current(&published).map(Arc::unwrap_or_clone);
             return Ok((
-                respond(latest.unwrap_or_else(|| report_before_first_round(&now.image)), None),
+                respond(
+                    latest.unwrap_or_else(|| report_before_first_round(&published.image)),
+                    None,
+                ),
                 0,
             ));
         }
-        check_releases(&view(&now, &controller.settings, &caller, 0), &request.action)?;
-        let (begins, intent) = (request.action.begins(), request.intent(&now.image)?);
-        let sizes = self.sizes_for(&intent, &now.image, begins).await;
+        check_releases(&view(&published, &controller.settings, &caller, 0), &request.action)?;
+        let (is_start, intent) = (request.action.begins(), request.intent(&published.image)?);
+        let sizes = self.sizes_for(&intent, &published.image, is_start).await;
         let mut guard = self.scheduler.lock().await;
-        let now = leading(controller)?;
-        let (epoch, intent) = (now.quorum.epoch, request.intent(&now.image)?);
-        let mut trial = if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
-        if begins {
-            trial.discard_plan();
+        let published = leader_state(controller)?;
+        let (epoch, intent) = (published.quorum.epoch, request.intent(&published.image)?);
+        let mut trial_scheduler =
+            if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
+        if is_start {
+            trial_scheduler.discard_plan();
         }
-        let (trial, _, mut report) = self.schedule(controller, now, trial, intent, sizes).await?;
+        let (trial_scheduler, _, mut report) =
+            self.schedule(controller, published, trial_scheduler, intent, sizes).await?;
         report.throttle = request.throttle.unwrap_or(report.throttle);
         let refusal = match &request.action {
-            MovesAction::Decommission { brokers, is_forced: false, .. } => trial
+            MovesAction::Decommission { brokers, is_forced: false, .. } => trial_scheduler
                 .obstacles()
                 .iter()
-                .find(|it| brokers.contains(&it.broker.0))
-                .map(|it| it.text.clone()),
+                .find(|obstacle| brokers.contains(&obstacle.broker.0))
+                .map(|obstacle| obstacle.text.clone()),
             MovesAction::ChangeReplicationFactor { topics, is_forced: false, .. } => {
-                let obstacle =
-                    trial.factor_obstacles().iter().find(|(topic, _)| topics.contains(topic));
+                let obstacle = trial_scheduler
+                    .factor_obstacles()
+                    .iter()
+                    .find(|(topic, _)| topics.contains(topic));
                 obstacle.map(|(_, text)| text.clone())
             }
             _ => None,
@@ -236,39 +249,42 @@ impl MoveService {
         }
         let offset = submit(controller, Box::new(change), caller, source).await?;
         // The plan of the response is the one that is carried out.
-        *guard = (epoch, trial);
+        *guard = (epoch, trial_scheduler);
         self.publish(epoch, Arc::new(report.clone()));
-        let now = Arc::clone(&controller.published.borrow());
-        Ok((respond(report.corrected_for(&now.image).unwrap_or(report), None), offset))
+        let published = Arc::clone(&controller.published.borrow());
+        Ok((respond(report.corrected_for(&published.image).unwrap_or(report), None), offset))
     }
 
     /// One round, if this node leads.
     async fn run_round(&self, controller: &LocalController) -> Result<(), Refusal> {
         let mut guard = self.scheduler.lock().await;
-        let now = leading(controller).inspect_err(|_| *guard = Default::default())?;
-        let (epoch, intent) = (now.quorum.epoch, MoveIntent::of(&now.image));
+        let published = leader_state(controller).inspect_err(|_| *guard = Default::default())?;
+        let (epoch, intent) = (published.quorum.epoch, MoveIntent::of(&published.image));
         if guard.0 != epoch {
             *guard = (epoch, MoveScheduler::default());
         }
-        if self.latest(epoch).is_some_and(|it| it.state == MoveState::Idle && it.notes.is_empty())
-            && guard.1.is_idle(&now.image)
+        if self
+            .latest(epoch)
+            .is_some_and(|report| report.state == MoveState::Idle && report.notes.is_empty())
+            && guard.1.is_idle(&published.image)
         {
             return Ok(());
         }
-        let sizes = self.sizes_for(&intent, &now.image, false).await;
+        let sizes = self.sizes_for(&intent, &published.image, false).await;
         let scheduler = std::mem::take(&mut guard.1);
         let (scheduler, round, report) =
-            self.schedule(controller, Arc::clone(&now), scheduler, intent, sizes).await?;
-        let is_idle = scheduler.is_idle(&now.image);
+            self.schedule(controller, Arc::clone(&published), scheduler, intent, sizes).await?;
+        let is_idle = scheduler.is_idle(&published.image);
         guard.1 = scheduler;
         if !is_idle {
             let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
             let caller =
                 Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
-            let gone = round.frees_broker_ids.then(|| listed(round.intent.gone.iter().copied()));
+            let removed_brokers =
+                round.frees_broker_ids.then(|| listed(round.intent.gone.iter().copied()));
             submit(controller, Box::new(round), caller, source).await?;
             let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
-            if let Some(brokers) = gone.filter(|_| is_done()) {
+            if let Some(brokers) = removed_brokers.filter(|_| is_done()) {
                 tracing::info!(
                     brokers,
                     "decommission ended: brokers that register with these ids get partitions"
@@ -282,15 +298,15 @@ impl MoveService {
     async fn schedule(
         &self,
         controller: &LocalController,
-        now: Arc<PublishedState>,
+        published: Arc<PublishedState>,
         mut scheduler: MoveScheduler,
         intent: MoveIntent,
         sizes: Arc<ReplicaSizes>,
     ) -> Result<(MoveScheduler, MoveRound, MovesReport), Refusal> {
         let (settings, time) = (Arc::clone(&controller.settings), self.clock.now());
-        let scheduling = spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             let caller = Caller::internal();
-            let view = view(&now, &settings, &caller, 0);
+            let view = view(&published, &settings, &caller, 0);
             let (round, report) = scheduler.next_round(&MoveContext {
                 view,
                 intent: &intent,
@@ -299,13 +315,13 @@ impl MoveService {
             });
             (scheduler, round, report)
         });
-        scheduling.await.map_err(|_| refusal::internal())
+        task.await.map_err(|_| refusal::internal())
     }
 
     /// Keeps the report, and logs a change of its state.
     fn publish(&self, epoch: Epoch, report: Arc<MovesReport>) {
         let before = lock(&self.report).replace((epoch, Arc::clone(&report)));
-        if before.map_or(MoveState::Idle, |(_, it)| it.state) == report.state {
+        if before.map_or(MoveState::Idle, |(_, report)| report.state) == report.state {
             return;
         }
         let reason = report.reasons.first().map_or("", String::as_str);
@@ -322,8 +338,8 @@ impl MoveService {
         image: &Image,
         must_be_fresh: bool,
     ) -> Arc<ReplicaSizes> {
-        let known = lock(&self.sizes).clone().filter(|_| !must_be_fresh);
-        match known {
+        let cached = lock(&self.sizes).clone().filter(|_| !must_be_fresh);
+        match cached {
             _ if intent.is_idle() => Arc::default(),
             Some((_, sizes)) => sizes,
             None => self.fresh_sizes(image).await,
@@ -332,10 +348,11 @@ impl MoveService {
 
     /// The newest sizes. The brokers are asked if those are old.
     async fn fresh_sizes(&self, image: &Image) -> Arc<ReplicaSizes> {
-        let _measuring = self.measuring.lock().await;
+        let _guard = self.measure_lock.lock().await;
         let partitions = image.counts().partitions;
-        if let Some((_, sizes)) =
-            lock(&self.sizes).clone().filter(|(at, _)| !self.is_old(*at, partitions))
+        if let Some((_, sizes)) = lock(&self.sizes)
+            .clone()
+            .filter(|(measured_at, _)| !self.is_old(*measured_at, partitions))
         {
             return sizes;
         }
@@ -348,18 +365,18 @@ impl MoveService {
         sizes
     }
 
-    fn is_old(&self, measured: Millis, partitions: usize) -> bool {
-        let age_ms = (self.clock.now() - measured).abs();
-        age_ms >= MEASURE_EVERY_MS + (partitions / PARTITIONS_PER_MS) as Millis
+    fn is_old(&self, measured_at: Millis, partitions: usize) -> bool {
+        let age_ms = (self.clock.now() - measured_at).abs();
+        age_ms >= MEASURE_INTERVAL_MS + (partitions / PARTITIONS_PER_MS) as Millis
     }
 }
 
 /// The published state, if this node leads.
-fn leading(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal> {
-    let now = Arc::clone(&controller.published.borrow());
-    match now.quorum.active && !now.is_transferred() {
-        true => Ok(now),
-        false => Err(refusal::not_controller(now.quorum.leader)),
+fn leader_state(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal> {
+    let published = Arc::clone(&controller.published.borrow());
+    match published.quorum.active && !published.is_transferred() {
+        true => Ok(published),
+        false => Err(refusal::not_controller(published.quorum.leader)),
     }
 }
 
@@ -392,7 +409,7 @@ fn report_before_first_round(image: &Image) -> MovesReport {
         reasons,
         operations: OperationKind::requested(&intent, image)
             .iter()
-            .map(|it| it.describe(&intent))
+            .map(|operation| operation.describe(&intent))
             .collect(),
         is_rebalancing: intent.rebalance.is_some(),
         ..report
@@ -406,7 +423,7 @@ async fn submit(
     caller: Caller,
     source: ChangeSource,
 ) -> Result<Offset, Refusal> {
-    let replied = controller.mailbox.submit(request, caller.into(), source, 0).await;
-    let replied = replied.map_err(|_| refusal::outcome_unknown())?;
-    YaktResponse::of(replied.result).map(|_| replied.offset)
+    let reply = controller.mailbox.submit(request, caller.into(), source, 0).await;
+    let reply = reply.map_err(|_| refusal::outcome_unknown())?;
+    YaktResponse::of(reply.result).map(|_| reply.offset)
 }

@@ -17,7 +17,7 @@ use crate::text_escaping::escape_line;
 use crate::time_and_random::Ticks;
 
 /// Most origins that the line of a batch names.
-const NAMED_MAX: usize = 3;
+const ORIGINS_MAX: usize = 3;
 /// Most changes, and characters of them, in the line of one origin.
 const CHANGES_MAX: usize = 10;
 const CHANGES_CHARS_MAX: usize = 2_000;
@@ -31,25 +31,25 @@ const AHEAD_MS_MAX: Millis = 10_000;
 
 /// Logs that this node leads. `log_ahead_ms`: how far the newest timestamp of the log is ahead of this node's
 /// clock.
-pub(super) fn leads(epoch: Epoch, log_ahead_ms: Millis) {
+pub(super) fn log_leading(epoch: Epoch, log_ahead_ms: Millis) {
     tracing::info!(epoch, "this node leads the quorum");
-    if let Some(warning) = clocks_differ(log_ahead_ms) {
+    if let Some(warning) = clock_skew_warning(log_ahead_ms) {
         tracing::warn!("{warning}");
     }
 }
 
-fn clocks_differ(log_ahead_ms: Millis) -> Option<String> {
+fn clock_skew_warning(log_ahead_ms: Millis) -> Option<String> {
     (log_ahead_ms > AHEAD_MS_MAX).then(|| {
-        let ahead = log_ahead_ms / 1_000;
+        let ahead_seconds = log_ahead_ms / 1_000;
         format!(
-            "the newest record of the log has a timestamp {ahead} s ahead of this node's clock: \
+            "the newest record of the log has a timestamp {ahead_seconds} s ahead of this node's clock: \
              new records get the same timestamp until then. Compare the clocks of the controllers"
         )
     })
 }
 
 /// Logs that another node leads, or that no leader is known.
-pub(super) fn follows(epoch: Epoch, leader: Option<BrokerId>) {
+pub(super) fn log_following(epoch: Epoch, leader: Option<BrokerId>) {
     match leader {
         Some(leader) => tracing::info!(epoch, "node {} leads the quorum", leader.0),
         None => tracing::info!(epoch, "no leader of the quorum is known"),
@@ -57,30 +57,34 @@ pub(super) fn follows(epoch: Epoch, leader: Option<BrokerId>) {
 }
 
 /// Logs state changes of brokers, and unregistered controllers.
-pub(super) fn brokers(records: &[Record], source: ChangeSource) {
+pub(super) fn log_broker_changes(records: &[Record], source: ChangeSource) {
     for record in records {
         match record {
-            Record::RegisterBroker(it) => {
-                tracing::info!(epoch = it.broker_epoch, "broker {} is registered", it.broker_id.0);
-            }
-            Record::UnregisterBroker(it) => {
+            Record::RegisterBroker(record) => {
                 tracing::info!(
-                    epoch = it.broker_epoch,
-                    "broker {} is unregistered",
-                    it.broker_id.0
+                    epoch = record.broker_epoch,
+                    "broker {} is registered",
+                    record.broker_id.0
                 );
             }
-            Record::UnregisterController(it) => {
-                tracing::info!("controller {} is unregistered", it.controller_id.0);
+            Record::UnregisterBroker(record) => {
+                tracing::info!(
+                    epoch = record.broker_epoch,
+                    "broker {} is unregistered",
+                    record.broker_id.0
+                );
             }
-            Record::BrokerRegistrationChange(it) => {
-                let (broker, epoch) = (it.broker_id.0, it.broker_epoch);
-                match it.fenced {
+            Record::UnregisterController(record) => {
+                tracing::info!("controller {} is unregistered", record.controller_id.0);
+            }
+            Record::BrokerRegistrationChange(record) => {
+                let (broker, epoch) = (record.broker_id.0, record.broker_epoch);
+                match record.fenced {
                     1 => tracing::info!(epoch, "broker {broker} is fenced{}", fence_reason(source)),
                     -1 => tracing::info!(epoch, "broker {broker} is unfenced"),
                     _ => {}
                 }
-                if it.in_controlled_shutdown == 1 {
+                if record.in_controlled_shutdown == 1 {
                     tracing::info!(epoch, "broker {broker} is shutting down");
                 }
             }
@@ -101,7 +105,7 @@ fn fence_reason(source: ChangeSource) -> &'static str {
 }
 
 /// Warns of a user whose password is changed or removed while controllers still have the old one in their configuration.
-pub(super) fn own_passwords(records: &[Record], settings: &Settings) {
+pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
     for key in records.iter().filter_map(|record| outdated_login(record, settings)) {
         tracing::warn!(
             "the committed password of the user in {key} changes. Controllers still log in to each other with the one in that key, \
@@ -113,8 +117,8 @@ pub(super) fn own_passwords(records: &[Record], settings: &Settings) {
 /// The key that has another password of this user than the record.
 fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
     let (name, mechanism, credential) = match record {
-        Record::UserScramCredential(it) => (&it.name, it.mechanism, Some(it)),
-        Record::RemoveUserScramCredential(it) => (&it.name, it.mechanism, None),
+        Record::UserScramCredential(record) => (&record.name, record.mechanism, Some(record)),
+        Record::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
         _ => return None,
     };
     let hash = ScramHash::from_code(mechanism)?;
@@ -123,9 +127,11 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
         ScramHash::Sha512 => Mechanism::ScramSha512,
     };
     let (key, login) = settings.own_login_of(name, mechanism)?;
-    let is_same = credential.is_some_and(|it| {
-        let salted = hash.salted_password(&login.password.0, &it.salt.0, it.iterations);
-        hash.credential(name, Vec::new(), &salted, it.iterations).stored_key == it.stored_key
+    let is_same = credential.is_some_and(|credential| {
+        let salted =
+            hash.salted_password(&login.password.0, &credential.salt.0, credential.iterations);
+        hash.credential(name, Vec::new(), &salted, credential.iterations).stored_key
+            == credential.stored_key
     });
     (!is_same).then_some(key)
 }
@@ -136,9 +142,9 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
 pub(super) struct OperatorLog {
     in_flight: VecDeque<(u64, BatchLogLine)>,
     /// The state after the last proposal, with its epoch and run.
-    ahead: Option<(Epoch, u32, Image)>,
+    last_proposed: Option<(Epoch, u32, Image)>,
     /// When the current second began, and how many records were described in it.
-    described: (Ticks, i64),
+    described_window: (Ticks, i64),
 }
 
 /// The log line of a batch.
@@ -153,16 +159,17 @@ struct BatchLogLine {
 impl OperatorLog {
     /// Notes a batch for the log. Skipped if the log level is off, and for the controller's own work, unless it moves
     /// replicas: an idle controller writes a record every half second.
-    pub(super) fn proposed(&mut self, proposal: &Proposal) {
+    pub(super) fn note_proposal(&mut self, proposal: &Proposal) {
         if !tracing::enabled!(tracing::Level::INFO) {
-            return self.forget();
+            return self.clear();
         }
         let Proposal { ticket, epoch, run, batch, origins, after, .. } = proposal;
-        let before = self.ahead.replace((*epoch, *run, after.clone()));
+        let before = self.last_proposed.replace((*epoch, *run, after.clone()));
         if origins.iter().any(|(_, origin)| is_logged(origin.source)) {
             let (first, last) = (batch.base_offset(), batch.next_offset() - 1);
-            let before =
-                before.filter(|it| (it.0, it.1, it.2.end_offset()) == (*epoch, *run, first));
+            let before = before.filter(|previous| {
+                (previous.0, previous.1, previous.2.end_offset()) == (*epoch, *run, first)
+            });
             let content = before.map(|(.., image)| (batch.clone(), image));
             self.in_flight.push_back((
                 *ticket,
@@ -172,7 +179,7 @@ impl OperatorLog {
     }
 
     /// Logs the batch of this proposal if it was committed.
-    pub(super) fn ended(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
+    pub(super) fn note_outcome(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
         let Some(line) = self.take(ticket).filter(|_| outcome == ProposalOutcome::Applied) else {
             return;
         };
@@ -187,25 +194,25 @@ impl OperatorLog {
     }
 
     fn may_describe(&mut self, records: i64, now: Ticks) -> bool {
-        if now.ms_since(self.described.0) >= 1_000 {
-            self.described = (now, 0);
+        if now.ms_since(self.described_window.0) >= 1_000 {
+            self.described_window = (now, 0);
         }
-        let fits = self.described.1 + records <= DESCRIBED_RECORDS_MAX;
-        self.described.1 += if fits { records } else { 0 };
+        let fits = self.described_window.1 + records <= DESCRIBED_RECORDS_MAX;
+        self.described_window.1 += if fits { records } else { 0 };
         fits
     }
 
     /// Removes the line of this proposal and all earlier ones, which have ended too.
     fn take(&mut self, ticket: u64) -> Option<BatchLogLine> {
-        while self.in_flight.pop_front_if(|(noted, _)| *noted < ticket).is_some() {}
-        let taken = self.in_flight.pop_front_if(|(noted, _)| *noted == ticket);
-        taken.map(|(_, line)| line)
+        while self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket < ticket).is_some() {}
+        let entry = self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket == ticket);
+        entry.map(|(_, line)| line)
     }
 
     /// Forgets all batches in flight, because their outcomes will not be reported.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.in_flight.clear();
-        self.ahead = None;
+        self.last_proposed = None;
     }
 }
 
@@ -227,22 +234,22 @@ impl BatchLogLine {
             (ResourceNames::new(before.clone()), PreviousState::new(before));
         let (mut lines, mut rest, mut first) = (Vec::new(), &*records, self.first);
         for (count, origin) in &self.origins {
-            let own;
-            (own, rest) = rest.split_at_checked(*count as usize)?;
+            let origin_records;
+            (origin_records, rest) = rest.split_at_checked(*count as usize)?;
             let since = if origin.source == ChangeSource::Http { first } else { 0 };
-            let changes = describe_changes(since, own, &names, Some(&mut previous));
+            let changes = describe_changes(since, origin_records, &names, Some(&mut previous));
             let last = first + i64::from(*count) - 1;
             let mut line =
                 Self { first, last, origins: vec![(*count, origin.clone())], content: None }
                     .to_string();
             let texts: Vec<_> =
-                changes.iter().take(CHANGES_MAX).map(|it| it.text.as_str()).collect();
+                changes.iter().take(CHANGES_MAX).map(|change| change.text.as_str()).collect();
             let text = texts.join("; ");
-            let shown: String = text.chars().take(CHANGES_CHARS_MAX).collect();
-            if !shown.is_empty() {
-                line += &format!(": {}", escape_line(&shown));
+            let truncated: String = text.chars().take(CHANGES_CHARS_MAX).collect();
+            if !truncated.is_empty() {
+                line += &format!(": {}", escape_line(&truncated));
             }
-            if shown.len() < text.len() || texts.len() < changes.len() {
+            if truncated.len() < text.len() || texts.len() < changes.len() {
                 line +=
                     &format!(" ... (all changes: yakt tail --since {first} --until {})", last + 1);
             }
@@ -259,12 +266,12 @@ impl fmt::Display for BatchLogLine {
             (first, last) if first == last => write!(f, "offset {first}:")?,
             (first, last) => write!(f, "offsets {first} to {last}:")?,
         }
-        for (nth, (records, origin)) in self.origins.iter().take(NAMED_MAX).enumerate() {
-            let separator = if nth == 0 { "" } else { "," };
+        for (index, (records, origin)) in self.origins.iter().take(ORIGINS_MAX).enumerate() {
+            let separator = if index == 0 { "" } else { "," };
             write!(f, "{separator} {records} by {}", OriginText(origin))?;
         }
-        if self.origins.len() > NAMED_MAX {
-            write!(f, " and {} more", self.origins.len() - NAMED_MAX)?;
+        if self.origins.len() > ORIGINS_MAX {
+            write!(f, " and {} more", self.origins.len() - ORIGINS_MAX)?;
         }
         Ok(())
     }
@@ -308,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_is_reported_in_words_and_cannot_break_the_line() {
+    fn origin_text_is_readable_and_escaped() {
         check("User:bob", "kcat", CREATE, "CreateTopics of User:bob (kcat)");
         check("User:bob", "", CREATE, "CreateTopics of User:bob");
         check("User:bob", "a\nb", CREATE, "CreateTopics of User:bob (a\\nb)");
@@ -318,14 +325,14 @@ mod tests {
     }
 
     #[test]
-    fn a_log_far_ahead_of_the_clock_is_spoken_of() {
-        let told = clocks_differ(3_600_000).unwrap_or_default();
-        assert!(told.contains("3600 s ahead of this node's clock"), "{told}");
-        assert_eq!([-3_600_000, 0, 500].map(clocks_differ), [None, None, None]);
+    fn large_clock_skew_is_reported() {
+        let warning = clock_skew_warning(3_600_000).unwrap_or_default();
+        assert!(warning.contains("3600 s ahead of this node's clock"), "{warning}");
+        assert_eq!([-3_600_000, 0, 500].map(clock_skew_warning), [None, None, None]);
     }
 
     #[test]
-    fn a_batch_says_who_wrote_it() {
+    fn batch_line_lists_origins() {
         let origins = |clients: &[&str]| {
             let origin = |client: &&str| RecordOrigin {
                 principal: "User:bob".into(),
@@ -333,7 +340,7 @@ mod tests {
                 host: "::1".into(),
                 source: CREATE,
             };
-            clients.iter().map(|it| (2, origin(it))).collect::<Vec<_>>()
+            clients.iter().map(|client| (2, origin(client))).collect::<Vec<_>>()
         };
         let line = |last, clients: &[&str]| BatchLogLine {
             first: 7,
@@ -350,33 +357,35 @@ mod tests {
     }
 
     #[test]
-    fn a_line_goes_with_its_own_proposal() {
+    fn log_line_is_matched_by_ticket() {
         let line = |first| BatchLogLine { first, last: first, origins: Vec::new(), content: None };
-        let noted = [(1, line(10)), (2, line(20)), (5, line(50))];
-        let mut log = OperatorLog { in_flight: noted.into(), ..OperatorLog::default() };
-        let mut taken = |ticket| log.take(ticket).map(|line| line.first);
-        assert_eq!(taken(2), Some(20), "the one before it is over");
-        assert_eq!([taken(1), taken(3)], [None, None]);
-        assert_eq!([taken(5), taken(5)], [Some(50), None]);
+        let lines = [(1, line(10)), (2, line(20)), (5, line(50))];
+        let mut log = OperatorLog { in_flight: lines.into(), ..OperatorLog::default() };
+        let mut take_offset = |ticket| log.take(ticket).map(|line| line.first);
+        assert_eq!(take_offset(2), Some(20), "the one before it is over");
+        assert_eq!([take_offset(1), take_offset(3)], [None, None]);
+        assert_eq!([take_offset(5), take_offset(5)], [Some(50), None]);
     }
 
     #[test]
-    fn the_records_that_are_described_in_a_second_are_limited() {
+    fn described_records_are_rate_limited() {
         let mut log = OperatorLog::default();
-        let mut may = |records, ms| log.may_describe(records, Ticks(0).plus_ms(ms));
-        assert!(!may(DESCRIBED_RECORDS_MAX + 1, 0) && may(DESCRIBED_RECORDS_MAX, 0));
-        assert!(!may(1, 999) && may(1, 1_000));
+        let mut may_describe = |records, ms| log.may_describe(records, Ticks(0).plus_ms(ms));
+        assert!(
+            !may_describe(DESCRIBED_RECORDS_MAX + 1, 0) && may_describe(DESCRIBED_RECORDS_MAX, 0)
+        );
+        assert!(!may_describe(1, 999) && may_describe(1, 1_000));
     }
 
     #[test]
-    fn a_password_that_controllers_still_have_is_named_by_its_key() {
+    fn outdated_password_is_reported_by_config_key() {
         let lines = "listener.security.protocol.map=CONTROLLER:SASL_SSL\n\
                      sasl.enabled.mechanisms=SCRAM-SHA-512\nsasl.mechanism.controller.protocol=SCRAM-SHA-512\n\
                      listener.name.controller.scram-sha-512.sasl.jaas.config=\
                      org.apache.kafka.common.security.scram.ScramLoginModule required username=c password=old;";
         let lines = lines.lines().filter_map(|line| line.split_once('='));
-        let given = lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let settings = Settings::from_given(given).expect("valid");
+        let properties = lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let settings = Settings::from_given(properties).expect("valid");
         let set = |user: &str, hash: ScramHash, password: &str| {
             let salted = hash.salted_password(password.as_bytes(), b"salt", 4096);
             let record = hash.credential(user, b"salt".to_vec(), &salted, 4096).into();

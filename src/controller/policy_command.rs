@@ -15,7 +15,7 @@ use crate::rules::Caller;
 use crate::rules::policy::report::PolicyListing;
 
 /// The report, once the change, if there is one, is committed.
-pub(super) async fn answer(
+pub(super) async fn handle(
     controller: LocalController,
     request: PolicyRequest,
     listing: PolicyListing,
@@ -42,10 +42,10 @@ async fn execute(
     let dry_run = PolicyRequest { is_dry_run: true, ..request.clone() };
     submit(controller, dry_run, &caller).await?;
     let preview = {
-        let now = Arc::clone(&controller.published.borrow());
+        let published = Arc::clone(&controller.published.borrow());
         let (request, caller) = (request.clone(), Arc::clone(&caller));
         let settings = Arc::clone(&controller.settings);
-        move || request.preview(&view(&now, &settings, &caller, 0), &listing)
+        move || request.preview(&view(&published, &settings, &caller, 0), &listing)
     };
     let report = tokio::task::spawn_blocking(preview).await.map_err(|_| refusal::internal())??;
     let offset = if request.is_read() { 0 } else { submit(controller, request, &caller).await? };
@@ -58,8 +58,8 @@ async fn submit(
     caller: &Arc<Caller>,
 ) -> Result<Offset, Refusal> {
     let request = Box::new(YaktRequest::Policy(request));
-    let replied =
+    let reply =
         controller.mailbox.submit(request, Arc::clone(caller), ChangeSource::Command, 0).await;
-    let replied = replied.map_err(|_| refusal::outcome_unknown())?;
-    YaktResponse::of(replied.result).map(|_| replied.offset)
+    let reply = reply.map_err(|_| refusal::outcome_unknown())?;
+    YaktResponse::of(reply.result).map(|_| reply.offset)
 }

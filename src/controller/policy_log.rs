@@ -10,7 +10,7 @@ use crate::rules::policy::guard::RuleViolations;
 use crate::time_and_random::Ticks;
 
 /// The least time between two lines of one rule.
-const LINE_EVERY_MS: i64 = 1_000;
+const LOG_INTERVAL_MS: i64 = 1_000;
 /// Most rules whose last line is remembered: more than a policy has. Beyond it, all are forgotten.
 const RULES_MAX: usize = 5_000;
 
@@ -22,12 +22,12 @@ impl PolicyLog {
     pub(super) fn note(
         &mut self,
         origin: &RecordOrigin,
-        found: &RuleViolations,
+        violations: &RuleViolations,
         metrics: &Metrics,
         now: Ticks,
     ) {
-        metrics.add_policy_violations(&found.rule, found.mode.name(), found.count);
-        let Some(omitted) = self.admit(found, now) else { return };
+        metrics.add_policy_violations(&violations.rule, violations.mode.name(), violations.count);
+        let Some(omitted) = self.check_rate_limit(violations, now) else { return };
         let (principal, client_id) =
             (origin.principal.escape_debug(), origin.client_id.escape_debug());
         let caller = format_args!("{principal} ({client_id}, {})", origin.host);
@@ -35,8 +35,8 @@ impl PolicyLog {
             0 => String::new(),
             count => format!(" Violations of this rule that were not logged: {count}."),
         };
-        let message = &found.message;
-        match found.mode {
+        let message = &violations.message;
+        match violations.mode {
             PolicyMode::Enforce => {
                 tracing::warn!("topic policy refused a request of {caller}: {message}{omitted}")
             }
@@ -49,18 +49,18 @@ impl PolicyLog {
     }
 
     /// The number of violations that have no line, if a line is due.
-    fn admit(&mut self, found: &RuleViolations, now: Ticks) -> Option<u64> {
-        if let Some((last, omitted)) = self.0.get_mut(&found.rule)
-            && now.ms_since(*last) < LINE_EVERY_MS
+    fn check_rate_limit(&mut self, violations: &RuleViolations, now: Ticks) -> Option<u64> {
+        if let Some((last, omitted)) = self.0.get_mut(&violations.rule)
+            && now.ms_since(*last) < LOG_INTERVAL_MS
         {
-            *omitted += found.count;
+            *omitted += violations.count;
             return None;
         }
         if self.0.len() >= RULES_MAX {
             self.0.clear();
         }
-        let earlier = self.0.insert(Arc::clone(&found.rule), (now, 0));
-        Some(earlier.map_or(0, |(_, omitted)| omitted) + found.count - 1)
+        let previous = self.0.insert(Arc::clone(&violations.rule), (now, 0));
+        Some(previous.map_or(0, |(_, omitted)| omitted) + violations.count - 1)
     }
 }
 
@@ -69,16 +69,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_has_one_line_a_second_which_counts_the_omitted_violations() {
+    fn violations_are_rate_limited_per_rule() {
         let mut log = PolicyLog::default();
         let mut admit = |rule: &str, count, ms| {
-            let found = RuleViolations {
+            let violations = RuleViolations {
                 rule: rule.into(),
                 mode: PolicyMode::Warn,
                 count,
                 message: String::new(),
             };
-            log.admit(&found, Ticks(0).plus_ms(ms))
+            log.check_rate_limit(&violations, Ticks(0).plus_ms(ms))
         };
         assert_eq!(admit("a", 3, 0), Some(2));
         assert_eq!(admit("a", 4, 999), None);

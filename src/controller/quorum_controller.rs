@@ -32,7 +32,7 @@ mod leadership_change;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use self::deferred_answers::{DeferredAnswers, WaitingRequest};
+use self::deferred_answers::{DeferredResponses, WaitingRequest};
 pub use self::events_and_effects::{
     ControllerEvent, ElectionCounts, FenceCounts, QueuedRequest, ReplyCallback, RequestResult,
     RequestTimes, SeenHeartbeat, StepEffects, StepTime,
@@ -61,11 +61,11 @@ const PROPOSALS_BEFORE_FENCES_MAX: usize = 2 * PROPOSALS_IN_FLIGHT_MAX;
 /// The controller's state on one node, leader or not.
 pub struct QuorumController {
     node: LocalNode,
-    seeds: Vec<Record>,
+    bootstrap_records: Vec<Record>,
     /// The caller of background work.
-    tasks: Caller,
+    task_caller: Caller,
     next_ticket: u64,
-    lead: Option<LeaderState>,
+    leader: Option<LeaderState>,
 }
 
 /// The context of decisions that does not depend on leadership.
@@ -80,17 +80,17 @@ struct LeaderState {
     epoch: Epoch,
     run: u32,
     ahead: Image,
-    /// The batch of this step. It is already applied to `ahead`; its responses are the last of `parked`.
-    draft: Option<BatchAccumulator>,
-    live: LeaderSoftState,
-    parked: VecDeque<DeferredAnswers>,
-    plans: MultiBatchOperations,
+    /// The batch of this step. It is already applied to `ahead`; its responses are the last of `deferred`.
+    batch: Option<BatchAccumulator>,
+    soft_state: LeaderSoftState,
+    deferred: VecDeque<DeferredResponses>,
+    operations: MultiBatchOperations,
     schedule: TaskSchedule,
     pending_resync: Option<Resync>,
     last_step: Ticks,
     /// After a background task failed, none is started until then.
     tasks_paused_until: Ticks,
-    refused: RefusalLog<BrokerId>,
+    refusal_log: RefusalLog<BrokerId>,
 }
 
 impl QuorumController {
@@ -99,19 +99,21 @@ impl QuorumController {
         let mut effects = StepEffects::default();
         self.extend_sessions_after_pause(now);
         match event {
-            ControllerEvent::Requests(asks) => {
-                asks.into_iter().for_each(|ask| self.on_request(ask, now, &mut effects))
+            ControllerEvent::Requests(requests) => {
+                requests.into_iter().for_each(|queued| self.on_request(queued, now, &mut effects))
             }
-            ControllerEvent::Heartbeats(touches) => self.on_touches(&touches),
-            ControllerEvent::Disconnected(gone) => self.on_disconnected(&gone, now, &mut effects),
+            ControllerEvent::Heartbeats(heartbeats) => self.on_heartbeats(&heartbeats),
+            ControllerEvent::Disconnected(disconnected) => {
+                self.on_disconnected(&disconnected, now, &mut effects)
+            }
             ControllerEvent::Fetches(fetches) => {
-                if let Some(lead) = &mut self.lead {
-                    fetches.iter().for_each(|fetch| lead.live.note_fetch(fetch));
+                if let Some(leader) = &mut self.leader {
+                    fetches.iter().for_each(|fetch| leader.soft_state.note_fetch(fetch));
                 }
             }
-            ControllerEvent::BrokerLogs(heard) => {
-                if let Some(lead) = &mut self.lead {
-                    lead.live.broker_logs = heard;
+            ControllerEvent::BrokerLogs(positions) => {
+                if let Some(leader) = &mut self.leader {
+                    leader.soft_state.broker_logs = positions;
                 }
             }
             ControllerEvent::Quorum(QuorumEvent::Leading { epoch, image }) => {
@@ -143,29 +145,33 @@ impl QuorumController {
     /// step), because it could not receive heartbeats meanwhile. [`QuorumController::wake_at`] ensures that a
     /// leader with sessions never goes that long between two steps otherwise.
     fn extend_sessions_after_pause(&mut self, now: StepTime) {
-        let Some(lead) = &mut self.lead else { return };
+        let Some(leader) = &mut self.leader else { return };
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
-        let away_ms = now.ticks.ms_since(lead.last_step);
-        lead.last_step = now.ticks;
-        if away_ms > timeout_ms / 8 && lead.live.next_expiry(timeout_ms).is_some() {
+        let pause_ms = now.ticks.ms_since(leader.last_step);
+        leader.last_step = now.ticks;
+        if pause_ms > timeout_ms / 8 && leader.soft_state.next_expiry(timeout_ms).is_some() {
             tracing::warn!(
-                away_ms,
+                away_ms = pause_ms,
                 "controller paused; broker sessions are extended by the same time"
             );
-            lead.live.extend_sessions(away_ms);
+            leader.soft_state.extend_sessions(pause_ms);
         }
     }
 
-    /// A controller that does not lead yet. `seeds`: the bootstrap records from formatting, which the first
+    /// A controller that does not lead yet. `bootstrap_records`: the bootstrap records from formatting, which the first
     /// leader of an empty log writes.
-    pub fn new(settings: Arc<Settings>, seeds: Vec<Record>, random: RandomSource) -> Self {
+    pub fn new(
+        settings: Arc<Settings>,
+        bootstrap_records: Vec<Record>,
+        random: RandomSource,
+    ) -> Self {
         let quorum = QuorumView { node_id: settings.node_id.0, ..QuorumView::default() };
         Self {
             node: LocalNode { settings, quorum, random },
-            seeds,
-            tasks: Caller::internal(),
+            bootstrap_records,
+            task_caller: Caller::internal(),
             next_ticket: 1,
-            lead: None,
+            leader: None,
         }
     }
 
@@ -176,48 +182,51 @@ impl QuorumController {
     /// Whether to take requests from the mailbox. During a resync or with too many proposals in flight, the
     /// leader leaves them there. A node that does not lead, or that has resigned, takes them to refuse them.
     pub fn takes_requests(&self) -> bool {
-        self.lead.as_ref().is_none_or(|lead| match &lead.pending_resync {
-            Some(pending_resync) => pending_resync.given_up,
-            None => lead.parked.len() < PROPOSALS_IN_FLIGHT_MAX,
+        self.leader.as_ref().is_none_or(|leader| match &leader.pending_resync {
+            Some(pending_resync) => pending_resync.timed_out,
+            None => leader.deferred.len() < PROPOSALS_IN_FLIGHT_MAX,
         })
     }
 
     /// The image with all proposed batches, while this node leads.
     pub fn ahead(&self) -> Option<&Image> {
-        self.lead.as_ref().map(|lead| &lead.ahead)
+        self.leader.as_ref().map(|leader| &leader.ahead)
     }
 
     /// When the next [`ControllerEvent::Tick`] is due: an exact deadline, not a polling interval.
     pub fn wake_at(&self) -> Option<Ticks> {
-        let lead = self.lead.as_ref()?;
-        if let Some(pending_resync) = &lead.pending_resync {
-            let retry = (!pending_resync.barrier_asked && lead.parked.is_empty())
+        let leader = self.leader.as_ref()?;
+        if let Some(pending_resync) = &leader.pending_resync {
+            let retry = (!pending_resync.barrier_requested && leader.deferred.is_empty())
                 .then_some(pending_resync.retry_at);
             return retry.into_iter().chain([pending_resync.resign_at]).min();
         }
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
-        let expiry = lead.live.next_expiry(timeout_ms);
+        let expiry = leader.soft_state.next_expiry(timeout_ms);
         // While there are sessions, regular steps make a pause of the controller distinguishable from silent
         // brokers.
-        let wake_up_by = expiry.map(|_| lead.last_step.plus_ms((timeout_ms / 16).max(1)));
-        let fence = lead.next_fence(timeout_ms);
-        let task = fence.into_iter().chain(lead.schedule.next_due(lead.may_begin_slice())).min();
-        let task = task.map(|at| at.max(lead.tasks_paused_until));
-        task.into_iter().chain(wake_up_by).min()
+        let step_deadline = expiry.map(|_| leader.last_step.plus_ms((timeout_ms / 16).max(1)));
+        let fence = leader.next_fence(timeout_ms);
+        let task =
+            fence.into_iter().chain(leader.schedule.next_due(leader.may_begin_slice())).min();
+        let task = task.map(|deadline| deadline.max(leader.tasks_paused_until));
+        task.into_iter().chain(step_deadline).min()
     }
 
     /// Whether the next slice of a multi-batch operation can be decided now, so that a
     /// [`ControllerEvent::Tick`] should follow at once.
     pub fn busy(&self) -> bool {
-        self.lead.as_ref().is_some_and(|lead| {
-            lead.pending_resync.is_none() && !lead.plans.is_empty() && lead.may_begin_slice()
+        self.leader.as_ref().is_some_and(|leader| {
+            leader.pending_resync.is_none()
+                && !leader.operations.is_empty()
+                && leader.may_begin_slice()
         })
     }
 
-    fn on_touches(&mut self, touches: &[SeenHeartbeat]) {
-        let Some(lead) = &mut self.lead else { return };
-        for touch in touches {
-            lead.live.touch(touch.broker, touch.epoch, touch.at);
+    fn on_heartbeats(&mut self, heartbeats: &[SeenHeartbeat]) {
+        let Some(leader) = &mut self.leader else { return };
+        for heartbeat in heartbeats {
+            leader.soft_state.touch(heartbeat.broker, heartbeat.epoch, heartbeat.at);
         }
     }
 }
@@ -226,13 +235,13 @@ impl LocalNode {
     /// The context of a decision.
     fn ctx<'a>(
         &'a self,
-        lead: &'a LeaderState,
+        leader: &'a LeaderState,
         caller: &'a Caller,
         version: i16,
         now: StepTime,
     ) -> DecisionContext<'a> {
         let view = ReadContext {
-            image: &lead.ahead,
+            image: &leader.ahead,
             quorum: &self.quorum,
             caller,
             settings: &self.settings,
@@ -241,7 +250,7 @@ impl LocalNode {
         };
         DecisionContext {
             view,
-            soft_state: &lead.live,
+            soft_state: &leader.soft_state,
             now: now.millis,
             ticks: now.ticks,
             random: &self.random,
@@ -252,38 +261,39 @@ impl LocalNode {
 impl LeaderState {
     /// Whether the limit of slices in flight allows another one.
     fn may_begin_slice(&self) -> bool {
-        let slices = self.parked.iter().filter(|parked| parked.has_slice && !parked.ended);
+        let slices =
+            self.deferred.iter().filter(|deferred| deferred.has_slice && !deferred.has_outcome);
         slices.count() < SLICES_IN_FLIGHT_MAX
     }
 
     /// When the next crashed or silent broker is due to be fenced, unless too many proposals are in flight.
     fn next_fence(&self, timeout_ms: i64) -> Option<Ticks> {
-        if self.parked.len() >= PROPOSALS_BEFORE_FENCES_MAX {
+        if self.deferred.len() >= PROPOSALS_BEFORE_FENCES_MAX {
             None
         } else if self.can_fence_crashed_broker() {
             Some(self.last_step)
         } else {
-            self.live.next_expiry(timeout_ms)
+            self.soft_state.next_expiry(timeout_ms)
         }
     }
 
     fn can_fence_crashed_broker(&self) -> bool {
-        crashed_brokers::next_to_fence(&self.ahead, &self.live).is_some()
+        crashed_brokers::next_to_fence(&self.ahead, &self.soft_state).is_some()
     }
 
     /// Marks the newest proposal as a slice.
     fn mark_slice(&mut self) {
-        if let Some(parked) = self.parked.back_mut() {
-            parked.has_slice = true;
+        if let Some(deferred) = self.deferred.back_mut() {
+            deferred.has_slice = true;
         }
     }
 
     /// Removes and returns all requests that wait for a proposal or a multi-batch operation.
     fn take_waiting(&mut self) -> Vec<WaitingRequest> {
-        let parked = self.parked.iter_mut();
-        let answers = parked.flat_map(|parked| std::mem::take(&mut parked.answers));
-        let mut waiting: Vec<WaitingRequest> = answers.map(|(waiting, _)| waiting).collect();
-        waiting.extend(self.plans.cancel_all(&mut self.live));
+        let deferred = self.deferred.iter_mut();
+        let responses = deferred.flat_map(|deferred| std::mem::take(&mut deferred.responses));
+        let mut waiting: Vec<WaitingRequest> = responses.map(|(waiting, _)| waiting).collect();
+        waiting.extend(self.operations.cancel_all(&mut self.soft_state));
         waiting
     }
 }

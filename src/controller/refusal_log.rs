@@ -9,23 +9,23 @@ use crate::ids::ApiKey;
 use crate::refusal::Refusal;
 
 /// Most refusals that are remembered. Beyond it, refusals of further senders are not logged.
-const REMEMBERED_MAX: usize = 10_000;
+const ENTRIES_MAX: usize = 10_000;
 
 /// The last refusal for each sender and API.
 pub struct RefusalLog<Who>(BTreeMap<(Who, i16), ResponseError>);
 
 impl<Who: Ord> RefusalLog<Who> {
-    /// Logs a refusal, unless the previous request of this sender was refused for the same reason. `shown` is
+    /// Logs a refusal, unless the previous request of this sender was refused for the same reason. `sender_name` is
     /// the sender as the log names it.
-    pub fn note(&mut self, who: Who, api: i16, shown: Arguments<'_>, refusal: &Refusal) {
-        if let Some(line) = self.line(who, api, shown, refusal) {
+    pub fn note(&mut self, sender: Who, api: i16, sender_name: Arguments<'_>, refusal: &Refusal) {
+        if let Some(line) = self.line(sender, api, sender_name, refusal) {
             tracing::warn!("{line}");
         }
     }
 
     /// Forgets the last refusal after a request was granted, so that the next refusal is logged again.
-    pub fn forget(&mut self, who: Who, api: i16) {
-        self.0.remove(&(who, api));
+    pub fn forget(&mut self, sender: Who, api: i16) {
+        self.0.remove(&(sender, api));
     }
 
     /// Whether no refusal is remembered.
@@ -35,14 +35,14 @@ impl<Who: Ord> RefusalLog<Who> {
 
     fn line(
         &mut self,
-        who: Who,
+        sender: Who,
         api: i16,
-        shown: Arguments<'_>,
+        sender_name: Arguments<'_>,
         refusal: &Refusal,
     ) -> Option<String> {
-        let key = (who, api);
+        let key = (sender, api);
         let is_known = self.0.contains_key(&key);
-        if !is_known && self.0.len() >= REMEMBERED_MAX {
+        if !is_known && self.0.len() >= ENTRIES_MAX {
             return None;
         }
         if self.0.insert(key, refusal.code) == Some(refusal.code) {
@@ -50,8 +50,8 @@ impl<Who: Ord> RefusalLog<Who> {
         }
         let api = ApiKey::try_from(api).map_or_else(|()| api.to_string(), |api| format!("{api:?}"));
         // The text can contain input of the sender.
-        let why = refusal.text.escape_debug();
-        Some(format!("{api} of {shown} is refused: {:?}, {why}", refusal.code))
+        let reason = refusal.text.escape_debug();
+        Some(format!("{api} of {sender_name} is refused: {:?}, {reason}", refusal.code))
     }
 }
 
@@ -67,34 +67,34 @@ mod tests {
     use crate::refusal;
 
     #[test]
-    fn a_refusal_is_reported_once_until_something_changes() {
-        let mut refused = RefusalLog::default();
+    fn repeated_refusal_is_logged_once() {
+        let mut log = RefusalLog::default();
         let api = ApiKey::BrokerRegistration as i16;
         let duplicate = refusal::duplicate_broker_registration();
         let other_cluster = refusal::inconsistent_cluster_id("ours", "a\nb");
-        let mut line = |refusal| refused.line(1, api, format_args!("broker 1"), refusal);
-        let told = line(&duplicate).unwrap();
-        let begin = "BrokerRegistration of broker 1 is refused: DuplicateBrokerReg";
-        assert!(told.starts_with(begin), "{told}");
+        let mut line = |refusal| log.line(1, api, format_args!("broker 1"), refusal);
+        let message = line(&duplicate).unwrap();
+        let prefix = "BrokerRegistration of broker 1 is refused: DuplicateBrokerReg";
+        assert!(message.starts_with(prefix), "{message}");
         assert_eq!(line(&duplicate), None);
-        let told = line(&other_cluster).unwrap();
-        assert!(told.contains("a\\nb"), "{told}");
+        let message = line(&other_cluster).unwrap();
+        assert!(message.contains("a\\nb"), "{message}");
         assert!(line(&duplicate).is_some());
-        refused.forget(1, api);
-        assert!(refused.is_empty());
-        let again = refused.line(1, api, format_args!("broker 1"), &duplicate);
-        assert!(again.is_some());
+        log.forget(1, api);
+        assert!(log.is_empty());
+        let repeated_line = log.line(1, api, format_args!("broker 1"), &duplicate);
+        assert!(repeated_line.is_some());
     }
 
     #[test]
-    fn what_is_remembered_has_a_bound() {
-        let mut refused = RefusalLog::default();
+    fn refusal_log_size_is_bounded() {
+        let mut log = RefusalLog::default();
         let refusal = refusal::duplicate_broker_registration();
-        let mut told = |broker| {
-            let line = refused.line(broker, 62, format_args!("broker {broker}"), &refusal);
+        let mut is_logged = |broker| {
+            let line = log.line(broker, 62, format_args!("broker {broker}"), &refusal);
             line.is_some()
         };
-        assert!((0..REMEMBERED_MAX as i32).all(&mut told));
-        assert!(!told(REMEMBERED_MAX as i32));
+        assert!((0..ENTRIES_MAX as i32).all(&mut is_logged));
+        assert!(!is_logged(ENTRIES_MAX as i32));
     }
 }

@@ -9,13 +9,13 @@ use crate::time_and_random::Ticks;
 
 /// Pause before the next run of a task that had more work than one run may do (the immediate reschedule of
 /// `PeriodicTaskFlag`, 4.3.1).
-const RESCHEDULE_MS: i64 = 10;
+const RESCHEDULE_DELAY_MS: i64 = 10;
 
 /// How often internal topics that need more replicas are checked. There are at most three.
-const INTERNAL_TOPICS_MS: i64 = 5_000;
+const INTERNAL_TOPICS_INTERVAL_MS: i64 = 5_000;
 
 /// How often the partitions of demoted and returning brokers are checked, while there are such brokers.
-const DEMOTIONS_MS: i64 = 500;
+const DEMOTIONS_INTERVAL_MS: i64 = 500;
 
 /// A task that is due. Tasks that go through all partitions continue where the last run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl DueTask {
     }
 
     /// Whether the task goes through all partitions, slice by slice.
-    pub(super) fn walks(self) -> bool {
+    pub(super) fn scans_partitions(self) -> bool {
         matches!(
             self,
             Self::Leaderless(_) | Self::Balance(_) | Self::Unclean(_) | Self::Demotions(_)
@@ -70,19 +70,19 @@ pub(super) struct TaskSchedule {
     unfenced: bool,
     /// Due only while a broker is demoted or returning.
     demotions: Option<(Ticks, TransferCursor)>,
-    balance: Periodic,
-    unclean: Periodic,
-    tokens: Periodic,
-    internal_topics: Periodic,
-    idle: Periodic,
+    balance: PeriodicTask,
+    unclean: PeriodicTask,
+    tokens: PeriodicTask,
+    internal_topics: PeriodicTask,
+    idle: PeriodicTask,
 }
 
 /// A periodic task. Without a period it never runs.
-struct Periodic {
-    every_ms: Option<i64>,
-    at: Ticks,
+struct PeriodicTask {
+    interval_ms: Option<i64>,
+    due_at: Ticks,
     /// Where the last run ended, unless it reached the last partition.
-    from: PartitionCursor,
+    cursor: PartitionCursor,
 }
 
 impl TaskSchedule {
@@ -92,11 +92,11 @@ impl TaskSchedule {
         Self {
             leaderless: Some((now, PartitionCursor::default())),
             demotions: None,
-            balance: Periodic::new(balance_ms, now),
-            unclean: Periodic::new(settings.unclean_leader_election_interval_ms, now),
-            tokens: Periodic::new(settings.delegation_token_expiry_check_interval_ms, now),
-            internal_topics: Periodic::new(INTERNAL_TOPICS_MS, now),
-            idle: Periodic::new(settings.metadata_max_idle_interval_ms, now),
+            balance: PeriodicTask::new(balance_ms, now),
+            unclean: PeriodicTask::new(settings.unclean_leader_election_interval_ms, now),
+            tokens: PeriodicTask::new(settings.delegation_token_expiry_check_interval_ms, now),
+            internal_topics: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
+            idle: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
             unfenced: false,
         }
     }
@@ -109,129 +109,133 @@ impl TaskSchedule {
     /// Notes that a broker was unfenced. Kafka then checks all partitions without a leader. Those of this
     /// broker are already done, but others may have become electable through a configuration or a directory
     /// that is online again.
-    pub(super) fn unfenced(&mut self, now: Ticks) {
+    pub(super) fn note_unfenced(&mut self, now: Ticks) {
         self.unfenced = true;
         self.leaderless = Some((now, PartitionCursor::default()));
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,
-    /// as in Kafka. `may_walk` is as in [`next_due`](Self::next_due). If it is false, the task runs later.
-    pub(super) fn take_unfenced(&mut self, may_walk: bool, now: Ticks) -> Option<DueTask> {
-        let is_due = std::mem::take(&mut self.unfenced) && may_walk;
+    /// as in Kafka. `may_scan` is as in [`next_due`](Self::next_due). If it is false, the task runs later.
+    pub(super) fn take_unfenced(&mut self, may_scan: bool, now: Ticks) -> Option<DueTask> {
+        let is_due = std::mem::take(&mut self.unfenced) && may_scan;
         if is_due { self.take_leaderless(now) } else { None }
     }
 
     /// Notes that leaders were elected for partitions without one. `next`: where to continue.
-    pub(super) fn elected_leaderless(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.leaderless = next.map(|from| (now.plus_ms(RESCHEDULE_MS), from));
+    pub(super) fn note_leaderless_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
+        self.leaderless = next.map(|cursor| (now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
     }
 
     /// Notes that preferred leaders were elected. `next`: where to continue.
-    pub(super) fn balanced(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.balance.checked_up_to(next, now);
+    pub(super) fn note_preferred_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
+        self.balance.note_progress(next, now);
     }
 
     /// Notes that unclean elections were held. `next`: where to continue.
-    pub(super) fn elected_unclean(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.unclean.checked_up_to(next, now);
+    pub(super) fn note_unclean_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
+        self.unclean.note_progress(next, now);
     }
 
     /// Begins a check of all demotions now, or ends the checks if there are no demotions.
     pub(super) fn restart_demotions(&mut self, image: &Image, now: Ticks) {
-        let exist = !Demotions::of(image).brokers().is_empty();
-        self.demotions = exist.then(|| (now, TransferCursor::default()));
+        let has_demotions = !Demotions::of(image).brokers().is_empty();
+        self.demotions = has_demotions.then(|| (now, TransferCursor::default()));
     }
 
     /// Notes that leaders were moved because of demotions. `next`: where to continue.
-    pub(super) fn transferred_leaders(&mut self, next: Option<TransferCursor>, now: Ticks) {
-        if let Some(from) = next {
-            self.demotions = Some((now.plus_ms(RESCHEDULE_MS), from));
+    pub(super) fn note_leader_transfers(&mut self, next: Option<TransferCursor>, now: Ticks) {
+        if let Some(cursor) = next {
+            self.demotions = Some((now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
         }
     }
 
-    /// Notes that expired tokens were removed. `more`: the run reached its limit.
-    pub(super) fn expired_tokens(&mut self, more: bool, now: Ticks) {
-        self.tokens.done(more, now);
+    /// Notes that expired tokens were removed. `has_more`: the run reached its limit.
+    pub(super) fn note_expired_tokens(&mut self, has_more: bool, now: Ticks) {
+        self.tokens.finish_run(has_more, now);
     }
 
-    /// When the next task is due. `may_walk` includes those that go through all partitions.
-    pub(super) fn next_due(&self, may_walk: bool) -> Option<Ticks> {
-        let walks = [
+    /// When the next task is due. `may_scan` includes those that go through all partitions.
+    pub(super) fn next_due(&self, may_scan: bool) -> Option<Ticks> {
+        let scans = [
             self.balance.next(),
             self.unclean.next(),
-            self.leaderless.map(|(at, _)| at),
-            self.demotions.map(|(at, _)| at),
+            self.leaderless.map(|(due_at, _)| due_at),
+            self.demotions.map(|(due_at, _)| due_at),
         ];
-        let walks = walks.into_iter().filter(|_| may_walk);
+        let scans = scans.into_iter().filter(|_| may_scan);
         let others = [self.tokens.next(), self.internal_topics.next(), self.idle.next()];
-        walks.chain(others).flatten().min()
+        scans.chain(others).flatten().min()
     }
 
-    /// A task that is due now. `expiry` is when the next session expires, and `may_walk` is as in
+    /// A task that is due now. `expiry` is when the next session expires, and `may_scan` is as in
     /// [`next_due`](Self::next_due). A periodic task is scheduled for its next run.
     pub(super) fn take_due(
         &mut self,
         expiry: Option<Ticks>,
-        may_walk: bool,
+        may_scan: bool,
         now: Ticks,
     ) -> Option<DueTask> {
-        if expiry.is_some_and(|at| at <= now) {
+        if expiry.is_some_and(|due_at| due_at <= now) {
             return Some(DueTask::Expiry);
         }
-        let walk = if may_walk { self.take_walk(now) } else { None };
-        walk.or_else(|| self.tokens.take(now).map(|_| DueTask::Tokens))
+        let scan = if may_scan { self.take_due_scan(now) } else { None };
+        scan.or_else(|| self.tokens.take(now).map(|_| DueTask::Tokens))
             .or_else(|| self.internal_topics.take(now).map(|_| DueTask::InternalTopics))
             .or_else(|| self.idle.take(now).map(|_| DueTask::Idle))
     }
 
-    fn take_walk(&mut self, now: Ticks) -> Option<DueTask> {
+    fn take_due_scan(&mut self, now: Ticks) -> Option<DueTask> {
         if let Some(due) = self.take_leaderless(now) {
             return Some(due);
         }
-        if let Some((_, from)) = self.demotions.filter(|(at, _)| *at <= now) {
-            self.demotions = Some((now.plus_ms(DEMOTIONS_MS), TransferCursor::default()));
-            return Some(DueTask::Demotions(from));
+        if let Some((_, cursor)) = self.demotions.filter(|(due_at, _)| *due_at <= now) {
+            self.demotions = Some((now.plus_ms(DEMOTIONS_INTERVAL_MS), TransferCursor::default()));
+            return Some(DueTask::Demotions(cursor));
         }
         let balance = self.balance.take(now).map(DueTask::Balance);
         balance.or_else(|| self.unclean.take(now).map(DueTask::Unclean))
     }
 
     fn take_leaderless(&mut self, now: Ticks) -> Option<DueTask> {
-        let taken = self.leaderless.take_if(|(at, _)| *at <= now);
-        taken.map(|(_, from)| DueTask::Leaderless(from))
+        let entry = self.leaderless.take_if(|(due_at, _)| *due_at <= now);
+        entry.map(|(_, cursor)| DueTask::Leaderless(cursor))
     }
 }
 
-impl Periodic {
+impl PeriodicTask {
     /// A period of zero or less means never.
-    fn new(every_ms: i64, now: Ticks) -> Self {
-        let every = (every_ms > 0).then_some(every_ms);
-        Self { every_ms: every, at: now.plus_ms(every_ms), from: PartitionCursor::default() }
+    fn new(interval_ms: i64, now: Ticks) -> Self {
+        let interval = (interval_ms > 0).then_some(interval_ms);
+        Self {
+            interval_ms: interval,
+            due_at: now.plus_ms(interval_ms),
+            cursor: PartitionCursor::default(),
+        }
     }
 
     fn next(&self) -> Option<Ticks> {
-        self.every_ms.map(|_| self.at)
+        self.interval_ms.map(|_| self.due_at)
     }
 
     /// Where to begin, if the task is due. If a run fails, the next one begins at the first partition.
     fn take(&mut self, now: Ticks) -> Option<PartitionCursor> {
-        self.next().filter(|at| *at <= now)?;
+        self.next().filter(|due_at| *due_at <= now)?;
         self.postpone(now);
-        Some(std::mem::take(&mut self.from))
+        Some(std::mem::take(&mut self.cursor))
     }
 
     fn postpone(&mut self, now: Ticks) {
-        self.at = now.plus_ms(self.every_ms.unwrap_or(0));
+        self.due_at = now.plus_ms(self.interval_ms.unwrap_or(0));
     }
 
-    fn checked_up_to(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.from = next.unwrap_or_default();
-        self.done(next.is_some(), now);
+    fn note_progress(&mut self, next: Option<PartitionCursor>, now: Ticks) {
+        self.cursor = next.unwrap_or_default();
+        self.finish_run(next.is_some(), now);
     }
 
-    fn done(&mut self, more: bool, now: Ticks) {
-        if more {
-            self.at = now.plus_ms(RESCHEDULE_MS);
+    fn finish_run(&mut self, has_more: bool, now: Ticks) {
+        if has_more {
+            self.due_at = now.plus_ms(RESCHEDULE_DELAY_MS);
         }
     }
 }
@@ -246,33 +250,33 @@ mod tests {
     }
 
     /// A cursor that is not at the first partition.
-    fn midway() -> PartitionCursor {
+    fn midway_cursor() -> PartitionCursor {
         let fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
         let first = fixture.image.partitions().next().expect("the fixture has it");
         first.next()
     }
 
     /// The schedule of a leader that has finished its initial tasks.
-    fn under_way(settings: &Settings) -> TaskSchedule {
+    fn started_schedule(settings: &Settings) -> TaskSchedule {
         let mut schedule = TaskSchedule::new(settings, ms(0));
         assert_eq!(schedule.next_due(true), Some(ms(0)));
         assert_eq!(
             schedule.take_due(None, true, ms(0)),
             Some(DueTask::Leaderless(PartitionCursor::default()))
         );
-        schedule.elected_leaderless(Some(midway()), ms(0));
+        schedule.note_leaderless_elections(Some(midway_cursor()), ms(0));
         assert_eq!(
-            schedule.take_due(None, true, ms(RESCHEDULE_MS)),
-            Some(DueTask::Leaderless(midway()))
+            schedule.take_due(None, true, ms(RESCHEDULE_DELAY_MS)),
+            Some(DueTask::Leaderless(midway_cursor()))
         );
-        schedule.elected_leaderless(None, ms(RESCHEDULE_MS));
+        schedule.note_leaderless_elections(None, ms(RESCHEDULE_DELAY_MS));
         schedule
     }
 
     #[test]
-    fn a_log_is_idle_only_after_its_last_write() {
+    fn write_postpones_idle_task() {
         let settings = Settings { metadata_max_idle_interval_ms: 500, ..Settings::default() };
-        let mut schedule = under_way(&settings);
+        let mut schedule = started_schedule(&settings);
         schedule.note_write(ms(400));
         assert_eq!(schedule.take_due(None, true, ms(899)), None);
         assert_eq!(schedule.take_due(None, true, ms(900)), Some(DueTask::Idle));
@@ -281,20 +285,23 @@ mod tests {
     }
 
     #[test]
-    fn sessions_come_first_and_a_run_that_did_not_end_goes_on_soon() {
+    fn expiry_runs_first_and_unfinished_scan_resumes() {
         let settings = Settings {
             leader_imbalance_check_interval_seconds: 2,
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
-        let mut schedule = under_way(&settings);
-        let over = Some(ms(1_999));
-        assert_eq!(schedule.take_due(over, true, ms(2_000)), Some(DueTask::Expiry));
+        let mut schedule = started_schedule(&settings);
+        let expired_at = Some(ms(1_999));
+        assert_eq!(schedule.take_due(expired_at, true, ms(2_000)), Some(DueTask::Expiry));
         let begin = PartitionCursor::default();
         assert_eq!(schedule.take_due(None, true, ms(2_000)), Some(DueTask::Balance(begin)));
-        schedule.balanced(Some(midway()), ms(2_000));
-        assert_eq!(schedule.next_due(true), Some(ms(2_000 + RESCHEDULE_MS)));
-        assert_eq!(schedule.take_due(None, true, ms(2_010)), Some(DueTask::Balance(midway())));
+        schedule.note_preferred_elections(Some(midway_cursor()), ms(2_000));
+        assert_eq!(schedule.next_due(true), Some(ms(2_000 + RESCHEDULE_DELAY_MS)));
+        assert_eq!(
+            schedule.take_due(None, true, ms(2_010)),
+            Some(DueTask::Balance(midway_cursor()))
+        );
         assert_eq!(schedule.next_due(true), Some(ms(4_010)));
         assert_eq!(
             schedule.take_due(None, true, ms(4_010)),
@@ -304,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_period_is_never_due() {
+    fn task_without_interval_is_never_due() {
         let settings = Settings {
             auto_leader_rebalance_enable: false,
             unclean_leader_election_interval_ms: 0,
@@ -312,10 +319,10 @@ mod tests {
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
-        let mut schedule = under_way(&settings);
+        let mut schedule = started_schedule(&settings);
         let late = ms(1_000_000_000);
         assert_eq!(schedule.take_due(None, true, late), Some(DueTask::InternalTopics));
         assert_eq!(schedule.take_due(None, true, late), None);
-        assert_eq!(schedule.next_due(true), Some(late.plus_ms(INTERNAL_TOPICS_MS)));
+        assert_eq!(schedule.next_due(true), Some(late.plus_ms(INTERNAL_TOPICS_INTERVAL_MS)));
     }
 }

@@ -32,12 +32,12 @@ pub struct VoterRequests<'a> {
 impl VoterRequests<'_> {
     /// Makes an observer a voter.
     pub async fn add(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
-        let done = match self.may_add(request) {
+        let result = match self.validate_add(request) {
             Ok(voter) => self.propose.add_voter(voter).await,
             Err(refusal) => Err(refusal),
         };
         let response = AddRaftVoterResponse::default();
-        match done {
+        match result {
             Ok(()) => response,
             Err(refusal) => {
                 response.with_error_code(refusal.code()).with_error_message(message(&refusal))
@@ -49,12 +49,12 @@ impl VoterRequests<'_> {
     /// the published state does not contain learners.
     pub async fn remove(&self, request: &RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
         let (id, directory_id) = (BrokerId(request.voter_id), request.voter_directory_id);
-        let done = match self.may_remove(request.cluster_id.as_deref(), id, directory_id) {
+        let result = match self.validate_remove(request.cluster_id.as_deref(), id, directory_id) {
             Ok(()) => self.propose.remove_voter(id, directory_id).await,
             Err(refusal) => Err(refusal),
         };
         let response = RemoveRaftVoterResponse::default();
-        match done {
+        match result {
             Ok(()) => response,
             Err(refusal) => {
                 response.with_error_code(refusal.code()).with_error_message(message(&refusal))
@@ -64,11 +64,11 @@ impl VoterRequests<'_> {
 
     /// Replaces a voter's listeners.
     pub async fn update(&self, request: &UpdateRaftVoterRequest) -> UpdateRaftVoterResponse {
-        let done = match self.may_update(request) {
+        let result = match self.validate_update(request) {
             Ok(voter) => self.propose.update_voter(voter).await,
             Err(refusal) => Err(refusal),
         };
-        let code = done.map_or_else(|refusal| refusal.code(), |()| 0);
+        let code = result.map_or_else(|refusal| refusal.code(), |()| 0);
         let response = UpdateRaftVoterResponse::default().with_error_code(code);
         let quorum = &self.published.quorum;
         let mut leader = CurrentLeader::default()
@@ -81,18 +81,18 @@ impl VoterRequests<'_> {
         response.with_current_leader(leader)
     }
 
-    fn may_add(&self, request: &AddRaftVoterRequest) -> Result<Voter, Refusal> {
-        self.is_this_cluster(request.cluster_id.as_deref())?;
-        self.leads()?;
+    fn validate_add(&self, request: &AddRaftVoterRequest) -> Result<Voter, Refusal> {
+        self.check_cluster_id(request.cluster_id.as_deref())?;
+        self.check_leader()?;
         let id = BrokerId(request.voter_id);
-        is_identity(id, request.voter_directory_id)?;
+        check_voter_key(id, request.voter_directory_id)?;
         let endpoints = request.listeners.iter().map(|listener| Endpoint {
             name: listener.name.to_string(),
             host: listener.host.to_string(),
             port: listener.port,
         });
         let endpoints = self.with_default_first(endpoints.collect())?;
-        self.is_ready()?;
+        self.check_ready()?;
         // Stricter than Kafka: a broker with the same id as the leader would end its process.
         if self.published.image.broker(id).is_some() {
             return Err(invalid_voter(
@@ -102,23 +102,23 @@ impl VoterRequests<'_> {
         Ok(Voter { id, directory_id: request.voter_directory_id, endpoints })
     }
 
-    fn may_remove(
+    fn validate_remove(
         &self,
         cluster_id: Option<&str>,
         id: BrokerId,
         directory_id: Uuid,
     ) -> Result<(), Refusal> {
-        self.is_this_cluster(cluster_id)?;
-        self.leads()?;
-        is_identity(id, directory_id)?;
-        self.is_ready()
+        self.check_cluster_id(cluster_id)?;
+        self.check_leader()?;
+        check_voter_key(id, directory_id)?;
+        self.check_ready()
     }
 
-    fn may_update(&self, request: &UpdateRaftVoterRequest) -> Result<Voter, Refusal> {
-        self.is_this_cluster(request.cluster_id.as_deref())?;
-        self.is_in_epoch(request.current_leader_epoch)?;
-        self.leads()?;
-        is_identity(request.voter_id.into(), request.voter_directory_id)?;
+    fn validate_update(&self, request: &UpdateRaftVoterRequest) -> Result<Voter, Refusal> {
+        self.check_cluster_id(request.cluster_id.as_deref())?;
+        self.check_epoch(request.current_leader_epoch)?;
+        self.check_leader()?;
+        check_voter_key(request.voter_id.into(), request.voter_directory_id)?;
         let endpoints = request.listeners.iter().map(|listener| Endpoint {
             name: listener.name.to_string(),
             host: listener.host.to_string(),
@@ -126,13 +126,13 @@ impl VoterRequests<'_> {
         });
         let endpoints = self.with_default_first(endpoints.collect())?;
         let range = &request.k_raft_version_feature;
-        let (least, most) = (range.min_supported_version, range.max_supported_version);
-        if least < 0 || most < least {
+        let (min_version, max_version) = (range.min_supported_version, range.max_supported_version);
+        if min_version < 0 || max_version < min_version {
             return Err(invalid_voter("its supported range of kraft.version is invalid"));
         }
-        self.is_ready()?;
+        self.check_ready()?;
         let finalized = self.published.image.features().kraft_version();
-        if !(least..=most).contains(&finalized) {
+        if !(min_version..=max_version).contains(&finalized) {
             return Err(invalid_voter("it does not support the finalized kraft.version"));
         }
         let voter = Voter {
@@ -148,8 +148,8 @@ impl VoterRequests<'_> {
         }
     }
 
-    fn is_this_cluster(&self, asked: Option<&str>) -> Result<(), Refusal> {
-        match asked {
+    fn check_cluster_id(&self, requested: Option<&str>) -> Result<(), Refusal> {
+        match requested {
             Some(id) if !text_normalization::is_same(id, &self.settings.cluster_id) => {
                 Err(refusal::inconsistent_cluster_id(&self.settings.cluster_id, id))
             }
@@ -157,7 +157,7 @@ impl VoterRequests<'_> {
         }
     }
 
-    fn leads(&self) -> Result<(), Refusal> {
+    fn check_leader(&self) -> Result<(), Refusal> {
         let quorum = &self.published.quorum;
         if quorum.leads() {
             return Ok(());
@@ -165,23 +165,23 @@ impl VoterRequests<'_> {
         Err(refusal::not_leader(quorum.leader))
     }
 
-    fn is_in_epoch(&self, asked: Epoch) -> Result<(), Refusal> {
+    fn check_epoch(&self, requested: Epoch) -> Result<(), Refusal> {
         let epoch = self.published.quorum.epoch;
-        match asked.cmp(&epoch) {
+        match requested.cmp(&epoch) {
             std::cmp::Ordering::Less => Err(Refusal::new(
                 ResponseError::FencedLeaderEpoch,
-                format!("Epoch {asked} is over; the quorum is in epoch {epoch}."),
+                format!("Epoch {requested} is over; the quorum is in epoch {epoch}."),
             )),
             std::cmp::Ordering::Greater => Err(Refusal::new(
                 ResponseError::UnknownLeaderEpoch,
-                format!("Epoch {asked} is not known here; the quorum is in epoch {epoch}."),
+                format!("Epoch {requested} is not known here; the quorum is in epoch {epoch}."),
             )),
             std::cmp::Ordering::Equal => Ok(()),
         }
     }
 
     /// Whether the leader has passed its barrier and the log contains the voter set.
-    fn is_ready(&self) -> Result<(), Refusal> {
+    fn check_ready(&self) -> Result<(), Refusal> {
         let PublishedState { quorum, image, .. } = self.published;
         if !quorum.active || image.features().voters() != &quorum.voters {
             return Err(refusal::voters_not_ready());
@@ -193,21 +193,21 @@ impl VoterRequests<'_> {
     fn with_default_first(&self, mut endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, Refusal> {
         let names = &self.settings.controller_listener_names;
         let default = names.first().map_or("CONTROLLER", String::as_str);
-        let place =
+        let index =
             endpoints.iter().position(|endpoint| endpoint.name.eq_ignore_ascii_case(default));
-        let Some(place) = place else {
+        let Some(index) = index else {
             return Err(invalid_voter("it has no endpoint for the default listener"));
         };
         if endpoints.len() > ENDPOINTS_MAX {
             return Err(invalid_voter("it has more than 16 endpoints"));
         }
         endpoints.iter_mut().for_each(|endpoint| endpoint.name.make_ascii_uppercase());
-        endpoints.swap(0, place);
+        endpoints.swap(0, index);
         Ok(endpoints)
     }
 }
 
-fn is_identity(id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
+fn check_voter_key(id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
     if id.0 < 0 || directory_id.is_nil() {
         return Err(invalid_voter("it needs an id and a directory id"));
     }
@@ -215,8 +215,8 @@ fn is_identity(id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
 }
 
 /// The error for an invalid voter.
-fn invalid_voter(why: &str) -> Refusal {
-    refusal::invalid_request(format!("Invalid voter: {why}."))
+fn invalid_voter(reason: &str) -> Refusal {
+    refusal::invalid_request(format!("Invalid voter: {reason}."))
 }
 
 #[cfg(test)]

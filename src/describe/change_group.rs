@@ -6,7 +6,7 @@ use super::ChangeDescription;
 use super::partition_changes::NO_LEADER;
 
 /// Up to this many partitions are listed one by one.
-const NAMED_MAX: usize = 8;
+const LISTED_PARTITIONS_MAX: usize = 8;
 
 /// Records that did the same to the same object.
 pub(super) struct ChangeGroup {
@@ -54,8 +54,8 @@ impl ChangeGroup {
     /// Adds a partition whose replicas change.
     pub(super) fn add_move(&mut self, partition: i32, text: String) {
         self.partitions.push(partition);
-        let nth = self.moves.len();
-        self.moves.entry(text).or_insert((nth, Vec::new())).1.push(partition);
+        let order = self.moves.len();
+        self.moves.entry(text).or_insert((order, Vec::new())).1.push(partition);
     }
 
     /// Adds the old and the new value. `None`: there was none, or is none.
@@ -67,9 +67,9 @@ impl ChangeGroup {
     }
 
     /// Adds the old value of a configuration or a quota. `None`: it was not set.
-    pub(super) fn set_before(&mut self, name: &str, was: Option<String>, is_secret: bool) {
-        if was.is_some() {
-            self.before.insert(name.to_owned(), was.filter(|_| !is_secret));
+    pub(super) fn set_before(&mut self, name: &str, previous: Option<String>, is_secret: bool) {
+        if previous.is_some() {
+            self.before.insert(name.to_owned(), previous.filter(|_| !is_secret));
         } else {
             self.were_unset.insert(name.to_owned());
         }
@@ -90,11 +90,11 @@ impl ChangeGroup {
         let count = self.partitions.len();
         match self.action {
             "topic.create" => {
-                let words = format!("created {key}{}", self.size());
-                let values = self.settings();
-                if values.is_empty() { words } else { format!("{words}, {values}") }
+                let summary = format!("created {key}{}", self.size_text());
+                let values = self.settings_text();
+                if values.is_empty() { summary } else { format!("{summary}, {values}") }
             }
-            "topic.delete" => format!("deleted {key}{}", self.size()),
+            "topic.delete" => format!("deleted {key}{}", self.size_text()),
             "partition.add" => match (self.partitions.iter().min(), self.partitions.iter().max()) {
                 // Indexes begin at 0, so the first new one is the old number of partitions.
                 (Some(first), Some(last)) if (last - first) as usize == count - 1 => {
@@ -105,30 +105,35 @@ impl ChangeGroup {
             "partition.remove" => format!("{key} has {} fewer", many(count, "partition")),
             "partition.move" => {
                 let mut moves: Vec<_> = self.moves.iter().collect();
-                moves.sort_by_key(|(_, (nth, _))| *nth);
-                let moves =
-                    moves.iter().map(|(text, (_, all))| format!("{}: {text}", self.named(all)));
+                moves.sort_by_key(|(_, (order, _))| *order);
+                let moves = moves.iter().map(|(text, (_, partitions))| {
+                    format!("{}: {text}", self.format_partitions(partitions))
+                });
                 moves.collect::<Vec<_>>().join("; ")
             }
             "partition.leader" if text == NO_LEADER => {
-                format!("{} offline: no leader{}", self.places(), self.previous_if_single())
+                format!(
+                    "{} offline: no leader{}",
+                    self.partitions_text(),
+                    self.previous_if_single()
+                )
             }
             "partition.leader" => {
-                format!("{} is led by {text}{}", self.places(), self.previous_if_single())
+                format!("{} is led by {text}{}", self.partitions_text(), self.previous_if_single())
             }
             "partition.isr" if text.is_empty() => {
-                format!("ISR of {} changed", self.places())
+                format!("ISR of {} changed", self.partitions_text())
             }
             "partition.isr" => {
-                format!("{}: ISR is {text}{}", self.places(), self.previous_if_single())
+                format!("{}: ISR is {text}{}", self.partitions_text(), self.previous_if_single())
             }
-            "partition.directory" => format!("{}: log directory changed", self.places()),
+            "partition.directory" => format!("{}: log directory changed", self.partitions_text()),
             "partition.elr" if count > 0 => {
-                format!("{}: eligible leader replicas changed", self.places())
+                format!("{}: eligible leader replicas changed", self.partitions_text())
             }
-            "config.set" | "quota.set" => format!("{text}: {}", self.settings()),
+            "config.set" | "quota.set" => format!("{text}: {}", self.settings_text()),
             "config.unset" | "quota.unset" => {
-                let name = |name: &String| format!("{name}{}", self.was(name));
+                let name = |name: &String| format!("{name}{}", self.previous_suffix(name));
                 let names: Vec<_> = self.values.keys().map(name).collect();
                 format!("{text}: {} reset to default", names.join(", "))
             }
@@ -138,7 +143,7 @@ impl ChangeGroup {
     }
 
     /// The size of a topic, if it is known.
-    fn size(&self) -> String {
+    fn size_text(&self) -> String {
         let (partitions, replicas) = (self.partitions.len(), self.replicas);
         match partitions {
             0 => String::new(),
@@ -147,51 +152,51 @@ impl ChangeGroup {
     }
 
     /// The old value, if it is known and not secret.
-    fn was(&self, name: &str) -> String {
-        let was = self.before.get(name).and_then(Option::as_deref);
-        let was = was.or_else(|| self.were_unset.contains(name).then_some("not set"));
-        was.map_or_else(String::new, |was| format!(" (was {was})"))
+    fn previous_suffix(&self, name: &str) -> String {
+        let previous = self.before.get(name).and_then(Option::as_deref);
+        let previous = previous.or_else(|| self.were_unset.contains(name).then_some("not set"));
+        previous.map_or_else(String::new, |previous| format!(" (was {previous})"))
     }
 
     /// The same if there is only one value.
     fn previous_if_single(&self) -> String {
         match self.values.first_key_value() {
-            Some((name, _)) if self.values.len() == 1 => self.was(name),
+            Some((name, _)) if self.values.len() == 1 => self.previous_suffix(name),
             _ => String::new(),
         }
     }
 
-    fn settings(&self) -> String {
+    fn settings_text(&self) -> String {
         let pair = |(name, value): (&String, &Option<String>)| match value {
-            Some(value) => format!("{name} = {value}{}", self.was(name)),
+            Some(value) => format!("{name} = {value}{}", self.previous_suffix(name)),
             None => format!("{name} (secret)"),
         };
         self.values.iter().map(pair).collect::<Vec<_>>().join(", ")
     }
 
     /// `orders-3`, or several partitions of a topic.
-    fn places(&self) -> String {
+    fn partitions_text(&self) -> String {
         match self.partitions.len() {
-            ..=NAMED_MAX => self.named(&self.partitions),
+            ..=LISTED_PARTITIONS_MAX => self.format_partitions(&self.partitions),
             count => format!("{} ({count} partitions)", self.key),
         }
     }
 
     /// `orders-3` or `orders-{0,1,2}`.
-    fn named(&self, partitions: &[i32]) -> String {
+    fn format_partitions(&self, partitions: &[i32]) -> String {
         let mut sorted = partitions.to_vec();
         sorted.sort_unstable();
         let numbers: Vec<_> = sorted.iter().map(i32::to_string).collect();
         match &*numbers {
-            [one] => format!("{}-{one}", self.key),
+            [index] => format!("{}-{index}", self.key),
             _ => format!("{}-{{{}}}", self.key, numbers.join(",")),
         }
     }
 }
 
 /// `1 topic`, `12 topics`.
-pub fn many(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+pub fn many(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]
@@ -201,7 +206,9 @@ mod tests {
     #[test]
     fn partitions_are_named_in_order() {
         let mut group = ChangeGroup::new("partition.move", "orders");
-        [2, 0, 1].into_iter().for_each(|it| group.add_move(it, "replicas 1,2".to_owned()));
+        [2, 0, 1]
+            .into_iter()
+            .for_each(|partition| group.add_move(partition, "replicas 1,2".to_owned()));
         assert_eq!(group.into_description().text, "orders-{0,1,2}: replicas 1,2");
     }
 }

@@ -123,17 +123,17 @@ type DeletedResources = (BTreeMap<TopicId, String>, BTreeMap<Uuid, AccessControl
 /// Names of the objects that records identify by id.
 pub struct ResourceNames {
     image: Image,
-    gone: OnceLock<DeletedResources>,
+    deleted: OnceLock<DeletedResources>,
 }
 
 impl ResourceNames {
     /// The names that this image knows, including those of deleted objects.
     pub fn new(image: Image) -> Self {
-        Self { image, gone: OnceLock::new() }
+        Self { image, deleted: OnceLock::new() }
     }
 
     fn deleted(&self) -> &DeletedResources {
-        self.gone.get_or_init(|| {
+        self.deleted.get_or_init(|| {
             let (mut topics, mut acls) = (BTreeMap::new(), BTreeMap::new());
             for change in self.image.deleted_since(-1, ObjectKinds::TOPIC | ObjectKinds::ACL) {
                 match change.what {
@@ -151,13 +151,13 @@ impl ResourceNames {
     }
 
     fn topic(&self, topic: TopicId) -> String {
-        let there = self.image.topic(topic).map(|topic| topic.name().to_owned());
-        there.or_else(|| self.deleted().0.get(&topic).cloned()).unwrap_or_else(|| id(topic))
+        let existing = self.image.topic(topic).map(|topic| topic.name().to_owned());
+        existing.or_else(|| self.deleted().0.get(&topic).cloned()).unwrap_or_else(|| id(topic))
     }
 
     fn acl(&self, entry: Uuid) -> Option<AccessControlEntryRecord> {
-        let there = self.image.acl(entry).map(|entry| entry.value.clone());
-        there.or_else(|| self.deleted().1.get(&entry).cloned())
+        let existing = self.image.acl(entry).map(|entry| entry.value.clone());
+        existing.or_else(|| self.deleted().1.get(&entry).cloned())
     }
 }
 
@@ -167,7 +167,7 @@ pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescript
         let (topic, values, before, defaults) = Default::default();
         ChangeDescription { action, key, topic, text, values, before, defaults }
     };
-    let told = records.iter().filter_map(|record| match record {
+    let descriptions = records.iter().filter_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => {
             let leader = leader.0;
             let text = format!("controller {leader} became the active controller");
@@ -180,7 +180,7 @@ pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescript
         }
         _ => None,
     });
-    told.collect()
+    descriptions.collect()
 }
 
 /// Describes these records, in the order in which the changes begin. A broker whose epoch is older than
@@ -200,9 +200,9 @@ pub fn describe_changes(
     names: &ResourceNames,
     previous: Option<&mut PreviousState<'_>>,
 ) -> Vec<ChangeDescription> {
-    let mut told = ChangeDescriber { since, previous, ..ChangeDescriber::new(names) };
-    records.iter().for_each(|record| told.add(record));
-    told.into_descriptions()
+    let mut describer = ChangeDescriber { since, previous, ..ChangeDescriber::new(names) };
+    records.iter().for_each(|record| describer.add(record));
+    describer.into_descriptions()
 }
 
 struct ChangeDescriber<'a, 'b> {
@@ -211,17 +211,25 @@ struct ChangeDescriber<'a, 'b> {
     /// A broker whose epoch is older was registered before.
     since: Offset,
     groups: Vec<ChangeGroup>,
-    places: BTreeMap<(&'static str, String), usize>,
+    group_indexes: BTreeMap<(&'static str, String), usize>,
     /// The same by topic id, which saves the search for the name for each of a million partitions.
-    topic_places: FxHashMap<(&'static str, TopicId), usize>,
+    topic_group_indexes: FxHashMap<(&'static str, TopicId), usize>,
     /// Topics that these records create.
-    new: BTreeMap<TopicId, String>,
+    new_topics: BTreeMap<TopicId, String>,
 }
 
 impl<'a> ChangeDescriber<'a, '_> {
     fn new(names: &'a ResourceNames) -> Self {
-        let (groups, places, topic_places, new) = Default::default();
-        Self { previous: None, names, since: 0, groups, places, topic_places, new }
+        let (groups, group_indexes, topic_group_indexes, new_topics) = Default::default();
+        Self {
+            previous: None,
+            names,
+            since: 0,
+            groups,
+            group_indexes,
+            topic_group_indexes,
+            new_topics,
+        }
     }
 
     fn into_descriptions(self) -> Vec<ChangeDescription> {
@@ -229,27 +237,27 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     fn group(&mut self, action: &'static str, key: &str) -> &mut ChangeGroup {
-        let place = self.place(action, key);
-        &mut self.groups[place]
+        let index = self.group_index(action, key);
+        &mut self.groups[index]
     }
 
     /// The index of a group, which is added if it is new.
-    fn place(&mut self, action: &'static str, key: &str) -> usize {
+    fn group_index(&mut self, action: &'static str, key: &str) -> usize {
         let end = self.groups.len();
-        let place = *self.places.entry((action, key.to_owned())).or_insert(end);
-        if place == end {
+        let index = *self.group_indexes.entry((action, key.to_owned())).or_insert(end);
+        if index == end {
             debug_assert!(ACTIONS.contains(&action), "{action}");
             self.groups.push(ChangeGroup::new(action, key));
         }
-        place
+        index
     }
 
     /// Ends the groups of an object if one has this value already, so that a second change does not replace the first.
     fn end_groups_with(&mut self, actions: [&'static str; 2], key: &str, name: &str) {
         let keys = actions.map(|action| (action, key.to_owned()));
-        let mut places = keys.iter().filter_map(|key| self.places.get(key));
-        if places.any(|place| self.groups[*place].values.contains_key(name)) {
-            self.places.retain(|key, _| !keys.contains(key));
+        let mut group_indexes = keys.iter().filter_map(|key| self.group_indexes.get(key));
+        if group_indexes.any(|index| self.groups[*index].values.contains_key(name)) {
+            self.group_indexes.retain(|key, _| !keys.contains(key));
         }
     }
 
@@ -259,14 +267,14 @@ impl<'a> ChangeDescriber<'a, '_> {
 
     /// The group for a change of a topic or of its partitions.
     fn topic_group(&mut self, action: &'static str, topic: TopicId) -> &mut ChangeGroup {
-        if let Some(place) = self.topic_places.get(&(action, topic)) {
-            return &mut self.groups[*place];
+        if let Some(index) = self.topic_group_indexes.get(&(action, topic)) {
+            return &mut self.groups[*index];
         }
-        let new = self.new.get(&topic).cloned();
-        let old = || Some(self.previous.as_ref()?.image.topic(topic)?.name().to_owned());
-        let name = new.or_else(old).unwrap_or_else(|| self.names.topic(topic));
-        let place = self.place(action, &name);
-        self.topic_places.insert((action, topic), place);
+        let new_name = self.new_topics.get(&topic).cloned();
+        let old_name = || Some(self.previous.as_ref()?.image.topic(topic)?.name().to_owned());
+        let name = new_name.or_else(old_name).unwrap_or_else(|| self.names.topic(topic));
+        let index = self.group_index(action, &name);
+        self.topic_group_indexes.insert((action, topic), index);
         self.topic_group_by_name(action, &name)
     }
 
@@ -278,7 +286,7 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     /// Adds a configuration value. The configuration of a new topic is part of its creation.
-    fn config(
+    fn add_config(
         &mut self,
         resource: &ConfigResource,
         key: &str,
@@ -307,7 +315,7 @@ impl<'a> ChangeDescriber<'a, '_> {
             return group;
         }
         let is_topic = *kind == ConfigKind::Topic;
-        let is_new = is_topic && self.places.contains_key(&("topic.create", name.clone()));
+        let is_new = is_topic && self.group_indexes.contains_key(&("topic.create", name.clone()));
         let group = match (is_new, value) {
             (true, _) => self.group("topic.create", name),
             (false, Some(_)) => self.group("config.set", &config_key(resource)),
@@ -325,76 +333,86 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     /// Adds a quota of an entity; `None`: it is removed.
-    fn quota(&mut self, entity: &QuotaEntity, key: &str, value: Option<f64>) -> &mut ChangeGroup {
-        let of = quota_key(entity);
+    fn add_quota(
+        &mut self,
+        entity: &QuotaEntity,
+        key: &str,
+        value: Option<f64>,
+    ) -> &mut ChangeGroup {
+        let entity_key = quota_key(entity);
         let action = if value.is_none() { "quota.unset" } else { "quota.set" };
-        let group = self.group(action, &of);
+        let group = self.group(action, &entity_key);
         group.values.insert(key.to_owned(), value.map(|value| value.to_string()));
-        group.text = of;
+        group.text = entity_key;
         group
     }
 
     fn add(&mut self, record: &Record) {
         match record {
-            Record::Topic(it) => {
-                self.new.insert(it.topic_id, it.name.clone());
+            Record::Topic(topic) => {
+                self.new_topics.insert(topic.topic_id, topic.name.clone());
                 // An earlier topic of this name has groups of its own.
                 for action in ["topic.create", "topic.delete"] {
-                    self.places.remove(&(action, it.name.clone()));
+                    self.group_indexes.remove(&(action, topic.name.clone()));
                 }
-                self.topic_group("topic.create", it.topic_id);
+                self.topic_group("topic.create", topic.topic_id);
             }
-            Record::RemoveTopic(it) => {
+            Record::RemoveTopic(removal) => {
                 let image = self.previous.as_ref().map(|previous| previous.image);
-                let group = self.topic_group("topic.delete", it.topic_id);
+                let group = self.topic_group("topic.delete", removal.topic_id);
                 let config =
                     image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
-                for (key, value) in config.iter().flat_map(|it| it.iter()) {
+                for (key, value) in config.iter().flat_map(|config| config.iter()) {
                     group.before.insert(key.to_owned(), Some(value.to_owned()));
                 }
             }
-            Record::Partition(it) => {
-                let is_new = self.new.contains_key(&it.topic_id);
+            Record::Partition(partition) => {
+                let is_new = self.new_topics.contains_key(&partition.topic_id);
                 let action = if is_new { "topic.create" } else { "partition.add" };
-                let group = self.topic_group(action, it.topic_id);
-                group.partitions.push(it.partition_id);
-                group.replicas = group.replicas.max(it.replicas.len());
+                let group = self.topic_group(action, partition.topic_id);
+                group.partitions.push(partition.partition_id);
+                group.replicas = group.replicas.max(partition.replicas.len());
             }
-            Record::PartitionChange(it) => self.add_partition_change(it),
-            Record::ClearElr(it) => {
+            Record::PartitionChange(change) => self.add_partition_change(change),
+            Record::ClearElr(clear_elr) => {
                 self.set_text(
                     "partition.elr",
-                    &it.topic_name,
+                    &clear_elr.topic_name,
                     "eligible leader replicas are cleared".into(),
                 );
             }
-            Record::Config(it) => {
-                let Some(kind) = ConfigKind::from_code(it.resource_type) else { return };
-                let resource = ConfigResource { kind, name: it.resource_name.clone() };
-                let value = it.value.as_deref();
-                let was = self
+            Record::Config(config) => {
+                let Some(kind) = ConfigKind::from_code(config.resource_type) else { return };
+                let resource = ConfigResource { kind, name: config.resource_name.clone() };
+                let value = config.value.as_deref();
+                let old_value = self
                     .previous
                     .as_mut()
-                    .map(|old| old.replace_config(&resource, &it.name, value));
+                    .map(|previous| previous.replace_config(&resource, &config.name, value));
                 self.end_groups_with(
                     ["config.set", "config.unset"],
                     &config_key(&resource),
-                    &it.name,
+                    &config.name,
                 );
-                let group = self.config(&resource, &it.name, value);
-                if let Some(was) = was.filter(|_| group.action.starts_with("config.")) {
-                    group.set_before(&it.name, was, is_secret(kind, &it.name));
+                let group = self.add_config(&resource, &config.name, value);
+                if let Some(old_value) = old_value.filter(|_| group.action.starts_with("config.")) {
+                    group.set_before(&config.name, old_value, is_secret(kind, &config.name));
                 }
             }
             // A change over HTTP is written as a whole registration if it has a new address.
-            Record::RegisterBroker(it) if it.broker_epoch < self.since => {
-                let (id, how) = (it.broker_id.0, if it.fenced { DOWN } else { UP });
-                let at = it.end_points.first().map(|at| format!(", at {}:{}", at.host, at.port));
-                let text = format!("broker {id} is {how}{}", at.unwrap_or_default());
+            Record::RegisterBroker(registration) if registration.broker_epoch < self.since => {
+                let (id, state) =
+                    (registration.broker_id.0, if registration.fenced { DOWN } else { UP });
+                let address = registration
+                    .end_points
+                    .first()
+                    .map(|address| format!(", at {}:{}", address.host, address.port));
+                let text = format!("broker {id} is {state}{}", address.unwrap_or_default());
                 self.set_text("broker.change", &id.to_string(), text);
             }
-            Record::RegisterBroker(it) => {
-                let (id, rack) = (it.broker_id.0, it.rack.as_deref().unwrap_or_default());
+            Record::RegisterBroker(registration) => {
+                let (id, rack) =
+                    (registration.broker_id.0, registration.rack.as_deref().unwrap_or_default());
                 let rack = if rack.is_empty() { "".into() } else { format!(", rack {rack}") };
                 self.set_text(
                     "broker.register",
@@ -402,94 +420,115 @@ impl<'a> ChangeDescriber<'a, '_> {
                     format!("broker {id} started{rack}"),
                 );
             }
-            Record::UnregisterBroker(it) => self.broker("broker.remove", it.broker_id, "removed"),
-            Record::FenceBroker(it) => self.broker("broker.fence", it.id, DOWN),
-            Record::UnfenceBroker(it) => self.broker("broker.unfence", it.id, UP),
-            Record::BrokerRegistrationChange(it) => {
-                let (action, how) = match (it.fenced, it.in_controlled_shutdown) {
+            Record::UnregisterBroker(removal) => {
+                self.add_broker_state("broker.remove", removal.broker_id, "removed")
+            }
+            Record::FenceBroker(fence) => self.add_broker_state("broker.fence", fence.id, DOWN),
+            Record::UnfenceBroker(unfence) => {
+                self.add_broker_state("broker.unfence", unfence.id, UP)
+            }
+            Record::BrokerRegistrationChange(change) => {
+                let (action, state) = match (change.fenced, change.in_controlled_shutdown) {
                     (1, _) => ("broker.fence", DOWN),
                     (-1, _) => ("broker.unfence", UP),
                     (_, 1) => ("broker.stop", "shutting down"),
                     _ => {
-                        let id = it.broker_id.0;
+                        let id = change.broker_id.0;
                         let text = format!("broker {id} reported its log directories");
                         return self.set_text("broker.directory", &id.to_string(), text);
                     }
                 };
-                self.broker(action, it.broker_id, how);
+                self.add_broker_state(action, change.broker_id, state);
             }
-            Record::RegisterController(it) => {
-                let id = it.controller_id.0;
+            Record::RegisterController(registration) => {
+                let id = registration.controller_id.0;
                 self.set_text(
                     "controller.register",
                     &id.to_string(),
                     format!("controller {id} started"),
                 );
             }
-            Record::UnregisterController(it) => {
-                let id = it.controller_id.0;
+            Record::UnregisterController(removal) => {
+                let id = removal.controller_id.0;
                 self.set_text(
                     "controller.remove",
                     &id.to_string(),
                     format!("controller {id} is removed"),
                 );
             }
-            Record::AccessControlEntry(it) => self.acl("acl.add", it),
-            Record::RemoveAccessControlEntry(it) => match self.names.acl(it.id) {
-                Some(entry) => self.acl("acl.remove", &entry),
-                None => self.set_text("acl.remove", &id(it.id), "an ACL was deleted".to_owned()),
+            Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
+            Record::RemoveAccessControlEntry(removal) => match self.names.acl(removal.id) {
+                Some(entry) => self.add_acl("acl.remove", &entry),
+                None => {
+                    self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
+                }
             },
-            Record::ClientQuota(it) => {
-                let value = (!it.remove).then_some(it.value);
-                let entity = QuotaEntity::new(&it.entity);
-                let was =
-                    self.previous.as_mut().map(|old| old.replace_quota(&entity, &it.key, value));
-                self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &it.key);
-                let group = self.quota(&entity, &it.key, value);
-                if let Some(was) = was {
-                    group.set_before(&it.key, was.map(|was| was.to_string()), false);
+            Record::ClientQuota(quota) => {
+                let value = (!quota.remove).then_some(quota.value);
+                let entity = QuotaEntity::new(&quota.entity);
+                let old_value = self
+                    .previous
+                    .as_mut()
+                    .map(|previous| previous.replace_quota(&entity, &quota.key, value));
+                self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
+                let group = self.add_quota(&entity, &quota.key, value);
+                if let Some(old_value) = old_value {
+                    group.set_before(
+                        &quota.key,
+                        old_value.map(|old_value| old_value.to_string()),
+                        false,
+                    );
                 }
             }
-            Record::UserScramCredential(it) => {
-                let key = format!("{}:{}", mechanism(it.mechanism), it.name);
-                let text = format!("{} has a new {} password", it.name, mechanism(it.mechanism));
+            Record::UserScramCredential(credential) => {
+                let key = format!("{}:{}", mechanism(credential.mechanism), credential.name);
+                let text = format!(
+                    "{} has a new {} password",
+                    credential.name,
+                    mechanism(credential.mechanism)
+                );
                 self.set_text("credential.set", &key, text);
             }
-            Record::RemoveUserScramCredential(it) => {
-                let key = format!("{}:{}", mechanism(it.mechanism), it.name);
-                let text = format!("{} has no {} password", it.name, mechanism(it.mechanism));
+            Record::RemoveUserScramCredential(removal) => {
+                let key = format!("{}:{}", mechanism(removal.mechanism), removal.name);
+                let text =
+                    format!("{} has no {} password", removal.name, mechanism(removal.mechanism));
                 self.set_text("credential.remove", &key, text);
             }
-            Record::DelegationToken(it) => {
+            Record::DelegationToken(token) => {
                 self.set_text(
                     "token.set",
-                    &it.token_id,
-                    format!("a delegation token of {}", it.owner),
+                    &token.token_id,
+                    format!("a delegation token of {}", token.owner),
                 );
             }
-            Record::RemoveDelegationToken(it) => {
+            Record::RemoveDelegationToken(removal) => {
                 self.set_text(
                     "token.remove",
-                    &it.token_id,
+                    &removal.token_id,
                     "a delegation token was deleted".to_owned(),
                 );
             }
-            Record::FeatureLevel(it) => {
-                let text = match features::metadata_version(it.feature_level) {
-                    Some(version) if it.name == METADATA_VERSION => {
-                        format!("{} is {version}", it.name)
+            Record::FeatureLevel(feature) => {
+                let text = match features::metadata_version(feature.feature_level) {
+                    Some(version) if feature.name == METADATA_VERSION => {
+                        format!("{} is {version}", feature.name)
                     }
-                    _ => format!("{} is at level {}", it.name, it.feature_level),
+                    _ => format!("{} is at level {}", feature.name, feature.feature_level),
                 };
-                self.set_text("feature.set", &it.name, text);
-                let was = self.previous.as_ref().map(|old| old.image.features().level(&it.name));
-                if let Some(was) = was.filter(|was| *was > 0) {
-                    let (was, level) = (Some(was.to_string()), Some(it.feature_level.to_string()));
-                    self.group("feature.set", &it.name).add_value("level", was, level);
+                self.set_text("feature.set", &feature.name, text);
+                let old_value = self
+                    .previous
+                    .as_ref()
+                    .map(|previous| previous.image.features().level(&feature.name));
+                if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
+                    let (old_value, level) =
+                        (Some(old_value.to_string()), Some(feature.feature_level.to_string()));
+                    self.group("feature.set", &feature.name).add_value("level", old_value, level);
                 }
             }
-            Record::ProducerIds(it) => {
-                let (action, broker) = ("producer_ids.allocate", it.broker_id.0);
+            Record::ProducerIds(block) => {
+                let (action, broker) = ("producer_ids.allocate", block.broker_id.0);
                 self.set_text(
                     action,
                     &broker.to_string(),
@@ -504,12 +543,12 @@ impl<'a> ChangeDescriber<'a, '_> {
         }
     }
 
-    fn broker(&mut self, action: &'static str, broker: BrokerId, how: &str) {
+    fn add_broker_state(&mut self, action: &'static str, broker: BrokerId, state: &str) {
         let id = broker.0;
-        self.set_text(action, &id.to_string(), format!("broker {id} is {how}"));
+        self.set_text(action, &id.to_string(), format!("broker {id} is {state}"));
     }
 
-    fn acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
+    fn add_acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
         let group = self.group(action, &id(entry.id));
         group.text = acls::ReadableAcl(entry).to_string();
         group.topic = (entry.resource_type == TOPIC).then(|| entry.resource_name.clone());

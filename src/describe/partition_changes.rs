@@ -14,34 +14,46 @@ pub(super) const NO_LEADER: &str = "no broker";
 const SAME_LEADER: i32 = -2;
 
 impl ChangeDescriber<'_, '_> {
-    pub(super) fn add_partition_change(&mut self, it: &PartitionChangeRecord) {
-        let states = self.previous.as_mut().and_then(|previous| previous.change_partition(it));
-        let moves = [&it.replicas, &it.adding_replicas, &it.removing_replicas];
+    pub(super) fn add_partition_change(&mut self, record: &PartitionChangeRecord) {
+        let states = self.previous.as_mut().and_then(|previous| previous.change_partition(record));
+        let moves = [&record.replicas, &record.adding_replicas, &record.removing_replicas];
         if moves.into_iter().any(Option::is_some) {
             let change = match states {
                 Some((before, after)) => ReplicaChange::between(&before, after),
-                None => ReplicaChange::of_record(it),
+                None => ReplicaChange::from_record(record),
             };
-            return change.add_to(self.topic_group("partition.move", it.topic_id), it.partition_id);
+            return change
+                .add_to(self.topic_group("partition.move", record.topic_id), record.partition_id);
         }
         let before = states.map(|(before, _)| before);
-        let (action, text, values) = if it.leader != SAME_LEADER {
-            let values = before.map(|was| {
-                (leader(was.leader.unwrap_or(NO_BROKER).0, false), leader(it.leader, false))
+        let (action, text, values) = if record.leader != SAME_LEADER {
+            let values = before.map(|previous| {
+                (
+                    format_leader(previous.leader.unwrap_or(NO_BROKER).0, false),
+                    format_leader(record.leader, false),
+                )
             });
-            ("partition.leader", leader(it.leader, it.leader_recovery_state == 1), values)
-        } else if let Some(members) = &it.isr {
-            ("partition.isr", isr(members), before.map(|was| (isr(&was.isr), isr(members))))
-        } else if it.directories.is_some() {
+            (
+                "partition.leader",
+                format_leader(record.leader, record.leader_recovery_state == 1),
+                values,
+            )
+        } else if let Some(members) = &record.isr {
+            (
+                "partition.isr",
+                format_isr(members),
+                before.map(|previous| (format_isr(&previous.isr), format_isr(members))),
+            )
+        } else if record.directories.is_some() {
             ("partition.directory", String::new(), None)
         } else {
             ("partition.elr", String::new(), None)
         };
-        let group = self.topic_group(action, it.topic_id);
-        group.add_partition(it.partition_id, text);
+        let group = self.topic_group(action, record.topic_id);
+        group.add_partition(record.partition_id, text);
         if let Some((before, after)) = values {
             group.add_value(
-                &format!("{}-{}", group.key, it.partition_id),
+                &format!("{}-{}", group.key, record.partition_id),
                 Some(before),
                 Some(after),
             );
@@ -57,15 +69,16 @@ pub(super) struct ReplicaChange {
 }
 
 impl ReplicaChange {
-    pub(super) fn between(was: &Partition, is: &Partition) -> Self {
-        Self::new(Some(&was.replicas), Some(&is.replicas), &is.adding, &is.removing)
+    pub(super) fn between(before: &Partition, after: &Partition) -> Self {
+        Self::new(Some(&before.replicas), Some(&after.replicas), &after.adding, &after.removing)
     }
 
-    fn of_record(it: &PartitionChangeRecord) -> Self {
-        let (adding, removing) = (it.adding_replicas.as_deref(), it.removing_replicas.as_deref());
+    fn from_record(record: &PartitionChangeRecord) -> Self {
+        let (adding, removing) =
+            (record.adding_replicas.as_deref(), record.removing_replicas.as_deref());
         Self::new(
             None,
-            it.replicas.as_deref(),
+            record.replicas.as_deref(),
             adding.unwrap_or_default(),
             removing.unwrap_or_default(),
         )
@@ -79,14 +92,18 @@ impl ReplicaChange {
         removing: &[BrokerId],
     ) -> Self {
         let is_same = after.is_none() || before == after;
-        let (before, after) = (before.map(numbers), after.map(numbers));
+        let (before, after) = (before.map(format_brokers), after.map(format_brokers));
         let state = match (adding, removing) {
             ([], []) => is_same.then(|| "reassignment ended".to_owned()),
             _ => Some("reassigning".to_owned()),
         };
-        let was = before.as_ref().filter(|_| !is_same).map(|it| format!(" (was {it})"));
-        let replicas = after.as_ref().map(|it| format!("replicas {it}{}", was.unwrap_or_default()));
-        let removing = (!removing.is_empty()).then(|| format!("removing {}", numbers(removing)));
+        let previous_suffix =
+            before.as_ref().filter(|_| !is_same).map(|list| format!(" (was {list})"));
+        let replicas = after
+            .as_ref()
+            .map(|list| format!("replicas {list}{}", previous_suffix.unwrap_or_default()));
+        let removing =
+            (!removing.is_empty()).then(|| format!("removing {}", format_brokers(removing)));
         let parts: Vec<_> = [state, replicas, removing].into_iter().flatten().collect();
         Self { before, after, text: parts.join(", ") }
     }
@@ -100,7 +117,7 @@ impl ReplicaChange {
 }
 
 /// The new leader. `is_unclean`: it was not in sync.
-pub(super) fn leader(broker: i32, is_unclean: bool) -> String {
+pub(super) fn format_leader(broker: i32, is_unclean: bool) -> String {
     match broker {
         -1 => NO_LEADER.to_owned(),
         _ if is_unclean => format!("broker {broker} (unclean election: records may be lost)"),
@@ -109,11 +126,11 @@ pub(super) fn leader(broker: i32, is_unclean: bool) -> String {
 }
 
 /// The new ISR.
-pub(super) fn isr(members: &[BrokerId]) -> String {
-    if members.is_empty() { "empty".to_owned() } else { numbers(members) }
+pub(super) fn format_isr(members: &[BrokerId]) -> String {
+    if members.is_empty() { "empty".to_owned() } else { format_brokers(members) }
 }
 
-pub(super) fn numbers(brokers: &[BrokerId]) -> String {
+pub(super) fn format_brokers(brokers: &[BrokerId]) -> String {
     let mut text = String::new();
     for broker in brokers {
         let comma = if text.is_empty() { "" } else { "," };

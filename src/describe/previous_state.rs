@@ -31,9 +31,9 @@ impl<'a> PreviousState<'a> {
         key: &str,
         value: Option<&str>,
     ) -> Option<String> {
-        let noted =
+        let replaced =
             self.configs.insert((resource.clone(), key.to_owned()), value.map(str::to_owned));
-        noted.unwrap_or_else(|| self.image.config_value(resource, key).map(str::to_owned))
+        replaced.unwrap_or_else(|| self.image.config_value(resource, key).map(str::to_owned))
     }
 
     /// The same for a quota.
@@ -43,8 +43,8 @@ impl<'a> PreviousState<'a> {
         key: &str,
         value: Option<f64>,
     ) -> Option<f64> {
-        let noted = self.quotas.insert((entity.clone(), key.to_owned()), value);
-        noted.unwrap_or_else(|| self.image.quota(entity)?.get(key).copied())
+        let replaced = self.quotas.insert((entity.clone(), key.to_owned()), value);
+        replaced.unwrap_or_else(|| self.image.quota(entity)?.get(key).copied())
     }
 
     /// Notes a change, and returns the partition before and after it. `None`: the batch has created the partition.

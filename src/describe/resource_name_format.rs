@@ -17,8 +17,9 @@ pub fn config_key(resource: &ConfigResource) -> String {
 pub fn parse_config_key(key: &str) -> Option<ConfigResource> {
     use ConfigKind::{Broker, ClientMetrics, Group, Topic};
     let (kind, name) = key.split_once(':')?;
-    let kind =
-        [Topic, Broker, ClientMetrics, Group].into_iter().find(|it| resource_type(*it) == kind)?;
+    let kind = [Topic, Broker, ClientMetrics, Group]
+        .into_iter()
+        .find(|candidate| resource_type(*candidate) == kind)?;
     Some(ConfigResource { kind, name: name.to_owned() })
 }
 

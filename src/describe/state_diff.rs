@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::partition_changes::{ReplicaChange, isr, leader, numbers};
+use super::partition_changes::{ReplicaChange, format_brokers, format_isr, format_leader};
 use super::resource_name_format::id;
 use super::{ChangeDescriber, ChangeDescription, ChangeGroup, ResourceNames};
 use crate::features::KRAFT_VERSION;
@@ -28,7 +28,7 @@ const VALUES_MAX: usize = 100;
 /// and voters, nodes, topics by name, configurations, quotas, ACLs.
 pub fn diff_states(from: &Image, to: &Image) -> Vec<ChangeDescription> {
     let (from, to) = (from.visible(), to.visible());
-    difference(from, to, &all_places(from, to), &|_| true)
+    describe_diff(from, to, &all_partitions(from, to), &|_| true)
 }
 
 /// The same for two states of one log, in either order. The time that this takes grows with the number of
@@ -36,75 +36,75 @@ pub fn diff_states(from: &Image, to: &Image) -> Vec<ChangeDescription> {
 pub fn diff_states_of_one_log(
     from: &Image,
     to: &Image,
-    is_wanted: ActionTest<'_>,
+    action_filter: ActionFilter<'_>,
 ) -> Vec<ChangeDescription> {
     let (from, to) = (from.visible(), to.visible());
-    difference(from, to, &changed_places(from, to), is_wanted)
+    describe_diff(from, to, &changed_partitions(from, to), action_filter)
 }
 
 /// Says whether changes with this action are wanted.
-type ActionTest<'a> = &'a dyn Fn(&str) -> bool;
+type ActionFilter<'a> = &'a dyn Fn(&str) -> bool;
 
 /// Topics that may differ, sorted by name, with those of their partitions that may.
 type ChangedPartitions<'a> = BTreeMap<(&'a str, TopicId), BTreeSet<PartitionIndex>>;
 
-fn all_places<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
-    let mut places = ChangedPartitions::new();
+fn all_partitions<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
+    let mut candidates = ChangedPartitions::new();
     for topic in from.topics().chain(to.topics()) {
-        let partitions = places.entry((topic.name(), topic.id())).or_default();
-        partitions.extend(topic.partitions().map(|it| it.index()));
+        let partitions = candidates.entry((topic.name(), topic.id())).or_default();
+        partitions.extend(topic.partitions().map(|partition| partition.index()));
     }
-    places
+    candidates
 }
 
 /// The topics and partitions that changed between the two states.
-fn changed_places<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
+fn changed_partitions<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
     let is_forward = from.end_offset() <= to.end_offset();
     let (earlier, later) = if is_forward { (from, to) } else { (to, from) };
     let since = earlier.end_offset() - 1;
     if since < later.complete_since() {
-        return all_places(from, to);
+        return all_partitions(from, to);
     }
-    let mut places = ChangedPartitions::new();
-    let there = later.changed_since(since, ObjectKinds::TOPIC | ObjectKinds::PARTITION);
-    for change in there.chain(later.deleted_since(since, ObjectKinds::TOPIC)) {
+    let mut candidates = ChangedPartitions::new();
+    let updated = later.changed_since(since, ObjectKinds::TOPIC | ObjectKinds::PARTITION);
+    for change in updated.chain(later.deleted_since(since, ObjectKinds::TOPIC)) {
         match change.what {
-            ChangedObject::Topic(it) => {
-                places.entry((it.name(), it.id())).or_default();
+            ChangedObject::Topic(changed_topic) => {
+                candidates.entry((changed_topic.name(), changed_topic.id())).or_default();
             }
-            ChangedObject::Partition(it) => {
-                let topic = it.topic();
-                places.entry((topic.name(), topic.id())).or_default().insert(it.index());
+            ChangedObject::Partition(partition) => {
+                let topic = partition.topic();
+                candidates.entry((topic.name(), topic.id())).or_default().insert(partition.index());
             }
             ChangedObject::Deleted(DeletedObject::Topic { id, name }) => {
-                places.entry((name, *id)).or_default();
+                candidates.entry((name, *id)).or_default();
             }
             _ => {}
         }
     }
-    places
+    candidates
 }
 
-fn difference(
+fn describe_diff(
     from: &Image,
     to: &Image,
-    places: &ChangedPartitions<'_>,
-    is_wanted: ActionTest<'_>,
+    candidates: &ChangedPartitions<'_>,
+    action_filter: ActionFilter<'_>,
 ) -> Vec<ChangeDescription> {
     let names = ResourceNames::new(to.clone());
-    let mut told = ChangeDescriber::new(&names);
-    told.features_between(from, to);
-    told.nodes_between(from, to);
-    told.topics_between(from, to, places, is_wanted);
-    told.configs_between(from, to);
-    told.quotas_between(from, to);
-    told.rights_between(from, to);
-    told.producer_ids_between(from, to);
-    told.into_descriptions()
+    let mut describer = ChangeDescriber::new(&names);
+    describer.diff_features(from, to);
+    describer.diff_nodes(from, to);
+    describer.diff_topics(from, to, candidates, action_filter);
+    describer.diff_configs(from, to);
+    describer.diff_quotas(from, to);
+    describer.diff_acls_and_credentials(from, to);
+    describer.diff_producer_ids(from, to);
+    describer.into_descriptions()
 }
 
 impl ChangeDescriber<'_, '_> {
-    fn features_between(&mut self, from: &Image, to: &Image) {
+    fn diff_features(&mut self, from: &Image, to: &Image) {
         let (from, to) = (from.features(), to.features());
         let names = from.iter().chain(to.iter()).map(|(name, _, _)| name);
         let names: BTreeSet<_> = names.chain([KRAFT_VERSION]).collect();
@@ -118,9 +118,9 @@ impl ChangeDescriber<'_, '_> {
             }
         }
         let ids = |voters: &[Voter]| {
-            let mut ids: Vec<_> = voters.iter().map(|it| it.id).collect();
+            let mut ids: Vec<_> = voters.iter().map(|voter| voter.id).collect();
             ids.sort_unstable();
-            numbers(&ids)
+            format_brokers(&ids)
         };
         let (before, after) = (ids(from.voters()), ids(to.voters()));
         if before != after {
@@ -130,91 +130,101 @@ impl ChangeDescriber<'_, '_> {
         }
     }
 
-    fn nodes_between(&mut self, from: &Image, to: &Image) {
-        for gone in from.brokers().filter(|it| to.broker(it.id).is_none()) {
-            let record = UnregisterBrokerRecord { broker_id: gone.id, broker_epoch: gone.epoch };
+    fn diff_nodes(&mut self, from: &Image, to: &Image) {
+        for removed in from.brokers().filter(|broker| to.broker(broker.id).is_none()) {
+            let record =
+                UnregisterBrokerRecord { broker_id: removed.id, broker_epoch: removed.epoch };
             self.add(&record.into());
         }
-        for now in to.brokers() {
-            self.broker_between(from.broker(now.id), now);
+        for current in to.brokers() {
+            self.diff_broker(from.broker(current.id), current);
         }
-        for gone in from.controllers().filter(|it| to.controller(it.id).is_none()) {
-            self.add(&UnregisterControllerRecord { controller_id: gone.id }.into());
+        for removed in
+            from.controllers().filter(|controller| to.controller(controller.id).is_none())
+        {
+            self.add(&UnregisterControllerRecord { controller_id: removed.id }.into());
         }
-        for now in to.controllers() {
-            let (before, now) = (from.controller(now.id), now.to_record());
-            if before.is_none_or(|before| before.to_record() != now) {
-                self.add(&now.into());
+        for current in to.controllers() {
+            let (before, current) = (from.controller(current.id), current.to_record());
+            if before.is_none_or(|before| before.to_record() != current) {
+                self.add(&current.into());
             }
         }
     }
 
-    fn broker_between(&mut self, before: Option<&BrokerRegistration>, now: &BrokerRegistration) {
-        let registered = |it: &BrokerRegistration| {
-            (it.incarnation_id, it.end_points.clone(), it.features.clone(), it.rack.clone())
+    fn diff_broker(&mut self, before: Option<&BrokerRegistration>, current: &BrokerRegistration) {
+        let registered = |broker: &BrokerRegistration| {
+            (
+                broker.incarnation_id,
+                broker.end_points.clone(),
+                broker.features.clone(),
+                broker.rack.clone(),
+            )
         };
-        let is_new = before.is_none_or(|before| registered(before) != registered(now));
+        let is_new = before.is_none_or(|before| registered(before) != registered(current));
         if is_new {
-            self.add(&now.to_record().into());
+            self.add(&current.to_record().into());
         }
         let change = || BrokerRegistrationChangeRecord {
-            broker_id: now.id,
-            broker_epoch: now.epoch,
+            broker_id: current.id,
+            broker_epoch: current.epoch,
             ..Default::default()
         };
-        if before.is_some_and(|before| before.fenced) != now.fenced {
-            let fenced = if now.fenced { 1 } else { -1 };
+        if before.is_some_and(|before| before.fenced) != current.fenced {
+            let fenced = if current.fenced { 1 } else { -1 };
             self.add(&BrokerRegistrationChangeRecord { fenced, ..change() }.into());
         }
         let was_stopping = before.is_some_and(|before| before.in_controlled_shutdown);
-        if now.in_controlled_shutdown && !was_stopping {
+        if current.in_controlled_shutdown && !was_stopping {
             let in_controlled_shutdown = 1;
             self.add(&BrokerRegistrationChangeRecord { in_controlled_shutdown, ..change() }.into());
         }
-        let directories =
-            |it: &BrokerRegistration| (it.log_dirs.clone(), it.cordoned_log_dirs.clone());
-        if !is_new && before.is_some_and(|before| directories(before) != directories(now)) {
+        let directories = |broker: &BrokerRegistration| {
+            (broker.log_dirs.clone(), broker.cordoned_log_dirs.clone())
+        };
+        if !is_new && before.is_some_and(|before| directories(before) != directories(current)) {
             self.add(&change().into());
         }
     }
 
-    fn topics_between(
+    fn diff_topics(
         &mut self,
         from: &Image,
         to: &Image,
-        places: &ChangedPartitions<'_>,
-        is_wanted: ActionTest<'_>,
+        candidates: &ChangedPartitions<'_>,
+        action_filter: ActionFilter<'_>,
     ) {
-        let gone = places.keys().filter(|(_, id)| to.topic(*id).is_none());
-        for gone in gone.filter_map(|(_, id)| from.topic(*id)) {
-            let group = self.topic_group_by_name("topic.delete", gone.name());
-            measure(group, gone);
-            let resource = ConfigResource::topic(gone.name());
-            for (key, value) in from.config(&resource).iter().flat_map(|it| it.iter()) {
+        let removed = candidates.keys().filter(|(_, id)| to.topic(*id).is_none());
+        for removed in removed.filter_map(|(_, id)| from.topic(*id)) {
+            let group = self.topic_group_by_name("topic.delete", removed.name());
+            set_topic_size(group, removed);
+            let resource = ConfigResource::topic(removed.name());
+            for (key, value) in from.config(&resource).iter().flat_map(|config| config.iter()) {
                 group.before.insert(key.to_owned(), Some(value.to_owned()));
             }
         }
-        let (mut was, mut is) = (Partition::default(), Partition::default());
+        let (mut old, mut new) = (Partition::default(), Partition::default());
         // A broker that goes down changes the ISR and the leader of very many partitions.
-        let (has_leaders, has_isr) = (is_wanted("partition.leader"), is_wanted("partition.isr"));
-        for ((name, id), partitions) in places {
-            let Some(now) = to.topic(*id) else { continue };
+        let (has_leaders, has_isr) =
+            (action_filter("partition.leader"), action_filter("partition.isr"));
+        for ((name, id), partitions) in candidates {
+            let Some(current) = to.topic(*id) else { continue };
             let Some(before) = from.topic(*id) else {
-                measure(self.topic_group_by_name("topic.create", name), now);
+                set_topic_size(self.topic_group_by_name("topic.create", name), current);
                 continue;
             };
             for index in partitions {
-                match (before.partition(*index), now.partition(*index)) {
-                    (Some(before), Some(now)) => {
-                        before.copy_to(&mut was);
-                        now.copy_to(&mut is);
+                match (before.partition(*index), current.partition(*index)) {
+                    (Some(before), Some(current)) => {
+                        before.copy_to(&mut old);
+                        current.copy_to(&mut new);
                         if !has_leaders {
-                            was.leader = is.leader;
+                            old.leader = new.leader;
                         }
                         if !has_isr {
-                            was.isr.clone_from(&is.isr);
+                            old.isr.clone_from(&new.isr);
                         }
-                        self.partition_between(name, &mut was, &mut is);
+                        self.diff_partition(name, &mut old, &mut new);
                     }
                     (None, _) => self
                         .topic_group_by_name("partition.add", name)
@@ -227,140 +237,151 @@ impl ChangeDescriber<'_, '_> {
         }
     }
 
-    fn partition_between(&mut self, topic: &str, was: &mut Partition, is: &mut Partition) {
+    fn diff_partition(&mut self, topic: &str, old: &mut Partition, new: &mut Partition) {
         // The order of the ISR has no meaning.
-        for it in [&mut *was, &mut *is] {
-            it.isr.sort_unstable();
+        for partition in [&mut *old, &mut *new] {
+            partition.isr.sort_unstable();
         }
-        let is_moved = was.replicas != is.replicas;
-        if is_moved || (&was.adding, &was.removing) != (&is.adding, &is.removing) {
-            ReplicaChange::between(was, is)
-                .add_to(self.topic_group_by_name("partition.move", topic), is.index);
+        let is_moved = old.replicas != new.replicas;
+        if is_moved || (&old.adding, &old.removing) != (&new.adding, &new.removing) {
+            ReplicaChange::between(old, new)
+                .add_to(self.topic_group_by_name("partition.move", topic), new.index);
         }
-        let mut turn = |action, text: String, before: String, after: String| {
+        let mut add_change = |action, text: String, before: String, after: String| {
             let group = self.topic_group_by_name(action, topic);
-            group.add_partition(is.index, text);
+            group.add_partition(new.index, text);
             if group.values.len() < VALUES_MAX {
-                group.add_value(&format!("{topic}-{}", is.index), Some(before), Some(after));
+                group.add_value(&format!("{topic}-{}", new.index), Some(before), Some(after));
             }
         };
-        if was.leader != is.leader {
-            let number = |it: Option<BrokerId>| it.unwrap_or(NO_BROKER).0;
-            let (before, after) = (leader(number(was.leader), false), number(is.leader));
-            turn("partition.leader", leader(after, is.recovering), before, leader(after, false));
+        if old.leader != new.leader {
+            let number = |leader_id: Option<BrokerId>| leader_id.unwrap_or(NO_BROKER).0;
+            let (before, after) = (format_leader(number(old.leader), false), number(new.leader));
+            add_change(
+                "partition.leader",
+                format_leader(after, new.recovering),
+                before,
+                format_leader(after, false),
+            );
         }
-        if was.isr != is.isr {
-            let (before, after) = (numbers(&was.isr), numbers(&is.isr));
-            turn("partition.isr", isr(&is.isr), before, after);
+        if old.isr != new.isr {
+            let (before, after) = (format_brokers(&old.isr), format_brokers(&new.isr));
+            add_change("partition.isr", format_isr(&new.isr), before, after);
         }
-        if was.directories != is.directories && !is_moved {
-            let ids = |it: &Partition| {
-                let ids: Vec<_> = it.directories.iter().copied().map(id).collect();
+        if old.directories != new.directories && !is_moved {
+            let ids = |partition: &Partition| {
+                let ids: Vec<_> = partition.directories.iter().copied().map(id).collect();
                 ids.join(",")
             };
-            turn("partition.directory", String::new(), ids(was), ids(is));
+            add_change("partition.directory", String::new(), ids(old), ids(new));
         }
-        if (&was.elr, &was.last_known_elr) != (&is.elr, &is.last_known_elr) {
-            turn("partition.elr", String::new(), numbers(&was.elr), numbers(&is.elr));
+        if (&old.elr, &old.last_known_elr) != (&new.elr, &new.last_known_elr) {
+            add_change(
+                "partition.elr",
+                String::new(),
+                format_brokers(&old.elr),
+                format_brokers(&new.elr),
+            );
         }
     }
 
-    fn configs_between(&mut self, from: &Image, to: &Image) {
+    fn diff_configs(&mut self, from: &Image, to: &Image) {
         // If a topic was deleted or replaced, the description of that covers its configuration.
-        let is_other = |resource: &ConfigResource| {
+        let is_replaced = |resource: &ConfigResource| {
             let topic = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
             resource.kind == ConfigKind::Topic && topic(from) != topic(to)
         };
-        for (resource, now) in to.configs() {
-            let before = from.config(resource).filter(|_| !is_other(resource));
-            for (key, value) in now.iter() {
-                let was = before.and_then(|before| before.get(key));
-                if was != Some(value) {
-                    self.config_between(resource, key, was, Some(value));
+        for (resource, current) in to.configs() {
+            let before = from.config(resource).filter(|_| !is_replaced(resource));
+            for (key, value) in current.iter() {
+                let old = before.and_then(|before| before.get(key));
+                if old != Some(value) {
+                    self.diff_config(resource, key, old, Some(value));
                 }
             }
         }
-        for (resource, before) in from.configs().filter(|(resource, _)| !is_other(resource)) {
-            let now = to.config(resource);
-            let is_gone =
-                |key: &str| now.and_then(|now: &ConfigurationImage| now.get(key)).is_none();
-            for (key, value) in before.iter().filter(|(key, _)| is_gone(key)) {
-                self.config_between(resource, key, Some(value), None);
+        for (resource, before) in from.configs().filter(|(resource, _)| !is_replaced(resource)) {
+            let current = to.config(resource);
+            let is_removed = |key: &str| {
+                current.and_then(|current: &ConfigurationImage| current.get(key)).is_none()
+            };
+            for (key, value) in before.iter().filter(|(key, _)| is_removed(key)) {
+                self.diff_config(resource, key, Some(value), None);
             }
         }
     }
 
-    fn config_between(
+    fn diff_config(
         &mut self,
         resource: &ConfigResource,
         key: &str,
-        was: Option<&str>,
-        is: Option<&str>,
+        old: Option<&str>,
+        new: Option<&str>,
     ) {
-        let group = self.config(resource, key, is);
-        if let Some(was) = was {
-            let was = Some(was).filter(|_| !is_secret(resource.kind, key));
-            group.before.insert(key.to_owned(), was.map(str::to_owned));
+        let group = self.add_config(resource, key, new);
+        if let Some(old) = old {
+            let old = Some(old).filter(|_| !is_secret(resource.kind, key));
+            group.before.insert(key.to_owned(), old.map(str::to_owned));
         }
     }
 
-    fn quotas_between(&mut self, from: &Image, to: &Image) {
-        for (entity, now) in to.quotas() {
+    fn diff_quotas(&mut self, from: &Image, to: &Image) {
+        for (entity, current) in to.quotas() {
             let before = from.quota(entity);
-            for (key, value) in &now.value {
-                let was = before.and_then(|before| before.get(key));
-                if was != Some(value) {
-                    let group = self.quota(entity, key, Some(*value));
-                    group.before.extend(was.map(|was| (key.clone(), Some(was.to_string()))));
+            for (key, value) in &current.value {
+                let old = before.and_then(|before| before.get(key));
+                if old != Some(value) {
+                    let group = self.add_quota(entity, key, Some(*value));
+                    group.before.extend(old.map(|old| (key.clone(), Some(old.to_string()))));
                 }
             }
         }
         for (entity, before) in from.quotas() {
-            let now = to.quota(entity);
-            for (key, was) in &before.value {
-                if now.is_none_or(|now| !now.contains_key(key)) {
-                    let group = self.quota(entity, key, None);
-                    group.before.insert(key.clone(), Some(was.to_string()));
+            let current = to.quota(entity);
+            for (key, old) in &before.value {
+                if current.is_none_or(|current| !current.contains_key(key)) {
+                    let group = self.add_quota(entity, key, None);
+                    group.before.insert(key.clone(), Some(old.to_string()));
                 }
             }
         }
     }
 
-    fn rights_between(&mut self, from: &Image, to: &Image) {
+    fn diff_acls_and_credentials(&mut self, from: &Image, to: &Image) {
         // ACL ids do not matter: an entry that was deleted and created again is no difference.
-        for gone in from.acls().filter(|it| !to.has_acl(it)) {
-            self.acl("acl.remove", gone);
+        for removed in from.acls().filter(|entry| !to.has_acl(entry)) {
+            self.add_acl("acl.remove", removed);
         }
-        for new in to.acls().filter(|it| !from.has_acl(it)) {
-            self.acl("acl.add", new);
+        for added in to.acls().filter(|entry| !from.has_acl(entry)) {
+            self.add_acl("acl.add", added);
         }
-        for gone in from.scram_credentials() {
-            if to.scram_credential(gone.mechanism, &gone.name).is_none() {
-                let (name, mechanism) = (gone.name.clone(), gone.mechanism);
+        for removed in from.scram_credentials() {
+            if to.scram_credential(removed.mechanism, &removed.name).is_none() {
+                let (name, mechanism) = (removed.name.clone(), removed.mechanism);
                 self.add(&RemoveUserScramCredentialRecord { name, mechanism }.into());
             }
         }
-        for now in to.scram_credentials() {
-            let before = from.scram_credential(now.mechanism, &now.name);
-            if before.is_none_or(|before| before.value != now.value) {
-                self.add(&now.value.clone().into());
+        for current in to.scram_credentials() {
+            let before = from.scram_credential(current.mechanism, &current.name);
+            if before.is_none_or(|before| before.value != current.value) {
+                self.add(&current.value.clone().into());
             }
         }
-        for gone in from.delegation_tokens() {
-            if to.delegation_token(&gone.token_id).is_none() {
-                let text = format!("a delegation token of {} was deleted", gone.owner);
-                self.set_text("token.remove", &gone.token_id, text);
+        for removed in from.delegation_tokens() {
+            if to.delegation_token(&removed.token_id).is_none() {
+                let text = format!("a delegation token of {} was deleted", removed.owner);
+                self.set_text("token.remove", &removed.token_id, text);
             }
         }
-        for now in to.delegation_tokens() {
-            let before = from.delegation_token(&now.token_id);
-            if before.is_none_or(|before| before.value != now.value) {
-                self.add(&now.value.clone().into());
+        for current in to.delegation_tokens() {
+            let before = from.delegation_token(&current.token_id);
+            if before.is_none_or(|before| before.value != current.value) {
+                self.add(&current.value.clone().into());
             }
         }
     }
 
-    fn producer_ids_between(&mut self, from: &Image, to: &Image) {
+    fn diff_producer_ids(&mut self, from: &Image, to: &Image) {
         let next = |image: &Image| image.next_producer_id().unwrap_or_default();
         let (before, after) = (next(from), next(to));
         if before != after {
@@ -376,7 +397,8 @@ impl ChangeDescriber<'_, '_> {
 }
 
 /// Adds the size of this topic.
-fn measure(group: &mut ChangeGroup, topic: TopicView<'_>) {
-    group.partitions = topic.partitions().map(|it| it.index()).collect();
-    group.replicas = topic.partitions().map(|it| it.replicas().len()).max().unwrap_or_default();
+fn set_topic_size(group: &mut ChangeGroup, topic: TopicView<'_>) {
+    group.partitions = topic.partitions().map(|partition| partition.index()).collect();
+    group.replicas =
+        topic.partitions().map(|partition| partition.replicas().len()).max().unwrap_or_default();
 }

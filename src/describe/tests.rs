@@ -7,25 +7,26 @@ use crate::records::{
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
 fn described(image: &Image, records: &[Record]) -> Vec<(&'static str, String, String)> {
-    let deeds = describe_records(image.end_offset(), records, &ResourceNames::new(image.clone()));
-    deeds.into_iter().map(|it| (it.action, it.key, it.text)).collect()
+    let descriptions =
+        describe_records(image.end_offset(), records, &ResourceNames::new(image.clone()));
+    descriptions.into_iter().map(|change| (change.action, change.key, change.text)).collect()
 }
 
 #[track_caller]
 fn check(image: &Image, records: &[Record], expected: &[(&str, &str, &str)]) {
-    let told = described(image, records);
-    let told: Vec<_> = told.iter().map(|it| (it.0, &*it.1, &*it.2)).collect();
-    assert_eq!(told, expected);
+    let actual = described(image, records);
+    let actual: Vec<_> = actual.iter().map(|change| (change.0, &*change.1, &*change.2)).collect();
+    assert_eq!(actual, expected);
 }
 
-fn config(kind: ConfigKind, of: &str, name: &str, value: Option<&str>) -> Record {
-    let (resource_name, name) = (of.to_owned(), name.to_owned());
+fn config(kind: ConfigKind, resource: &str, name: &str, value: Option<&str>) -> Record {
+    let (resource_name, name) = (resource.to_owned(), name.to_owned());
     let value = value.map(str::to_owned);
     ConfigRecord { resource_type: kind as i8, resource_name, name, value }.into()
 }
 
 #[test]
-fn a_new_topic_is_one_deed() {
+fn topic_creation_is_one_description() {
     let image = Image::default();
     let partition = |partition_id| {
         let replicas = vec![BrokerId(1), BrokerId(2)];
@@ -38,16 +39,16 @@ fn a_new_topic_is_one_deed() {
         partition(1).into(),
         NoOpRecord {}.into(),
     ];
-    let words = "created a: 2 partitions, 2 replicas each, retention.ms = 5";
-    check(&image, &records, &[("topic.create", "a", words)]);
+    let expected = "created a: 2 partitions, 2 replicas each, retention.ms = 5";
+    check(&image, &records, &[("topic.create", "a", expected)]);
 }
 
 #[test]
-fn what_is_gone_keeps_its_name() {
+fn deleted_topic_keeps_its_name() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
-    let gone = RemoveTopicRecord { topic_id: topic_id("a") };
-    fixture.write([gone.clone()]);
-    check(&fixture.image, &[gone.into()], &[("topic.delete", "a", "deleted a")]);
+    let removal = RemoveTopicRecord { topic_id: topic_id("a") };
+    fixture.write([removal.clone()]);
+    check(&fixture.image, &[removal.into()], &[("topic.delete", "a", "deleted a")]);
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn secrets_are_not_reported() {
 }
 
 #[test]
-fn a_brokers_life_is_reported() {
+fn broker_state_changes_are_reported() {
     let change = |fenced, in_controlled_shutdown| {
         let broker_id = BrokerId(4);
         let change = BrokerRegistrationChangeRecord { broker_id, ..Default::default() };
@@ -104,30 +105,31 @@ fn a_brokers_life_is_reported() {
 /// A record with the broker's current epoch changes its registration. A new epoch means that the broker was
 /// started.
 #[test]
-fn a_broker_that_is_registered_again_is_reported_as_it_is_now() {
+fn reregistration_reports_current_broker_state() {
     let image = TestCluster::new().brokers(2).image;
     let broker = image.broker(BrokerId(2)).expect("there").to_record();
-    let at = broker.end_points[0].clone();
-    let moved = BrokerEndpoint { host: "b".to_owned(), port: 9, ..at };
-    let fenced = RegisterBrokerRecord { fenced: true, end_points: vec![moved], ..broker.clone() };
+    let endpoint = broker.end_points[0].clone();
+    let new_endpoint = BrokerEndpoint { host: "b".to_owned(), port: 9, ..endpoint };
+    let fenced =
+        RegisterBrokerRecord { fenced: true, end_points: vec![new_endpoint], ..broker.clone() };
     check(&image, &[fenced.into()], &[("broker.change", "2", "broker 2 is down (fenced), at b:9")]);
     let alive = RegisterBrokerRecord { end_points: Vec::new(), ..broker.clone() };
     check(&image, &[alive.into()], &[("broker.change", "2", "broker 2 is up")]);
     let broker_epoch = image.end_offset();
-    let again = RegisterBrokerRecord { broker_epoch, ..broker };
-    check(&image, &[again.into()], &[("broker.register", "2", "broker 2 started")]);
+    let restarted = RegisterBrokerRecord { broker_epoch, ..broker };
+    check(&image, &[restarted.into()], &[("broker.register", "2", "broker 2 started")]);
 }
 
 fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
     let (names, mut previous) = (ResourceNames::new(image.clone()), PreviousState::new(image));
     describe_changes(0, records, &names, Some(&mut previous))
         .into_iter()
-        .map(|it| it.text)
+        .map(|change| change.text)
         .collect()
 }
 
 #[test]
-fn each_change_of_a_value_has_the_value_before_it() {
+fn config_changes_include_previous_values() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
     fixture.write([config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2"))]);
     let retention = |value| config(ConfigKind::Topic, "a", "retention.ms", value);
@@ -150,7 +152,7 @@ fn each_change_of_a_value_has_the_value_before_it() {
 fn a_reassignment_has_the_replicas_of_each_partition() {
     let image = TestCluster::new().brokers(3).topic("a", &[&[1], &[2], &[1]]).image;
     let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
-    let of = |partition_id| PartitionChangeRecord {
+    let change_of = |partition_id| PartitionChangeRecord {
         topic_id: topic_id("a"),
         partition_id,
         ..Default::default()
@@ -159,13 +161,13 @@ fn a_reassignment_has_the_replicas_of_each_partition() {
         replicas: ids(replicas),
         directories: Some(vec![Uuid::default(); 2]),
         adding_replicas: ids(&[3]),
-        ..of(partition)
+        ..change_of(partition)
     };
     let records = [
         add(0, &[1, 3]).into(),
         PartitionChangeRecord { removing_replicas: ids(&[2]), ..add(1, &[3, 2]) }.into(),
         add(2, &[1, 3]).into(),
-        PartitionChangeRecord { adding_replicas: ids(&[]), ..of(0) }.into(),
+        PartitionChangeRecord { adding_replicas: ids(&[]), ..change_of(0) }.into(),
     ];
     let expected = "a-{0,2}: reassigning, replicas 1,3 (was 1); a-1: reassigning, replicas 3,2 (was 2), removing 2; \
                     a-0: reassignment ended, replicas 1,3";
@@ -177,14 +179,15 @@ fn a_reassignment_has_the_replicas_of_each_partition() {
 
 #[track_caller]
 fn check_between(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
-    let told = diff_states(from, to);
-    let told: Vec<_> = told.iter().map(|it| (it.action, &*it.key, &*it.text)).collect();
-    assert_eq!(told, expected);
+    let actual = diff_states(from, to);
+    let actual: Vec<_> =
+        actual.iter().map(|change| (change.action, &*change.key, &*change.text)).collect();
+    assert_eq!(actual, expected);
 }
 
 /// Also compares them as two states of one log.
 #[track_caller]
-fn check_moments(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
+fn check_one_log(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
     check_between(from, to, expected);
     assert_eq!(
         diff_states_of_one_log(from, to, &|_| true),
@@ -194,19 +197,19 @@ fn check_moments(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
 }
 
 #[test]
-fn nothing_lies_between_a_state_and_itself_nor_in_what_came_and_went() {
+fn diff_omits_unchanged_and_transient_objects() {
     let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2, 1]]);
     let before = fixture.image.clone();
-    check_moments(&before, &before, &[]);
+    check_one_log(&before, &before, &[]);
     fixture = fixture.topic("b", &[&[1]]);
     fixture.write([RemoveTopicRecord { topic_id: topic_id("b") }]);
     fixture.write([config(ConfigKind::Topic, "a", "retention.ms", Some("5"))]);
     fixture.write([config(ConfigKind::Topic, "a", "retention.ms", None)]);
-    check_moments(&before, &fixture.image, &[]);
+    check_one_log(&before, &fixture.image, &[]);
 }
 
 #[test]
-fn a_difference_tells_what_was_and_what_is() {
+fn diff_has_old_and_new_values() {
     let mut fixture =
         TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).topic("gone", &[&[1]]);
     fixture.write([
@@ -230,24 +233,24 @@ fn a_difference_tells_what_was_and_what_is() {
         ("config.set", "topic:a", "a: retention.ms = 7 (was 5)"),
         ("config.set", "broker:1", "broker 1: ssl.keystore.password (secret)"),
     ];
-    check_moments(&before, &after, &expected);
+    check_one_log(&before, &after, &expected);
     let text = serde_json::to_string(&diff_states(&before, &after)).expect("JSON");
     assert!(
         text.contains(r#""before":{"retention.ms":"6"}"#) && !text.contains("hunter"),
         "{text}"
     );
-    let back = [
+    let reverse = [
         ("topic.delete", "new", "deleted new: 1 partition, 2 replicas each"),
         ("partition.leader", "a-1", "a-1 is led by broker 2 (was broker 3)"),
         ("topic.create", "gone", "created gone: 1 partition, 1 replica each, retention.ms = 6"),
         ("config.set", "topic:a", "a: retention.ms = 5 (was 7)"),
         ("config.set", "broker:1", "broker 1: ssl.keystore.password (secret)"),
     ];
-    check_moments(&after, &before, &back);
+    check_one_log(&after, &before, &reverse);
 }
 
 #[test]
-fn a_difference_names_a_running_reassignment_and_an_empty_isr() {
+fn diff_shows_ongoing_reassignment_and_empty_isr() {
     let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1], &[1]]);
     let before = fixture.image.clone();
     let change = PartitionChangeRecord { topic_id: topic_id("a"), ..Default::default() };
@@ -262,17 +265,17 @@ fn a_difference_names_a_running_reassignment_and_an_empty_isr() {
         PartitionChangeRecord { partition_id: 1, leader: -1, isr: Some(Vec::new()), ..change },
     ]);
     let texts: Vec<_> =
-        diff_states(&before, &fixture.image).into_iter().map(|it| it.text).collect();
+        diff_states(&before, &fixture.image).into_iter().map(|change| change.text).collect();
     for text in ["a-0: reassigning, replicas 1,2 (was 1)", "a-1: ISR is empty (was 1)"] {
-        assert!(texts.iter().any(|it| it == text), "{texts:?}");
+        assert!(texts.iter().any(|actual| actual == text), "{texts:?}");
     }
 }
 
 /// The data of the old topic is gone, although its name exists again.
 #[test]
-fn a_topic_that_was_made_anew_is_another_one() {
+fn recreated_topic_is_deletion_and_creation() {
     let fixture = TestCluster::new().brokers(1);
-    let made = |id: &str, value| {
+    let image_with = |id: &str, value| {
         let mut image = fixture.image.clone();
         let records = [
             TopicRecord { name: "a".to_owned(), topic_id: topic_id(id) }.into(),
@@ -285,13 +288,17 @@ fn a_topic_that_was_made_anew_is_another_one() {
     };
     let expected =
         [("topic.delete", "a", "deleted a"), ("topic.create", "a", "created a, retention.ms = 5")];
-    check_between(&made("one", "5"), &made("other", "5"), &expected);
+    check_between(&image_with("one", "5"), &image_with("other", "5"), &expected);
 }
 
 #[test]
-fn all_that_a_new_cluster_has_is_reported() {
-    let told = diff_states(&Image::default(), &TestCluster::new().brokers(2).image);
-    let actions: Vec<_> = told.iter().map(|it| it.action).collect();
-    assert_eq!(actions.iter().filter(|it| **it == "broker.register").count(), 2, "{actions:?}");
+fn diff_from_empty_image_lists_everything() {
+    let actual = diff_states(&Image::default(), &TestCluster::new().brokers(2).image);
+    let actions: Vec<_> = actual.iter().map(|change| change.action).collect();
+    assert_eq!(
+        actions.iter().filter(|action| **action == "broker.register").count(),
+        2,
+        "{actions:?}"
+    );
     assert!(actions.starts_with(&["feature.set"]) && actions.contains(&"quorum.voters"));
 }

@@ -69,42 +69,44 @@ impl FetchServer {
         listener: &str,
     ) -> Option<FetchResponse> {
         use fetch::FetchDecision;
-        let began = self.clock.ticks();
+        let started_at = self.clock.ticks();
         let mut published = self.published.clone();
         loop {
-            let now = Arc::clone(&published.borrow_and_update());
-            let (answer, wait_ms) = match self.authorizer(request, &now, version, listener) {
+            let state = Arc::clone(&published.borrow_and_update());
+            let (timeout_response, wait_ms) = match self
+                .decide_and_record(request, &state, version, listener)
+            {
                 FetchDecision::Close => return None,
                 FetchDecision::AwaitNewLeader(wait_ms) => (None, wait_ms),
-                FetchDecision::Answer(answer) => return Some(answer),
+                FetchDecision::Answer(response) => return Some(response),
                 FetchDecision::Records {
                     mut response,
                     offset,
                     bytes_max,
                     defers_high_watermark,
                 } => {
-                    let batches = read(&now.log, offset, bytes_max).await;
-                    let batches = batches.inspect_err(report).ok()?;
+                    let batches = read(&state.log, offset, bytes_max).await;
+                    let batches = batches.inspect_err(log_error).ok()?;
                     let is_last =
-                        batches.last().is_some_and(|it| it.next_offset() == now.log.end());
+                        batches.last().is_some_and(|batch| batch.next_offset() == state.log.end());
                     if defers_high_watermark && !is_last {
                         response = fetch::without_high_watermark(response);
                     }
                     return Some(fetch::with_records(response, metadata_log::join(&batches)));
                 }
-                FetchDecision::Park(answer, wait_ms)
-                | FetchDecision::Hold(answer, wait_ms)
-                | FetchDecision::AwaitSnapshot(answer, wait_ms, _)
-                | FetchDecision::Ahead(answer, wait_ms, _) => (Some(answer), wait_ms),
+                FetchDecision::Park(response, wait_ms)
+                | FetchDecision::Hold(response, wait_ms)
+                | FetchDecision::AwaitSnapshot(response, wait_ms, _)
+                | FetchDecision::Ahead(response, wait_ms, _) => (Some(response), wait_ms),
             };
-            if !self.wait(&mut published, began.plus_ms(wait_ms)).await? {
-                return answer;
+            if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
+                return timeout_response;
             }
         }
     }
 
     /// Decides, and records what the request tells about the replica.
-    fn authorizer(
+    fn decide_and_record(
         &self,
         request: &FetchRequest,
         published: &PublishedState,
@@ -114,22 +116,22 @@ impl FetchServer {
         use fetch::FetchDecision;
         let epoch = published.quorum.epoch;
         let replica = fetch::replica(request, version);
-        let mut asked = self.fetch_context(version, listener);
-        asked.fetched_before = self.observers.has_fetched(epoch, replica);
+        let mut ctx = self.fetch_context(version, listener);
+        ctx.fetched_before = self.observers.has_fetched(epoch, replica);
         let diverged_brokers = self.observers.diverged_brokers();
-        asked.trust = diverged_brokers.status(replica);
-        asked.awaited_snapshot_end = published.awaited_snapshots.end_for(replica.0, asked.now);
-        let verdict = fetch::decide(request, published, &asked);
+        ctx.trust = diverged_brokers.status(replica);
+        ctx.awaited_snapshot_end = published.awaited_snapshots.end_for(replica.0, ctx.now);
+        let decision = fetch::decide(request, published, &ctx);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else { return verdict };
-        match &verdict {
+        let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else { return decision };
+        match &decision {
             FetchDecision::Records { .. } | FetchDecision::Park(..) => {
-                let times = (asked.now, self.clock.now());
+                let times = (ctx.now, self.clock.now());
                 let end = published.log.end();
                 self.observers.fetched(epoch, replica, partition.fetch_offset, end, times);
             }
             FetchDecision::AwaitSnapshot(_, _, end) => {
-                published.awaited_snapshots.add(replica.0, *end, asked.now);
+                published.awaited_snapshots.add(replica.0, *end, ctx.now);
             }
             FetchDecision::Ahead(_, _, diverges_at) => {
                 let diverged_broker = DivergedBroker {
@@ -139,7 +141,7 @@ impl FetchServer {
                     last_epoch: partition.last_fetched_epoch,
                     divergence_offset: diverges_at.offset,
                 };
-                if asked.trust != fetch::DivergenceStatus::Admitted
+                if ctx.trust != fetch::DivergenceStatus::Admitted
                     && diverged_brokers.add(diverged_broker)
                 {
                     tracing::error!("{}", refusal::broker_has_diverged(&diverged_broker));
@@ -148,14 +150,14 @@ impl FetchServer {
             FetchDecision::Hold(..)
                 if published.quorum.leader.is_some() && partition.current_leader_epoch > epoch =>
             {
-                diverged_brokers.report_later_epoch(partition.current_leader_epoch, asked.now);
+                diverged_brokers.report_later_epoch(partition.current_leader_epoch, ctx.now);
             }
             FetchDecision::Answer(_)
             | FetchDecision::Hold(..)
             | FetchDecision::AwaitNewLeader(_)
             | FetchDecision::Close => {}
         }
-        verdict
+        decision
     }
 
     /// Answers a FetchSnapshot; `None` closes the connection.
@@ -166,24 +168,24 @@ impl FetchServer {
         listener: &str,
     ) -> Option<FetchSnapshotResponse> {
         use fetch_snapshot::FetchSnapshotDecision;
-        let began = self.clock.ticks();
+        let started_at = self.clock.ticks();
         let mut published = self.published.clone();
         loop {
-            let now = Arc::clone(&published.borrow_and_update());
-            let asked = self.fetch_context(version, listener);
-            let (answer, wait_ms) = match fetch_snapshot::decide(request, &now, &asked) {
+            let state = Arc::clone(&published.borrow_and_update());
+            let ctx = self.fetch_context(version, listener);
+            let (timeout_response, wait_ms) = match fetch_snapshot::decide(request, &state, &ctx) {
                 FetchSnapshotDecision::Close => return None,
-                FetchSnapshotDecision::Answer(answer) => return Some(answer),
+                FetchSnapshotDecision::Answer(response) => return Some(response),
                 FetchSnapshotDecision::Piece { response, snapshot, position, bytes_max } => {
-                    snapshot.touch(asked.now);
-                    let piece = read_piece(snapshot, position, bytes_max).await;
-                    let piece = piece.inspect_err(report).ok()?;
-                    return Some(fetch_snapshot::with_piece(response, piece));
+                    snapshot.touch(ctx.now);
+                    let chunk = read_chunk(snapshot, position, bytes_max).await;
+                    let chunk = chunk.inspect_err(log_error).ok()?;
+                    return Some(fetch_snapshot::with_piece(response, chunk));
                 }
-                FetchSnapshotDecision::Hold(answer, wait_ms) => (answer, wait_ms),
+                FetchSnapshotDecision::Hold(response, wait_ms) => (response, wait_ms),
             };
-            if !self.wait(&mut published, began.plus_ms(wait_ms)).await? {
-                return answer;
+            if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
+                return timeout_response;
             }
         }
     }
@@ -201,18 +203,18 @@ impl FetchServer {
         }
     }
 
-    /// Waits until the state changes (`true`). `false` if `until` has passed, `None` if the node stops.
+    /// Waits until the state changes (`true`). `false` if `deadline` has passed, `None` if the node stops.
     async fn wait(
         &self,
         published: &mut watch::Receiver<Arc<PublishedState>>,
-        until: Ticks,
+        deadline: Ticks,
     ) -> Option<bool> {
-        let left_ms = until.ms_since(self.clock.ticks());
-        if left_ms <= 0 {
+        let remaining_ms = deadline.ms_since(self.clock.ticks());
+        if remaining_ms <= 0 {
             return Some(false);
         }
-        let left = Duration::from_millis(left_ms.unsigned_abs());
-        match tokio::time::timeout(left, published.changed()).await {
+        let remaining = Duration::from_millis(remaining_ms.unsigned_abs());
+        match tokio::time::timeout(remaining, published.changed()).await {
             Ok(Err(_stopped)) => None,
             Ok(Ok(())) | Err(_) => Some(true),
         }
@@ -220,17 +222,17 @@ impl FetchServer {
 }
 
 /// Reads whole batches, on a blocking thread only if they are not in memory.
-async fn read(tail: &MetadataLog, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
-    let batches = if tail.is_in_memory(offset) {
-        tail.slice(offset, bytes_max)
+async fn read(log: &MetadataLog, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
+    let batches = if log.is_in_memory(offset) {
+        log.slice(offset, bytes_max)
     } else {
-        let tail = tail.clone();
-        tokio::task::spawn_blocking(move || tail.slice(offset, bytes_max)).await?
+        let log = log.clone();
+        tokio::task::spawn_blocking(move || log.slice(offset, bytes_max)).await?
     };
     batches.with_context(|| format!("reading the log at offset {offset}"))
 }
 
-async fn read_piece(
+async fn read_chunk(
     snapshot: Arc<Snapshot>,
     position: u64,
     bytes_max: usize,
@@ -240,7 +242,7 @@ async fn read_piece(
     read.await?.with_context(|| format!("reading {path} at {position}"))
 }
 
-fn report(error: &anyhow::Error) {
+fn log_error(error: &anyhow::Error) {
     tracing::error!("a fetch of the metadata log fails: {error:#}");
 }
 

@@ -24,7 +24,7 @@ use crate::locks::lock;
 use crate::time_and_random::Ticks;
 
 /// Most diverged brokers, and most admitted ones, that are remembered. Far more than a cluster has.
-const REMEMBERED_MAX: usize = 10_000;
+const TRACKED_MAX: usize = 10_000;
 /// A broker that reports a later epoch for at least this long did not learn it from a current leader.
 const CLAIMED_MS_MIN: i64 = 2_000;
 /// A broker that has not reported the epoch for this long has found a leader.
@@ -36,14 +36,14 @@ type Replica = (BrokerId, Uuid);
 /// The diverged brokers that this node knows, and the admitted ones.
 #[derive(Debug, Default)]
 pub struct DivergedBrokers {
-    known: Mutex<KnownDivergence>,
+    state: Mutex<DivergenceState>,
     epoch_to_exceed: watch::Sender<Epoch>,
 }
 
 #[derive(Debug, Default)]
-struct KnownDivergence {
+struct DivergenceState {
     diverged_brokers: BTreeMap<Replica, DivergedBroker>,
-    let_in: BTreeSet<Replica>,
+    admitted: BTreeSet<Replica>,
     claim: Option<LaterEpochClaim>,
 }
 
@@ -51,17 +51,17 @@ struct KnownDivergence {
 #[derive(Clone, Copy, Debug)]
 struct LaterEpochClaim {
     epoch: Epoch,
-    first: Ticks,
-    last: Ticks,
+    first_reported: Ticks,
+    last_reported: Ticks,
 }
 
 impl DivergedBrokers {
     /// Whether this replica is diverged, or was admitted.
     pub fn status(&self, replica: Replica) -> DivergenceStatus {
-        let known = lock(&self.known);
-        if known.let_in.contains(&replica) {
+        let state = lock(&self.state);
+        if state.admitted.contains(&replica) {
             DivergenceStatus::Admitted
-        } else if known.diverged_brokers.contains_key(&replica) {
+        } else if state.diverged_brokers.contains_key(&replica) {
             DivergenceStatus::Blocked
         } else {
             DivergenceStatus::NotDiverged
@@ -70,57 +70,57 @@ impl DivergedBrokers {
 
     /// Records a diverged broker. Returns whether that is new information.
     pub fn add(&self, diverged_broker: DivergedBroker) -> bool {
-        let mut known = lock(&self.known);
+        let mut state = lock(&self.state);
         let replica = (diverged_broker.broker, diverged_broker.directory_id);
-        let is_full = known.diverged_brokers.len() >= REMEMBERED_MAX;
-        let Some(before) = known.diverged_brokers.get_mut(&replica) else {
+        let is_full = state.diverged_brokers.len() >= TRACKED_MAX;
+        let Some(before) = state.diverged_brokers.get_mut(&replica) else {
             if !is_full {
-                known.diverged_brokers.insert(replica, diverged_broker);
+                state.diverged_brokers.insert(replica, diverged_broker);
             }
             return !is_full;
         };
         // Only the log after the divergence can have grown meanwhile, so the lowest offset stays right.
-        let again = DivergedBroker {
+        let updated = DivergedBroker {
             divergence_offset: diverged_broker.divergence_offset.min(before.divergence_offset),
             ..diverged_broker
         };
-        let has_changed = *before != again;
-        *before = again;
+        let has_changed = *before != updated;
+        *before = updated;
         has_changed
     }
 
     /// Removes this replica, because its log agrees with this one.
     pub fn remove(&self, replica: Replica) {
-        let mut known = lock(&self.known);
-        known.diverged_brokers.remove(&replica);
-        known.let_in.remove(&replica);
+        let mut state = lock(&self.state);
+        state.diverged_brokers.remove(&replica);
+        state.admitted.remove(&replica);
     }
 
     /// Admits this replica, because an operator has accepted that some of its replicas become stray.
     pub fn allow_registration(&self, replica: Replica) {
-        let mut known = lock(&self.known);
-        known.diverged_brokers.retain(|(broker, _), _| *broker != replica.0);
-        if known.let_in.len() < REMEMBERED_MAX {
-            known.let_in.insert(replica);
+        let mut state = lock(&self.state);
+        state.diverged_brokers.retain(|(broker, _), _| *broker != replica.0);
+        if state.admitted.len() < TRACKED_MAX {
+            state.admitted.insert(replica);
         }
     }
 
     /// All diverged brokers, ordered by id.
     pub fn all(&self) -> Vec<DivergedBroker> {
-        lock(&self.known).diverged_brokers.values().copied().collect()
+        lock(&self.state).diverged_brokers.values().copied().collect()
     }
 
     /// Records that a broker sends requests with this epoch, although the leader's is earlier.
     pub fn report_later_epoch(&self, epoch: Epoch, now: Ticks) {
-        let mut known = lock(&self.known);
-        let before = known
-            .claim
-            .filter(|it| it.epoch == epoch && now.ms_since(it.last) <= CLAIM_SILENT_MS_MAX);
-        let first = before.map_or(now, |it| it.first);
-        known.claim = Some(LaterEpochClaim { epoch, first, last: now });
-        if now.ms_since(first) >= CLAIMED_MS_MIN {
-            known.claim = None;
-            drop(known);
+        let mut state = lock(&self.state);
+        let before = state.claim.filter(|claim| {
+            claim.epoch == epoch && now.ms_since(claim.last_reported) <= CLAIM_SILENT_MS_MAX
+        });
+        let first_reported = before.map_or(now, |claim| claim.first_reported);
+        state.claim = Some(LaterEpochClaim { epoch, first_reported, last_reported: now });
+        if now.ms_since(first_reported) >= CLAIMED_MS_MIN {
+            state.claim = None;
+            drop(state);
             self.epoch_to_exceed.send_replace(epoch);
         }
     }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diverged_broker_is_tracked_until_it_agrees_or_is_admitted() {
+    fn diverged_broker_is_tracked_until_removed_or_admitted() {
         let diverged_brokers = DivergedBrokers::default();
         assert!(diverged_brokers.add(diverged_broker(1, 9)));
         assert!(
@@ -159,9 +159,9 @@ mod tests {
         );
         assert!(diverged_brokers.add(diverged_broker(1, 10)));
         assert!(diverged_brokers.add(diverged_broker(2, 9)));
-        let trust = |broker| diverged_brokers.status((BrokerId(broker), DIRECTORY));
+        let status = |broker| diverged_brokers.status((BrokerId(broker), DIRECTORY));
         assert_eq!(
-            [1, 2, 3].map(trust),
+            [1, 2, 3].map(status),
             [DivergenceStatus::Blocked, DivergenceStatus::Blocked, DivergenceStatus::NotDiverged]
         );
         // Another directory id means another disk, which does not hold the data of the old one.
@@ -170,7 +170,7 @@ mod tests {
         diverged_brokers.remove((BrokerId(1), DIRECTORY));
         diverged_brokers.allow_registration((BrokerId(2), DIRECTORY));
         assert_eq!(
-            [1, 2, 3].map(trust),
+            [1, 2, 3].map(status),
             [
                 DivergenceStatus::NotDiverged,
                 DivergenceStatus::Admitted,
@@ -179,11 +179,11 @@ mod tests {
         );
         assert!(diverged_brokers.all().is_empty());
         diverged_brokers.remove((BrokerId(2), DIRECTORY));
-        assert_eq!(trust(2), DivergenceStatus::NotDiverged);
+        assert_eq!(status(2), DivergenceStatus::NotDiverged);
     }
 
     #[test]
-    fn only_who_insists_is_believed_to_know_a_later_epoch() {
+    fn higher_epoch_needs_repeated_reports() {
         let diverged_brokers = DivergedBrokers::default();
         let epoch_to_exceed = |claims: &[(Epoch, i64)]| {
             claims.iter().for_each(|(epoch, ms)| {

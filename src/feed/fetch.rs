@@ -24,7 +24,9 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::PublishedState;
-use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader, observes_successor};
+use super::leader_check::{
+    HOLD_MS, LeaderCheck, advertised_leader, check_leader, observes_successor,
+};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
 use super::stale_state_guard;
@@ -129,103 +131,109 @@ pub fn replica(request: &FetchRequest, version: i16) -> (BrokerId, Uuid) {
 pub fn decide(
     request: &FetchRequest,
     published: &PublishedState,
-    asked: &FetchContext<'_>,
+    ctx: &FetchContext<'_>,
 ) -> FetchDecision {
     if request
         .cluster_id
         .as_ref()
-        .is_some_and(|id| !text_normalization::is_same(id, asked.cluster_id))
+        .is_some_and(|id| !text_normalization::is_same(id, ctx.cluster_id))
     {
-        return FetchDecision::Answer(top_level(ResponseError::InconsistentClusterId));
+        return FetchDecision::Answer(top_level_error(ResponseError::InconsistentClusterId));
     }
     let Some(partition) = metadata_partition(request) else {
-        return FetchDecision::Answer(top_level(ResponseError::InvalidRequest));
+        return FetchDecision::Answer(top_level_error(ResponseError::InvalidRequest));
     };
-    let answer = FetchAnswers { published, asked };
+    let responses = FetchResponses { published, ctx };
     if request.max_wait_ms < 0
         || partition.fetch_offset < 0
         || partition.last_fetched_epoch < 0
         || partition.last_fetched_epoch > partition.current_leader_epoch
     {
-        return FetchDecision::Answer(answer.error(ResponseError::InvalidRequest));
+        return FetchDecision::Answer(responses.error(ResponseError::InvalidRequest));
     }
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MS_MAX);
     // A broker ends its process if a response names a leader with its own id, so no response may do so. It
     // retries at once and logs a line each time.
-    let asker = replica(request, asked.version).0;
-    if asker.0 == published.quorum.node_id || published.quorum.leader == Some(asker) {
-        let refused = top_level(ResponseError::DuplicateBrokerRegistration);
-        return FetchDecision::Hold(refused, wait_ms.min(HOLD_MS));
+    let requester = replica(request, ctx.version).0;
+    if requester.0 == published.quorum.node_id || published.quorum.leader == Some(requester) {
+        let response = top_level_error(ResponseError::DuplicateBrokerRegistration);
+        return FetchDecision::Hold(response, wait_ms.min(HOLD_MS));
     }
     let epoch = partition.current_leader_epoch;
-    match check_leader(published, epoch, asked.now, asked.fetch_timeout_ms) {
+    match check_leader(published, epoch, ctx.now, ctx.fetch_timeout_ms) {
         LeaderCheck::Leads => {}
         LeaderCheck::OutOfContact => return FetchDecision::Close,
         LeaderCheck::BeforeBarrier => {
-            return FetchDecision::Hold(answer.nothing(), wait_ms.min(HOLD_MS));
+            return FetchDecision::Hold(responses.empty(), wait_ms.min(HOLD_MS));
         }
         LeaderCheck::Refuses { error: ResponseError::NotLeaderOrFollower, hold_ms }
-            if observes_successor(published, asker) =>
+            if observes_successor(published, requester) =>
         {
-            return FetchDecision::Hold(answer.nothing(), wait_ms.min(hold_ms));
+            return FetchDecision::Hold(responses.empty(), wait_ms.min(hold_ms));
         }
         LeaderCheck::Refuses { error, hold_ms: 0 } => {
-            return FetchDecision::Answer(answer.error(error));
+            return FetchDecision::Answer(responses.error(error));
         }
         LeaderCheck::Refuses { error, hold_ms } => {
-            return FetchDecision::Hold(answer.error(error), wait_ms.min(hold_ms));
+            return FetchDecision::Hold(responses.error(error), wait_ms.min(hold_ms));
         }
     }
-    if asker.0 >= 0 && is_ahead_of_quorum(partition, published, asked) {
+    if requester.0 >= 0 && is_ahead_of_quorum(partition, published, ctx) {
         return FetchDecision::Ahead(
-            answer.nothing(),
+            responses.empty(),
             wait_ms.min(HOLD_MS),
             end_of_common_log(partition, published),
         );
     }
     let offset = partition.fetch_offset;
-    let is_broker = stale_state_guard::is_broker(&published.image, asker);
+    let is_broker = stale_state_guard::is_broker(&published.image, requester);
     match position(published, offset, partition.last_fetched_epoch) {
         Position::Snapshot(_) if is_broker => {
-            current_snapshot(asker, asked.awaited_snapshot_end, answer, wait_ms)
+            current_snapshot(requester, ctx.awaited_snapshot_end, responses, wait_ms)
         }
-        Position::Snapshot(_) if asker.0 < 0 && continues_in_history(partition, published) => {
-            valid(request, partition, answer, wait_ms)
+        Position::Snapshot(_) if requester.0 < 0 && continues_in_history(partition, published) => {
+            decide_valid_fetch(request, partition, responses, wait_ms)
         }
-        Position::Snapshot(newest) if asker == HISTORY_READER && offset == 0 => {
+        Position::Snapshot(newest) if requester == HISTORY_READER && offset == 0 => {
             match published.log.history() {
                 Some(history) if history.first_offset() == 0 => {
-                    valid(request, partition, answer, wait_ms)
+                    decide_valid_fetch(request, partition, responses, wait_ms)
                 }
                 history => {
-                    let oldest = history.and_then(|it| it.snapshots().first().map(|it| it.id()));
-                    FetchDecision::Answer(answer.snapshot(oldest.unwrap_or(newest)))
+                    let oldest = history.and_then(|snapshots| {
+                        snapshots.snapshots().first().map(|snapshots| snapshots.id())
+                    });
+                    FetchDecision::Answer(responses.snapshot(oldest.unwrap_or(newest)))
                 }
             }
         }
-        Position::Snapshot(id) => FetchDecision::Answer(answer.snapshot(id)),
-        Position::Diverging(end) if may_truncate(partition, end, asked) => {
-            FetchDecision::Answer(answer.diverging(end))
+        Position::Snapshot(id) => FetchDecision::Answer(responses.snapshot(id)),
+        Position::Diverging(end) if may_truncate(partition, end, ctx) => {
+            FetchDecision::Answer(responses.diverging(end))
         }
         Position::Diverging(end) => {
-            FetchDecision::Ahead(answer.nothing(), wait_ms.min(HOLD_MS), end)
+            FetchDecision::Ahead(responses.empty(), wait_ms.min(HOLD_MS), end)
         }
         Position::Valid
             if partition.fetch_offset >= published.log.end()
-                && published.is_transferred_to(replica(request, asked.version)) =>
+                && published.is_transferred_to(replica(request, ctx.version)) =>
         {
             FetchDecision::AwaitNewLeader(wait_ms)
         }
         Position::Valid
             if is_broker
                 && offset < published.log.end()
-                && stale_state_guard::has_missed_restoration(&published.image, asker, offset) =>
+                && stale_state_guard::has_missed_restoration(
+                    &published.image,
+                    requester,
+                    offset,
+                ) =>
         {
             // A snapshot that is not beyond its log ends the process of a broker.
-            let awaited = asked.awaited_snapshot_end.filter(|end| *end > offset);
-            current_snapshot(asker, awaited, answer, wait_ms)
+            let awaited_end = ctx.awaited_snapshot_end.filter(|end| *end > offset);
+            current_snapshot(requester, awaited_end, responses, wait_ms)
         }
-        Position::Valid => valid(request, partition, answer, wait_ms),
+        Position::Valid => decide_valid_fetch(request, partition, responses, wait_ms),
     }
 }
 
@@ -242,44 +250,44 @@ fn continues_in_history(partition: &FetchPartition, published: &PublishedState) 
 fn current_snapshot(
     broker: BrokerId,
     awaited_end: Option<Offset>,
-    answer: FetchAnswers<'_>,
+    responses: FetchResponses<'_>,
     wait_ms: i64,
 ) -> FetchDecision {
-    let PublishedState { image, log, .. } = answer.published;
+    let PublishedState { image, log, .. } = responses.published;
     let end = awaited_end.unwrap_or_else(|| log.end());
     let is_current = |id: &SnapshotId| {
         id.end_offset >= end
             || !stale_state_guard::have_replicas_changed(image, broker, id.end_offset)
     };
-    match answer.published.latest_snapshot().filter(is_current) {
-        Some(id) => FetchDecision::Answer(answer.snapshot(id)),
-        None => FetchDecision::AwaitSnapshot(answer.nothing(), wait_ms.min(HOLD_MS), end),
+    match responses.published.latest_snapshot().filter(is_current) {
+        Some(id) => FetchDecision::Answer(responses.snapshot(id)),
+        None => FetchDecision::AwaitSnapshot(responses.empty(), wait_ms.min(HOLD_MS), end),
     }
 }
 
 /// A valid fetch. It waits at the end of the log, unless an empty response has new information: the high
 /// watermark, for a replica of version 18 that knows a lower one.
-fn valid(
+fn decide_valid_fetch(
     request: &FetchRequest,
     partition: &FetchPartition,
-    answer: FetchAnswers<'_>,
+    responses: FetchResponses<'_>,
     wait_ms: i64,
 ) -> FetchDecision {
-    let end = answer.published.log.end();
-    let response = answer.records();
+    let end = responses.published.log.end();
+    let response = responses.records();
     if partition.fetch_offset < end {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX);
         let defers_high_watermark = stale_state_guard::may_be_starting(
-            &answer.published.image,
-            replica(request, answer.asked.version).0,
-            sent_high_watermark(partition, answer.asked),
+            &responses.published.image,
+            replica(request, responses.ctx.version).0,
+            sent_high_watermark(partition, responses.ctx),
         );
         let offset = partition.fetch_offset;
         return FetchDecision::Records { response, offset, bytes_max, defers_high_watermark };
     }
-    let knows_less =
-        answer.asked.version >= VERSION_WITH_HIGH_WATERMARK && partition.high_watermark < end;
-    FetchDecision::Park(response, if knows_less { 0 } else { wait_ms })
+    let has_stale_watermark =
+        responses.ctx.version >= VERSION_WITH_HIGH_WATERMARK && partition.high_watermark < end;
+    FetchDecision::Park(response, if has_stale_watermark { 0 } else { wait_ms })
 }
 
 /// Whether the replica gets no records, because it would mark replicas of topics as stray that this log
@@ -288,18 +296,19 @@ fn valid(
 fn is_ahead_of_quorum(
     partition: &FetchPartition,
     published: &PublishedState,
-    asked: &FetchContext<'_>,
+    ctx: &FetchContext<'_>,
 ) -> bool {
     let offset = partition.fetch_offset;
-    let is_ours = published.log.holds(offset, partition.last_fetched_epoch);
-    match asked.trust {
-        DivergenceStatus::NotDiverged => offset > 0 && !is_ours,
+    let matches_log = published.log.holds(offset, partition.last_fetched_epoch);
+    match ctx.trust {
+        DivergenceStatus::NotDiverged => offset > 0 && !matches_log,
         // The metadata log was deleted in the same directory, but the data of the topics is still there.
-        DivergenceStatus::Blocked => offset == 0 || !is_ours,
+        DivergenceStatus::Blocked => offset == 0 || !matches_log,
         DivergenceStatus::Admitted => {
             offset > 0
-                && !is_ours
-                && sent_high_watermark(partition, asked).is_some_and(|it| it >= 0)
+                && !matches_log
+                && sent_high_watermark(partition, ctx)
+                    .is_some_and(|high_watermark| high_watermark >= 0)
         }
     }
 }
@@ -310,9 +319,10 @@ fn end_of_common_log(partition: &FetchPartition, published: &PublishedState) -> 
 }
 
 /// The replica's high watermark; -1 if it does not know one yet. `None`: its version does not send it.
-fn sent_high_watermark(partition: &FetchPartition, asked: &FetchContext<'_>) -> Option<Offset> {
-    let says = asked.version >= VERSION_WITH_HIGH_WATERMARK;
-    Some(partition.high_watermark).filter(|it| says && *it != HIGH_WATERMARK_NOT_SENT)
+fn sent_high_watermark(partition: &FetchPartition, ctx: &FetchContext<'_>) -> Option<Offset> {
+    let is_supported = ctx.version >= VERSION_WITH_HIGH_WATERMARK;
+    Some(partition.high_watermark)
+        .filter(|high_watermark| is_supported && *high_watermark != HIGH_WATERMARK_NOT_SENT)
 }
 
 /// The position of a replica's log relative to this one.
@@ -353,10 +363,10 @@ fn position(published: &PublishedState, offset: Offset, last_epoch: Epoch) -> Po
 
 /// Whether a replica may be told to truncate to this end, which must not be below its high watermark.
 /// Versions that do not send it may truncate only before their first fetch in this term.
-fn may_truncate(partition: &FetchPartition, end: EpochEnd, asked: &FetchContext<'_>) -> bool {
-    match sent_high_watermark(partition, asked) {
+fn may_truncate(partition: &FetchPartition, end: EpochEnd, ctx: &FetchContext<'_>) -> bool {
+    match sent_high_watermark(partition, ctx) {
         Some(high_watermark) => end.offset >= high_watermark,
-        None => end.offset >= partition.fetch_offset || !asked.fetched_before,
+        None => end.offset >= partition.fetch_offset || !ctx.fetched_before,
     }
 }
 
@@ -371,7 +381,7 @@ fn metadata_partition(request: &FetchRequest) -> Option<&FetchPartition> {
     (topic.topic_id == METADATA_TOPIC_ID && partition.partition == 0).then_some(partition)
 }
 
-fn top_level(error: ResponseError) -> FetchResponse {
+fn top_level_error(error: ResponseError) -> FetchResponse {
     FetchResponse::default().with_error_code(error.code())
 }
 
@@ -397,17 +407,17 @@ fn partition_of(response: &mut FetchResponse) -> Option<&mut PartitionData> {
 
 /// Creates responses that contain a partition. All of them name the leader.
 #[derive(Clone, Copy)]
-struct FetchAnswers<'a> {
+struct FetchResponses<'a> {
     published: &'a PublishedState,
-    asked: &'a FetchContext<'a>,
+    ctx: &'a FetchContext<'a>,
 }
 
-impl FetchAnswers<'_> {
+impl FetchResponses<'_> {
     fn error(self, error: ResponseError) -> FetchResponse {
         self.response(|partition| partition.error_code = error.code())
     }
     /// No error and no content, not even a high watermark.
-    fn nothing(self) -> FetchResponse {
+    fn empty(self) -> FetchResponse {
         self.response(|_| {})
     }
     fn records(self) -> FetchResponse {
@@ -429,20 +439,20 @@ impl FetchAnswers<'_> {
     }
 
     fn response(self, fill: impl FnOnce(&mut PartitionData)) -> FetchResponse {
-        let leader = named_leader(self.published, self.asked.listener);
-        let named =
+        let leader = advertised_leader(self.published, self.ctx.listener);
+        let current_leader =
             LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
         let mut partition = PartitionData::default()
             .with_high_watermark(-1)
             .with_log_start_offset(self.published.log_start())
-            .with_current_leader(named);
+            .with_current_leader(current_leader);
         fill(&mut partition);
         let topic = FetchableTopicResponse::default()
             .with_topic_id(METADATA_TOPIC_ID)
             .with_partitions(vec![partition]);
         // Kafka sends endpoints to followers from version 17 on (`RaftUtil.singletonFetchResponse`).
-        let named = leader.endpoint.filter(|_| self.asked.version >= 17);
-        let endpoint = named.map(|endpoint| {
+        let leader_endpoint = leader.endpoint.filter(|_| self.ctx.version >= 17);
+        let endpoint = leader_endpoint.map(|endpoint| {
             NodeEndpoint::default()
                 .with_node_id(leader.id)
                 .with_host(endpoint.host.clone().into())

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse, Topi
 
 use super::PublishedState;
 use super::fetch::FetchContext;
-use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, named_leader};
+use super::leader_check::{HOLD_MS, LeaderCheck, advertised_leader, check_leader};
 use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::METADATA_TOPIC;
 use crate::text_normalization;
@@ -49,59 +49,65 @@ pub enum FetchSnapshotDecision {
 pub fn decide(
     request: &FetchSnapshotRequest,
     published: &PublishedState,
-    asked: &FetchContext<'_>,
+    ctx: &FetchContext<'_>,
 ) -> FetchSnapshotDecision {
     if request
         .cluster_id
         .as_ref()
-        .is_some_and(|id| !text_normalization::is_same(id, asked.cluster_id))
+        .is_some_and(|id| !text_normalization::is_same(id, ctx.cluster_id))
     {
-        return FetchSnapshotDecision::Answer(top_level(ResponseError::InconsistentClusterId));
+        return FetchSnapshotDecision::Answer(top_level_error(
+            ResponseError::InconsistentClusterId,
+        ));
     }
-    let Some((topic, wanted)) = single_partition(request) else {
-        return FetchSnapshotDecision::Answer(top_level(ResponseError::InvalidRequest));
+    let Some((topic, requested)) = single_partition(request) else {
+        return FetchSnapshotDecision::Answer(top_level_error(ResponseError::InvalidRequest));
     };
-    let answer = FetchSnapshotAnswers { published, asked, topic, wanted };
-    if topic.as_str() != METADATA_TOPIC || wanted.partition != 0 {
-        return FetchSnapshotDecision::Answer(answer.error(ResponseError::UnknownTopicOrPartition));
+    let responses = FetchSnapshotResponses { published, ctx, topic, requested };
+    if topic.as_str() != METADATA_TOPIC || requested.partition != 0 {
+        return FetchSnapshotDecision::Answer(
+            responses.error(ResponseError::UnknownTopicOrPartition),
+        );
     }
-    match check_leader(published, wanted.current_leader_epoch, asked.now, asked.fetch_timeout_ms) {
+    match check_leader(published, requested.current_leader_epoch, ctx.now, ctx.fetch_timeout_ms) {
         LeaderCheck::Leads => {}
         LeaderCheck::OutOfContact => return FetchSnapshotDecision::Close,
         LeaderCheck::BeforeBarrier => return FetchSnapshotDecision::Hold(None, HOLD_MS),
         LeaderCheck::Refuses { error, hold_ms: 0 } => {
-            return FetchSnapshotDecision::Answer(answer.error(error));
+            return FetchSnapshotDecision::Answer(responses.error(error));
         }
         LeaderCheck::Refuses { error, hold_ms } => {
-            return FetchSnapshotDecision::Hold(Some(answer.error(error)), hold_ms);
+            return FetchSnapshotDecision::Hold(Some(responses.error(error)), hold_ms);
         }
     }
-    let id =
-        SnapshotId { epoch: wanted.snapshot_id.epoch, end_offset: wanted.snapshot_id.end_offset };
-    let is_wanted = |snapshot: &Arc<Snapshot>| snapshot.id() == id;
+    let id = SnapshotId {
+        epoch: requested.snapshot_id.epoch,
+        end_offset: requested.snapshot_id.end_offset,
+    };
+    let is_requested = |snapshot: &Arc<Snapshot>| snapshot.id() == id;
     // Only consumers get the older snapshots of the history.
     let history = published.log.history().filter(|_| request.replica_id.0 < 0);
-    let kept = published.snapshots.iter().find(|it| is_wanted(it)).cloned();
-    let kept = kept.or_else(|| history?.snapshots().into_iter().find(is_wanted));
-    let Some(snapshot) = kept.filter(|_| id != SnapshotId::default()) else {
-        return FetchSnapshotDecision::Answer(answer.error(ResponseError::SnapshotNotFound));
+    let snapshot = published.snapshots.iter().find(|snapshot| is_requested(snapshot)).cloned();
+    let snapshot = snapshot.or_else(|| history?.snapshots().into_iter().find(is_requested));
+    let Some(snapshot) = snapshot.filter(|_| id != SnapshotId::default()) else {
+        return FetchSnapshotDecision::Answer(responses.error(ResponseError::SnapshotNotFound));
     };
-    match u64::try_from(wanted.position) {
+    match u64::try_from(requested.position) {
         Ok(position) if position < snapshot.bytes() => FetchSnapshotDecision::Piece {
-            response: answer.chunk(&snapshot),
+            response: responses.chunk(&snapshot),
             snapshot,
             position,
             bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
         },
-        _ => FetchSnapshotDecision::Answer(answer.error(ResponseError::PositionOutOfRange)),
+        _ => FetchSnapshotDecision::Answer(responses.error(ResponseError::PositionOutOfRange)),
     }
 }
 
 /// Adds the chunk to the response.
-pub fn with_piece(mut response: FetchSnapshotResponse, piece: Bytes) -> FetchSnapshotResponse {
+pub fn with_piece(mut response: FetchSnapshotResponse, chunk: Bytes) -> FetchSnapshotResponse {
     let partition = response.topics.first_mut().and_then(|topic| topic.partitions.first_mut());
     if let Some(partition) = partition {
-        partition.unaligned_records = piece;
+        partition.unaligned_records = chunk;
     }
     response
 }
@@ -116,46 +122,46 @@ fn single_partition(request: &FetchSnapshotRequest) -> Option<(&TopicName, &Want
     Some((&topic.name, partition))
 }
 
-fn top_level(error: ResponseError) -> FetchSnapshotResponse {
+fn top_level_error(error: ResponseError) -> FetchSnapshotResponse {
     FetchSnapshotResponse::default().with_error_code(error.code())
 }
 
 /// Creates responses that contain a partition. All of them name the leader and repeat the requested position.
 #[derive(Clone, Copy)]
-struct FetchSnapshotAnswers<'a> {
+struct FetchSnapshotResponses<'a> {
     published: &'a PublishedState,
-    asked: &'a FetchContext<'a>,
+    ctx: &'a FetchContext<'a>,
     topic: &'a TopicName,
-    wanted: &'a Wanted,
+    requested: &'a Wanted,
 }
 
-impl FetchSnapshotAnswers<'_> {
+impl FetchSnapshotResponses<'_> {
     fn error(self, error: ResponseError) -> FetchSnapshotResponse {
         self.response(|partition| partition.error_code = error.code())
     }
     fn chunk(self, snapshot: &Snapshot) -> FetchSnapshotResponse {
         self.response(|partition| {
             partition.size = i64::try_from(snapshot.bytes()).unwrap_or(i64::MAX);
-            partition.position = self.wanted.position;
+            partition.position = self.requested.position;
         })
     }
 
     fn response(self, fill: impl FnOnce(&mut PartitionSnapshot)) -> FetchSnapshotResponse {
-        let leader = named_leader(self.published, self.asked.listener);
+        let leader = advertised_leader(self.published, self.ctx.listener);
         let id = SnapshotIdOnWire::default()
-            .with_end_offset(self.wanted.snapshot_id.end_offset)
-            .with_epoch(self.wanted.snapshot_id.epoch);
-        let named =
+            .with_end_offset(self.requested.snapshot_id.end_offset)
+            .with_epoch(self.requested.snapshot_id.epoch);
+        let current_leader =
             LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
         let mut partition = PartitionSnapshot::default()
-            .with_index(self.wanted.partition)
+            .with_index(self.requested.partition)
             .with_snapshot_id(id)
-            .with_current_leader(named);
+            .with_current_leader(current_leader);
         fill(&mut partition);
         let topic =
             TopicSnapshot::default().with_name(self.topic.clone()).with_partitions(vec![partition]);
-        let named = leader.endpoint.filter(|_| self.asked.version >= 1);
-        let endpoint = named.map(|endpoint| {
+        let leader_endpoint = leader.endpoint.filter(|_| self.ctx.version >= 1);
+        let endpoint = leader_endpoint.map(|endpoint| {
             NodeEndpoint::default()
                 .with_node_id(leader.id)
                 .with_host(endpoint.host.clone().into())

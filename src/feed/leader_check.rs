@@ -47,39 +47,39 @@ pub(super) fn check_leader(
     fetch_timeout_ms: i64,
 ) -> LeaderCheck {
     let quorum = &published.quorum;
-    let refuses = |error, hold_ms| LeaderCheck::Refuses { error, hold_ms };
-    let told = reported_epoch(published);
+    let reject = |error, hold_ms| LeaderCheck::Refuses { error, hold_ms };
+    let visible_epoch = reported_epoch(published);
     if published.is_transferred() && published.successor.is_none() {
         // The log of this quorum has ended, so every node can answer for its last leader.
-        return match epoch.cmp(&told) {
-            Ordering::Less => refuses(ResponseError::FencedLeaderEpoch, 0),
+        return match epoch.cmp(&visible_epoch) {
+            Ordering::Less => reject(ResponseError::FencedLeaderEpoch, 0),
             Ordering::Equal => LeaderCheck::Leads,
-            Ordering::Greater => refuses(ResponseError::UnknownLeaderEpoch, HOLD_MS),
+            Ordering::Greater => reject(ResponseError::UnknownLeaderEpoch, HOLD_MS),
         };
     }
-    let leads = quorum.leads();
+    let is_leader = quorum.leads();
     // The leader is no voter: before the first log entry, or after it removed itself. A broker that knows no
     // leader ends its process if a response has neither an error nor a leader.
-    if leads && quorum.leader_voter().is_none() {
+    if is_leader && quorum.leader_voter().is_none() {
         return LeaderCheck::OutOfContact;
     }
-    if leads && !quorum.active && told == quorum.epoch {
+    if is_leader && !quorum.active && visible_epoch == quorum.epoch {
         return LeaderCheck::BeforeBarrier;
     }
-    let in_charge = || published.leads_with_quorum(now, fetch_timeout_ms);
-    if leads && quorum.active && !in_charge() || quorum.leader.is_none() && !quorum.votes() {
+    let has_quorum = || published.leads_with_quorum(now, fetch_timeout_ms);
+    if is_leader && quorum.active && !has_quorum() || quorum.leader.is_none() && !quorum.votes() {
         return LeaderCheck::OutOfContact;
     }
-    if epoch < told {
-        refuses(ResponseError::FencedLeaderEpoch, 0)
-    } else if epoch > told {
-        refuses(ResponseError::UnknownLeaderEpoch, HOLD_MS)
-    } else if told == quorum.epoch && leads {
+    if epoch < visible_epoch {
+        reject(ResponseError::FencedLeaderEpoch, 0)
+    } else if epoch > visible_epoch {
+        reject(ResponseError::UnknownLeaderEpoch, HOLD_MS)
+    } else if visible_epoch == quorum.epoch && is_leader {
         LeaderCheck::Leads
-    } else if told < quorum.epoch || quorum.leader.is_none() {
-        refuses(ResponseError::NotLeaderOrFollower, HOLD_MS)
+    } else if visible_epoch < quorum.epoch || quorum.leader.is_none() {
+        reject(ResponseError::NotLeaderOrFollower, HOLD_MS)
     } else {
-        refuses(ResponseError::NotLeaderOrFollower, HOLD_KNOWN_LEADER_MS)
+        reject(ResponseError::NotLeaderOrFollower, HOLD_KNOWN_LEADER_MS)
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn check_leader(
 /// Voters keep the error: their timeout has to expire if the leader fails.
 pub(super) fn observes_successor(published: &PublishedState, replica: BrokerId) -> bool {
     let successor = published.successor.as_ref().filter(|_| replica.0 >= 0);
-    successor.is_some_and(|it| it.voters.iter().all(|voter| voter.id != replica))
+    successor.is_some_and(|successor| successor.voters.iter().all(|voter| voter.id != replica))
 }
 
 /// The newest epoch that responses may contain. A leader is named only after its first record, because the
@@ -107,7 +107,7 @@ fn reported_epoch(published: &PublishedState) -> Epoch {
 
 /// The leader as responses name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NamedLeader<'a> {
+pub(super) struct AdvertisedLeader<'a> {
     /// The leader's id, -1 if unknown.
     pub(super) id: BrokerId,
     /// The newest epoch.
@@ -119,15 +119,18 @@ pub(super) struct NamedLeader<'a> {
 /// The leader with its endpoint for this listener, or its first endpoint if it has no such listener. A leader
 /// without a known endpoint is not named, because a broker that gets an id without an address ends its
 /// process.
-pub(super) fn named_leader<'a>(published: &'a PublishedState, listener: &str) -> NamedLeader<'a> {
+pub(super) fn advertised_leader<'a>(
+    published: &'a PublishedState,
+    listener: &str,
+) -> AdvertisedLeader<'a> {
     let epoch = reported_epoch(published);
     let leader = published.quorum.leader_voter().filter(|_| epoch == published.quorum.epoch);
     let endpoint = leader.and_then(|voter| {
-        let same = voter.endpoints.iter().find(|endpoint| endpoint.name == listener);
-        same.or_else(|| voter.endpoints.first()).map(|endpoint| (voter.id, endpoint))
+        let matching = voter.endpoints.iter().find(|endpoint| endpoint.name == listener);
+        matching.or_else(|| voter.endpoints.first()).map(|endpoint| (voter.id, endpoint))
     });
     match endpoint {
-        Some((id, endpoint)) => NamedLeader { id, epoch, endpoint: Some(endpoint) },
-        None => NamedLeader { id: NO_BROKER, epoch, endpoint: None },
+        Some((id, endpoint)) => AdvertisedLeader { id, epoch, endpoint: Some(endpoint) },
+        None => AdvertisedLeader { id: NO_BROKER, epoch, endpoint: None },
     }
 }

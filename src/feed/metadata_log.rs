@@ -144,8 +144,8 @@ impl MetadataLog {
             batches.retain(|batch| batch.next_offset() <= self.end);
             return Ok(batches);
         }
-        let found = self.batches.binary_search_by_key(&offset, Batch::base_offset);
-        let first = found.unwrap_or_else(|behind| behind.saturating_sub(1));
+        let position = self.batches.binary_search_by_key(&offset, Batch::base_offset);
+        let first = position.unwrap_or_else(|index| index.saturating_sub(1));
         let mut batches = Vec::new();
         let mut bytes = 0;
         // `skip` would visit every element before the first one, and most requests are for the newest batch.
@@ -162,12 +162,12 @@ impl MetadataLog {
     /// Whether this log contains the record before `offset`, written in `epoch`. Records older than all known
     /// epochs are assumed to match.
     pub fn holds(&self, offset: Offset, epoch: Epoch) -> bool {
-        let found = self.epochs.binary_search_by_key(&offset, |start| start.offset);
-        let begun = found.unwrap_or_else(|behind| behind);
-        let written_in = begun.checked_sub(1).and_then(|last| self.epochs.get(last));
+        let position = self.epochs.binary_search_by_key(&offset, |start| start.offset);
+        let started_epochs = position.unwrap_or_else(|index| index);
+        let record_epoch = started_epochs.checked_sub(1).and_then(|last| self.epochs.get(last));
         offset <= self.end
-            && match (written_in, self.epochs.front()) {
-                (Some(written_in), _) => written_in.epoch == epoch,
+            && match (record_epoch, self.epochs.front()) {
+                (Some(record_epoch), _) => record_epoch.epoch == epoch,
                 (None, Some(first)) => epoch <= first.epoch,
                 (None, None) => true,
             }
@@ -185,7 +185,7 @@ impl MetadataLog {
         let higher = self.epochs.iter().find(|start| start.epoch > epoch);
         let offset = higher.map_or(self.end, |start| start.offset);
         match self.epochs.iter().rfind(|start| start.epoch <= epoch) {
-            Some(found) => EpochEnd { epoch: found.epoch, offset },
+            Some(start) => EpochEnd { epoch: start.epoch, offset },
             None => match earliest_snapshot {
                 Some(id) if id.end_offset == offset => EpochEnd { epoch: id.epoch, offset },
                 _ => EpochEnd { epoch, offset },
@@ -200,9 +200,9 @@ pub fn join(batches: &[Batch]) -> Bytes {
         [] => Bytes::new(),
         [batch] => batch.0.clone(),
         _ => {
-            let mut run = BytesMut::with_capacity(batches.iter().map(Batch::len).sum());
-            batches.iter().for_each(|batch| run.extend_from_slice(&batch.0));
-            run.freeze()
+            let mut buffer = BytesMut::with_capacity(batches.iter().map(Batch::len).sum());
+            batches.iter().for_each(|batch| buffer.extend_from_slice(&batch.0));
+            buffer.freeze()
         }
     }
 }
@@ -225,12 +225,12 @@ pub(crate) mod tests {
     impl LogHistory for Store {
         fn read(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
             let mut bytes = 0;
-            let behind = self.0.iter().filter(|batch| batch.next_offset() > offset);
+            let later_batches = self.0.iter().filter(|batch| batch.next_offset() > offset);
             let fits = |batch: &&Batch| {
                 bytes += batch.len();
                 bytes == batch.len() || bytes <= bytes_max
             };
-            Ok(behind.take_while(fits).cloned().collect())
+            Ok(later_batches.take_while(fits).cloned().collect())
         }
         fn logged(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>> {
             let batches = self.read(offset, bytes_max)?.into_iter();
@@ -243,13 +243,13 @@ pub(crate) mod tests {
             Ok(batches.map(logged).collect())
         }
         fn back(&self, offset: Offset, bytes: u64) -> Offset {
-            let mut left = bytes;
+            let mut remaining = bytes;
             let before = self.0.iter().rev().filter(|batch| batch.next_offset() <= offset);
-            let far = before.clone().find(|batch| {
-                left = left.saturating_sub(batch.len() as u64);
-                left == 0
+            let start_batch = before.clone().find(|batch| {
+                remaining = remaining.saturating_sub(batch.len() as u64);
+                remaining == 0
             });
-            far.map_or_else(|| self.first_offset(), Batch::base_offset)
+            start_batch.map_or_else(|| self.first_offset(), Batch::base_offset)
         }
         fn offset_for_time(&self, time: Millis) -> anyhow::Result<Option<Offset>> {
             Ok(self.0.iter().find(|batch| batch.time() >= time).map(Batch::base_offset))
@@ -271,12 +271,12 @@ pub(crate) mod tests {
 
     #[test]
     fn slices_are_whole_batches_and_at_least_one() {
-        let mut tail = MetadataLog::default();
+        let mut log = MetadataLog::default();
         for n in 0..10 {
-            tail.push(batch(n * 2, 1, 2));
+            log.push(batch(n * 2, 1, 2));
         }
         let size = batch(0, 1, 2).len();
-        let slice = |offset, bytes_max| offsets(tail.slice(offset, bytes_max).unwrap());
+        let slice = |offset, bytes_max| offsets(log.slice(offset, bytes_max).unwrap());
         assert_eq!(slice(0, usize::MAX).len(), 10);
         assert_eq!(slice(4, 3 * size), [4, 6, 8]);
         assert_eq!(slice(5, 2 * size), [4, 6], "the batch that contains the offset");
@@ -284,7 +284,7 @@ pub(crate) mod tests {
         assert_eq!(slice(18, 1), [18]);
         assert!(slice(20, 1).is_empty());
         assert!(slice(99, 1).is_empty());
-        assert_eq!(join(&tail.slice(0, 2 * size).unwrap()).len(), 2 * size);
+        assert_eq!(join(&log.slice(0, 2 * size).unwrap()).len(), 2 * size);
     }
 
     #[test]
@@ -294,47 +294,47 @@ pub(crate) mod tests {
         let count = TAIL_BYTES_MAX / size + 3;
         let stored: Vec<_> =
             (0..count).map(|n| batch((n * per_batch) as i64, 1, per_batch)).collect();
-        let mut tail = MetadataLog::new(0, [], Arc::new(Store(stored.clone())));
-        stored.iter().for_each(|batch| tail.push(batch.clone()));
-        assert!(tail.bytes <= TAIL_BYTES_MAX);
-        assert_eq!(tail.batches.len(), count - 3);
-        assert!(!tail.is_in_memory(0));
-        assert!(tail.is_in_memory((3 * per_batch) as i64));
-        assert!(tail.is_in_memory(tail.end()));
-        assert_eq!(tail.slice(0, 1).unwrap(), stored[..1]);
-        assert_eq!(tail.slice((3 * per_batch) as i64, 1).unwrap(), stored[3..4]);
+        let mut log = MetadataLog::new(0, [], Arc::new(Store(stored.clone())));
+        stored.iter().for_each(|batch| log.push(batch.clone()));
+        assert!(log.bytes <= TAIL_BYTES_MAX);
+        assert_eq!(log.batches.len(), count - 3);
+        assert!(!log.is_in_memory(0));
+        assert!(log.is_in_memory((3 * per_batch) as i64));
+        assert!(log.is_in_memory(log.end()));
+        assert_eq!(log.slice(0, 1).unwrap(), stored[..1]);
+        assert_eq!(log.slice((3 * per_batch) as i64, 1).unwrap(), stored[3..4]);
 
         let earlier = MetadataLog::new(per_batch as i64, [], Arc::new(Store(stored.clone())));
         assert_eq!(earlier.slice(0, usize::MAX).unwrap(), stored[..1], "not beyond its own end");
     }
 
     #[test]
-    fn a_log_holds_what_was_written_in_its_own_epochs() {
+    fn holds_matches_offset_and_epoch() {
         let epochs = [(2, 5), (4, 10), (7, 25)];
         let epochs = epochs.map(|(epoch, offset)| EpochStart { epoch, offset });
-        let tail = MetadataLog::new(40, epochs, Arc::new(Store(Vec::new())));
+        let log = MetadataLog::new(40, epochs, Arc::new(Store(Vec::new())));
         for (offset, epoch) in [(3, 1), (5, 2), (6, 2), (10, 2), (11, 4), (25, 4), (26, 7), (40, 7)]
         {
-            assert!(tail.holds(offset, epoch), "{offset} in epoch {epoch}");
+            assert!(log.holds(offset, epoch), "{offset} in epoch {epoch}");
         }
         for (offset, epoch) in
             [(3, 3), (6, 1), (11, 2), (11, 3), (25, 7), (26, 4), (41, 7), (40, 8)]
         {
-            assert!(!tail.holds(offset, epoch), "{offset} in epoch {epoch}");
+            assert!(!log.holds(offset, epoch), "{offset} in epoch {epoch}");
         }
         let unknown = MetadataLog::new(40, [], Arc::new(Store(Vec::new())));
         assert!(unknown.holds(40, 9) && !unknown.holds(41, 9));
     }
 
     #[test]
-    fn epochs_end_where_kafka_says() {
+    fn epoch_end_offsets_match_kafka() {
         let epochs = [(2, 0), (4, 10), (7, 25)];
         let epochs = epochs.map(|(epoch, offset)| EpochStart { epoch, offset });
-        let tail = MetadataLog::new(40, epochs, Arc::new(Store(Vec::new())));
+        let log = MetadataLog::new(40, epochs, Arc::new(Store(Vec::new())));
         let check = |epoch, snapshot: Option<(Epoch, Offset)>, expected: (Epoch, Offset)| {
             let snapshot = snapshot.map(|(epoch, end_offset)| SnapshotId { epoch, end_offset });
-            let found = tail.end_of_epoch(epoch, snapshot);
-            assert_eq!((found.epoch, found.offset), expected, "epoch {epoch}");
+            let actual = log.end_of_epoch(epoch, snapshot);
+            assert_eq!((actual.epoch, actual.offset), expected, "epoch {epoch}");
         };
         check(7, None, (7, 40)); // the newest
         check(9, None, (7, 40)); // above all known epochs

@@ -14,7 +14,7 @@ pub const OBSERVER_SILENT_MS: i64 = 300_000;
 /// can take.
 pub const OBSERVERS_MAX: usize = 10_000;
 /// At that limit, requests of unknown observers start a search for silent ones at most this often.
-const LOOK_EVERY_MS: i64 = 1_000;
+const EXPIRY_CHECK_INTERVAL_MS: i64 = 1_000;
 
 /// All observers of the current term, and the diverged brokers. Shared by all connections.
 #[derive(Debug, Default)]
@@ -28,15 +28,15 @@ struct Term {
     epoch: Epoch,
     observers: BTreeMap<(BrokerId, Uuid), Observer>,
     /// When silent observers were last searched for at the limit.
-    looked: Option<Ticks>,
+    last_expiry_check: Option<Ticks>,
 }
 
 #[derive(Debug)]
 struct Observer {
     state: ReplicaState,
     /// The end of the log at its previous fetch.
-    end_then: Offset,
-    seen: Ticks,
+    previous_log_end: Offset,
+    last_seen: Ticks,
 }
 
 impl Observers {
@@ -59,12 +59,12 @@ impl Observers {
         let state = &mut observer.state;
         if offset >= end {
             state.last_caught_up_ms = now_ms.max(state.last_caught_up_ms);
-        } else if observer.end_then > 0 && offset >= observer.end_then {
+        } else if observer.previous_log_end > 0 && offset >= observer.previous_log_end {
             state.last_caught_up_ms = state.last_fetch_ms.max(state.last_caught_up_ms);
         }
         state.end_offset = offset;
         state.last_fetch_ms = now_ms.max(state.last_fetch_ms);
-        observer.end_then = end;
+        observer.previous_log_end = end;
         drop(term);
         self.diverged_brokers.remove(replica);
     }
@@ -86,9 +86,9 @@ impl Observers {
         let Some(mut term) = self.term(epoch) else {
             return Vec::new();
         };
-        term.forget_silent(now);
-        let fetched = term.observers.values().map(|observer| &observer.state);
-        fetched.filter(|state| state.end_offset >= 0).cloned().collect()
+        term.remove_expired(now);
+        let states = term.observers.values().map(|observer| &observer.state);
+        states.filter(|state| state.end_offset >= 0).cloned().collect()
     }
 
     /// The observers of this term; a new term begins without any. `None` if the term is over: the request
@@ -111,29 +111,33 @@ impl Term {
     /// The entry of this replica. `None` for consumers, and for unknown observers at the limit.
     fn observer(&mut self, replica: (BrokerId, Uuid), now: Ticks) -> Option<&mut Observer> {
         let (id, directory_id) = replica;
-        if id.0 < 0 || (!self.observers.contains_key(&replica) && !self.has_room(now)) {
+        if id.0 < 0 || (!self.observers.contains_key(&replica) && !self.has_capacity(now)) {
             return None;
         }
         let (end_offset, last_fetch_ms, last_caught_up_ms) = (-1, -1, -1);
         let state = ReplicaState { id, directory_id, end_offset, last_fetch_ms, last_caught_up_ms };
-        let unknown = Observer { state, end_then: -1, seen: now };
+        let unknown = Observer { state, previous_log_end: -1, last_seen: now };
         let observer = self.observers.entry(replica).or_insert(unknown);
-        observer.seen = now;
+        observer.last_seen = now;
         Some(observer)
     }
 
     /// Whether another observer can be added.
-    fn has_room(&mut self, now: Ticks) -> bool {
+    fn has_capacity(&mut self, now: Ticks) -> bool {
         let is_full = |term: &Self| term.observers.len() >= OBSERVERS_MAX;
-        if is_full(self) && self.looked.is_none_or(|last| now.ms_since(last) >= LOOK_EVERY_MS) {
-            self.looked = Some(now);
-            self.forget_silent(now);
+        if is_full(self)
+            && self
+                .last_expiry_check
+                .is_none_or(|last| now.ms_since(last) >= EXPIRY_CHECK_INTERVAL_MS)
+        {
+            self.last_expiry_check = Some(now);
+            self.remove_expired(now);
         }
         !is_full(self)
     }
 
-    fn forget_silent(&mut self, now: Ticks) {
-        self.observers.retain(|_, observer| now.ms_since(observer.seen) < OBSERVER_SILENT_MS);
+    fn remove_expired(&mut self, now: Ticks) {
+        self.observers.retain(|_, observer| now.ms_since(observer.last_seen) < OBSERVER_SILENT_MS);
     }
 }
 
@@ -143,16 +147,16 @@ mod tests {
 
     const REPLICA: (BrokerId, Uuid) = (BrokerId(1), Uuid::from_u128(7));
 
-    fn at(ms: i64) -> (Ticks, Millis) {
+    fn time_at(ms: i64) -> (Ticks, Millis) {
         (Ticks(ms * 1000), ms)
     }
 
     #[test]
-    fn progress_is_kafkas() {
+    fn observer_progress_matches_kafka() {
         let observers = Observers::default();
         let check = |offset, end, ms, expected: (Offset, Millis, Millis)| {
-            observers.fetched(3, REPLICA, offset, end, at(ms));
-            let rows = observers.rows(3, at(ms).0);
+            observers.fetched(3, REPLICA, offset, end, time_at(ms));
+            let rows = observers.rows(3, time_at(ms).0);
             let [row] = rows.as_slice() else { panic!("{rows:?}") };
             assert_eq!((row.end_offset, row.last_fetch_ms, row.last_caught_up_ms), expected);
         };
@@ -161,50 +165,51 @@ mod tests {
         check(11, 13, 300, (11, 300, 100));
         check(13, 13, 400, (13, 400, 400));
         assert!(observers.has_fetched(3, REPLICA));
-        assert!(observers.rows(4, at(500).0).is_empty(), "a new term knows nobody");
+        assert!(observers.rows(4, time_at(500).0).is_empty(), "a new term knows nobody");
         assert!(!observers.has_fetched(3, REPLICA));
     }
 
     #[test]
-    fn a_fetch_of_an_older_term_does_not_change_the_new_term() {
+    fn fetch_from_older_term_is_ignored() {
         let observers = Observers::default();
-        observers.fetched(4, REPLICA, 10, 10, at(0));
-        observers.fetched(3, REPLICA, 5, 5, at(1));
-        assert!(observers.rows(3, at(1).0).is_empty());
-        assert_eq!(observers.rows(4, at(1).0).first().map(|row| row.end_offset), Some(10));
+        observers.fetched(4, REPLICA, 10, 10, time_at(0));
+        observers.fetched(3, REPLICA, 5, 5, time_at(1));
+        assert!(observers.rows(3, time_at(1).0).is_empty());
+        assert_eq!(observers.rows(4, time_at(1).0).first().map(|row| row.end_offset), Some(10));
     }
 
     #[test]
-    fn the_silent_and_consumers_are_not_listed() {
+    fn expired_observers_and_consumers_are_not_listed() {
         let observers = Observers::default();
-        observers.fetched(1, (BrokerId(-1), Uuid::nil()), 0, 1, at(0));
-        observers.fetched(1, REPLICA, 0, 1, at(0));
-        assert_eq!(observers.rows(1, at(OBSERVER_SILENT_MS - 1).0).len(), 1);
-        assert!(observers.rows(1, at(OBSERVER_SILENT_MS).0).is_empty());
+        observers.fetched(1, (BrokerId(-1), Uuid::nil()), 0, 1, time_at(0));
+        observers.fetched(1, REPLICA, 0, 1, time_at(0));
+        assert_eq!(observers.rows(1, time_at(OBSERVER_SILENT_MS - 1).0).len(), 1);
+        assert!(observers.rows(1, time_at(OBSERVER_SILENT_MS).0).is_empty());
     }
 
     #[test]
-    fn invented_ids_are_bounded() {
+    fn observer_count_is_bounded() {
         let observers = Observers::default();
         for id in 0..OBSERVERS_MAX as i32 + 10 {
-            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, at(0));
+            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, time_at(0));
         }
-        assert_eq!(observers.rows(1, at(0).0).len(), OBSERVERS_MAX);
+        assert_eq!(observers.rows(1, time_at(0).0).len(), OBSERVERS_MAX);
     }
 
     #[test]
-    fn with_a_full_table_strangers_do_not_cost_a_look_each() {
+    fn full_table_rate_limits_expiry_checks() {
         let observers = Observers::default();
         for id in 0..OBSERVERS_MAX as i32 {
-            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, at(0));
+            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, time_at(0));
         }
         let unknown_id = (BrokerId(1), Uuid::from_u128(7));
-        let gets_in = |ms| {
-            observers.fetched(1, unknown_id, 0, 1, at(ms));
+        let is_tracked_at = |ms| {
+            observers.fetched(1, unknown_id, 0, 1, time_at(ms));
             observers.has_fetched(1, unknown_id)
         };
-        let silent = OBSERVER_SILENT_MS;
-        let tried = [silent - 1, silent, silent - 1 + LOOK_EVERY_MS].map(gets_in);
-        assert_eq!(tried, [false, false, true]);
+        let timeout_ms = OBSERVER_SILENT_MS;
+        let results = [timeout_ms - 1, timeout_ms, timeout_ms - 1 + EXPIRY_CHECK_INTERVAL_MS]
+            .map(is_tracked_at);
+        assert_eq!(results, [false, false, true]);
     }
 }

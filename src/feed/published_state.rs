@@ -54,7 +54,8 @@ impl PublishedState {
     /// Whether this replica is one of the new Kafka controllers.
     pub fn is_transferred_to(&self, (id, directory_id): (BrokerId, Uuid)) -> bool {
         let mut successors = self.image.features().voters().iter();
-        self.is_transferred() && successors.any(|it| it.id == id && it.directory_id == directory_id)
+        self.is_transferred()
+            && successors.any(|voter| voter.id == id && voter.directory_id == directory_id)
     }
 
     /// Sets the leader that clients see after a migration to Kafka's controllers. Elections among the old
@@ -94,9 +95,10 @@ impl PublishedState {
     /// Whether this node can answer brokers as their leader: it has passed the barrier of its term, and a
     /// majority has responded recently. A single voter needs no responses.
     pub fn leads_with_quorum(&self, now: Ticks, fetch_timeout_ms: i64) -> bool {
-        let me = self.quorum.node_id;
-        let alone = matches!(self.quorum.voters.as_slice(), [voter] if voter.id.0 == me);
-        self.quorum.active && (alone || self.contact.is_fresh(now, fetch_timeout_ms))
+        let node_id = self.quorum.node_id;
+        let is_only_voter =
+            matches!(self.quorum.voters.as_slice(), [voter] if voter.id.0 == node_id);
+        self.quorum.active && (is_only_voter || self.contact.is_fresh(now, fetch_timeout_ms))
     }
 
     /// This state for users: a leader that its quorum does not answer is no leader.
@@ -104,9 +106,9 @@ impl PublishedState {
         if !self.quorum.leads() || self.leads_with_quorum(now, fetch_timeout_ms) {
             return self;
         }
-        let mut shown = Self::clone(&self);
-        (shown.quorum.leader, shown.quorum.active) = (None, false);
-        Arc::new(shown)
+        let mut state = Self::clone(&self);
+        (state.quorum.leader, state.quorum.active) = (None, false);
+        Arc::new(state)
     }
 }
 
@@ -125,14 +127,14 @@ impl Default for QuorumContact {
 
 impl QuorumContact {
     /// Records an acknowledgement. The first of a term is the barrier after the election.
-    pub fn note_acknowledgement(&self, at: Ticks) {
-        self.0.fetch_max(at.0, Ordering::Relaxed);
+    pub fn note_acknowledgement(&self, time: Ticks) {
+        self.0.fetch_max(time.0, Ordering::Relaxed);
     }
 
     /// Whether the last acknowledgement is no older than one and a half fetch timeouts
     /// (`LeaderState.CHECK_QUORUM_TIMEOUT_FACTOR`, 4.3.1).
     pub fn is_fresh(&self, now: Ticks, fetch_timeout_ms: i64) -> bool {
-        let heard = Ticks(self.0.load(Ordering::Relaxed));
-        now.ms_since(heard) <= fetch_timeout_ms.saturating_mul(3) / 2
+        let last_ack = Ticks(self.0.load(Ordering::Relaxed));
+        now.ms_since(last_ack) <= fetch_timeout_ms.saturating_mul(3) / 2
     }
 }

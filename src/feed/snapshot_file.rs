@@ -29,7 +29,7 @@ use crate::time_and_random::Ticks;
 pub const RECORDS_PER_BATCH_MAX: usize = 1024;
 /// The file is synced each time this many bytes are written, because one sync at the end would stall that of
 /// the log.
-const SYNC_EVERY_BYTES: usize = 1024 * 1024;
+const SYNC_INTERVAL_BYTES: usize = 1024 * 1024;
 /// Most bytes of a file that are read at once, whatever a request allows, for the reason given at
 /// [`FETCH_BYTES_MAX`](super::fetch::FETCH_BYTES_MAX).
 pub const CHUNK_BYTES_MAX: usize = 1024 * 1024;
@@ -113,7 +113,7 @@ pub struct FileChecksum {
 pub fn write(
     path: &Path,
     id: SnapshotId,
-    head: &SnapshotHeader,
+    header: &SnapshotHeader,
     metadata_version: i16,
     records: impl IntoIterator<Item = Record>,
 ) -> anyhow::Result<FileChecksum> {
@@ -122,7 +122,7 @@ pub fn write(
     let mut writer = SnapshotWriter {
         file,
         id,
-        head,
+        header,
         metadata_version,
         next_offset: 0,
         bytes: 0,
@@ -137,19 +137,19 @@ pub fn write(
 /// Opens a snapshot file and reads its header. The data batches follow one by one, verified. Errors name the
 /// file and the position of the unreadable batch.
 pub fn read(path: &Path) -> anyhow::Result<SnapshotReader> {
-    let context = || reading(path, 0);
+    let context = || read_error_context(path, 0);
     let file = File::open(path).with_context(context)?;
-    let mut input = BufReader::with_capacity(SYNC_EVERY_BYTES, file);
-    let (head, position) = begin(&mut input).with_context(context)?;
-    Ok(SnapshotReader { head, path: path.to_owned(), input, position, done: false })
+    let mut input = BufReader::with_capacity(SYNC_INTERVAL_BYTES, file);
+    let (header, position) = read_header(&mut input).with_context(context)?;
+    Ok(SnapshotReader { head: header, path: path.to_owned(), input, position, done: false })
 }
 
 /// Loads the image from a snapshot file, with the extra state if its bytes are given. Errors are as with
 /// [`read()`].
-pub fn load(path: &Path, id: SnapshotId, side: Option<Bytes>) -> anyhow::Result<Image> {
+pub fn load(path: &Path, id: SnapshotId, extra_state: Option<Bytes>) -> anyhow::Result<Image> {
     let contents = read(path)?;
     let mut loader =
-        SnapshotLoader::new(id.end_offset, id.epoch, side).context("the extra state")?;
+        SnapshotLoader::new(id.end_offset, id.epoch, extra_state).context("the extra state")?;
     for record in contents.head.records() {
         loader.control(&record);
     }
@@ -157,8 +157,8 @@ pub fn load(path: &Path, id: SnapshotId, side: Option<Bytes>) -> anyhow::Result<
         loader.batch(&batch?)?;
     }
     let image = loader.finish()?;
-    let found = (image.end_offset(), image.last_epoch());
-    ensure!(found == (id.end_offset, id.epoch), "it holds the image at {found:?}");
+    let actual = (image.end_offset(), image.last_epoch());
+    ensure!(actual == (id.end_offset, id.epoch), "it holds the image at {actual:?}");
     Ok(image)
 }
 
@@ -167,14 +167,14 @@ pub fn check(path: &Path) -> anyhow::Result<()> {
     read(path)?.try_for_each(|batch| batch.map(drop))
 }
 
-fn reading(path: &Path, position: u64) -> String {
+fn read_error_context(path: &Path, position: u64) -> String {
     format!("reading the snapshot {} at byte {position}", path.display())
 }
 
 /// The ids of all finished snapshot files in a directory, oldest first.
-pub fn list(folder: &Path) -> io::Result<Vec<SnapshotId>> {
+pub fn list(dir: &Path) -> io::Result<Vec<SnapshotId>> {
     let mut ids = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         ids.extend(entry?.file_name().to_str().and_then(SnapshotId::parse));
     }
     ids.sort_unstable();
@@ -189,16 +189,16 @@ pub struct Snapshot {
     path: PathBuf,
     file: File,
     bytes: u64,
-    read_at: AtomicI64,
+    last_read: AtomicI64,
 }
 
 impl Snapshot {
     /// Opens the file of this id in a directory.
-    pub fn open(folder: &Path, id: SnapshotId) -> anyhow::Result<Self> {
-        let path = folder.join(id.file_name());
+    pub fn open(dir: &Path, id: SnapshotId) -> anyhow::Result<Self> {
+        let path = dir.join(id.file_name());
         let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
         let bytes = file.metadata()?.len();
-        Ok(Self { id, path, file, bytes, read_at: AtomicI64::new(i64::MIN) })
+        Ok(Self { id, path, file, bytes, last_read: AtomicI64::new(i64::MIN) })
     }
 
     /// The id.
@@ -216,8 +216,8 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
-        let left = self.bytes.saturating_sub(position);
-        let size = left.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
+        let remaining = self.bytes.saturating_sub(position);
+        let size = remaining.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
         let mut chunk = BytesMut::zeroed(size);
         self.file.read_exact_at(&mut chunk, position)?;
         Ok(chunk.freeze())
@@ -225,20 +225,20 @@ impl Snapshot {
 
     /// Reads the header. Blocks.
     pub fn head(&self) -> anyhow::Result<SnapshotHeader> {
-        let context = || reading(&self.path, 0);
+        let context = || read_error_context(&self.path, 0);
         let start = self.read_at(0, CHUNK_BYTES_MAX).with_context(context)?;
-        Ok(begin(&mut &*start).with_context(context)?.0)
+        Ok(read_header(&mut &*start).with_context(context)?.0)
     }
 
     /// Notes that a download has requested a chunk.
     pub fn touch(&self, now: Ticks) {
-        self.read_at.fetch_max(now.0, Ordering::Relaxed);
+        self.last_read.fetch_max(now.0, Ordering::Relaxed);
     }
 
     /// Whether a download is in progress. Between two chunks this is an estimate.
     pub fn is_being_downloaded(&self, now: Ticks) -> bool {
-        let read_at = Ticks(self.read_at.load(Ordering::Relaxed));
-        read_at.0 != i64::MIN && now.ms_since(read_at) < DOWNLOAD_IDLE_MS
+        let last_read = Ticks(self.last_read.load(Ordering::Relaxed));
+        last_read.0 != i64::MIN && now.ms_since(last_read) < DOWNLOAD_IDLE_MS
     }
 
     /// Deletes the file. Blocks, and does so here because the last reference can be dropped on a thread that
@@ -253,7 +253,7 @@ impl Snapshot {
 struct SnapshotWriter<'a> {
     file: File,
     id: SnapshotId,
-    head: &'a SnapshotHeader,
+    header: &'a SnapshotHeader,
     metadata_version: i16,
     next_offset: Offset,
     bytes: u64,
@@ -263,20 +263,20 @@ struct SnapshotWriter<'a> {
 
 impl SnapshotWriter<'_> {
     fn write_all(&mut self, records: impl IntoIterator<Item = Record>) -> anyhow::Result<()> {
-        self.write_control(&self.head.records())?;
-        let mut batch = self.begin();
+        self.write_control(&self.header.records())?;
+        let mut batch = self.new_batch();
         for record in records {
             // The batch can reach its limit of bytes before that of records. An empty batch always takes one
             // record.
             if let Err(error) = batch.push(&record, self.metadata_version) {
                 ensure!(!batch.is_empty(), error);
                 self.write(batch.finish()?)?;
-                batch = self.begin();
+                batch = self.new_batch();
                 batch.push(&record, self.metadata_version)?;
             }
             if batch.record_count() == RECORDS_PER_BATCH_MAX {
                 self.write(batch.finish()?)?;
-                batch = self.begin();
+                batch = self.new_batch();
             }
         }
         if !batch.is_empty() {
@@ -285,12 +285,12 @@ impl SnapshotWriter<'_> {
         self.write_control(&[ControlRecord::SnapshotFooter])
     }
 
-    fn begin(&self) -> BatchBuilder {
-        BatchBuilder::new(self.next_offset, self.id.epoch, self.head.last_contained_log_time)
+    fn new_batch(&self) -> BatchBuilder {
+        BatchBuilder::new(self.next_offset, self.id.epoch, self.header.last_contained_log_time)
     }
 
     fn write_control(&mut self, records: &[ControlRecord]) -> anyhow::Result<()> {
-        let time = self.head.last_contained_log_time;
+        let time = self.header.last_contained_log_time;
         self.write(Batch::control(self.next_offset, self.id.epoch, time, records)?)
     }
 
@@ -300,7 +300,7 @@ impl SnapshotWriter<'_> {
         self.next_offset = batch.next_offset();
         self.bytes += batch.len() as u64;
         self.unsynced += batch.len();
-        if self.unsynced >= SYNC_EVERY_BYTES {
+        if self.unsynced >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;
             self.unsynced = 0;
         }
@@ -309,28 +309,28 @@ impl SnapshotWriter<'_> {
 }
 
 /// Reads the header, and returns the position after it.
-fn begin(input: &mut impl Read) -> anyhow::Result<(SnapshotHeader, u64)> {
+fn read_header(input: &mut impl Read) -> anyhow::Result<(SnapshotHeader, u64)> {
     let first = next_batch(input)?.context("an empty file")?;
-    Ok((read_head(&first)?, first.len() as u64))
+    Ok((decode_header(&first)?, first.len() as u64))
 }
 
-fn read_head(batch: &Batch) -> anyhow::Result<SnapshotHeader> {
+fn decode_header(batch: &Batch) -> anyhow::Result<SnapshotHeader> {
     let records = batch.decode_control()?;
     let Some(ControlRecord::SnapshotHeader { last_contained_log_time }) = records.first() else {
         bail!("it does not begin with a snapshot header");
     };
-    let mut head = SnapshotHeader {
+    let mut header = SnapshotHeader {
         last_contained_log_time: *last_contained_log_time,
         ..SnapshotHeader::default()
     };
     for record in records {
         match record {
-            ControlRecord::KRaftVersion(level) => head.kraft_version = level,
-            ControlRecord::KRaftVoters(voters) => head.voters = voters,
+            ControlRecord::KRaftVersion(level) => header.kraft_version = level,
+            ControlRecord::KRaftVoters(voters) => header.voters = voters,
             _ => {}
         }
     }
-    Ok(head)
+    Ok(header)
 }
 
 /// Reads a snapshot: its header, then its data batches. The file must end with a footer, because a truncated
@@ -356,7 +356,7 @@ impl Iterator for SnapshotReader {
         }
         let batch = self.next_data_batch();
         self.done = !matches!(batch, Ok(Some(_)));
-        batch.with_context(|| reading(&self.path, self.position)).transpose()
+        batch.with_context(|| read_error_context(&self.path, self.position)).transpose()
     }
 }
 

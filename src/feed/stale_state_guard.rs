@@ -26,7 +26,8 @@ const WAITING_MS_MAX: i64 = 5_000;
 /// Whether a broker has or had this id. A broker fetches before it registers, and keeps its replicas when it is
 /// unregistered.
 pub(super) fn is_broker(image: &Image, id: BrokerId) -> bool {
-    image.broker(id).is_some() || (id.0 >= 0 && image.closed_brokers().any(|(_, it)| it.id == id))
+    image.broker(id).is_some()
+        || (id.0 >= 0 && image.closed_brokers().any(|(_, broker)| broker.id == id))
 }
 
 /// Whether this is a broker that may not have acted on any metadata yet. Versions of Fetch before 18 do not
@@ -37,7 +38,9 @@ pub(super) fn may_be_starting(
     high_watermark: Option<Offset>,
 ) -> bool {
     match image.broker(broker) {
-        Some(it) => it.fenced || high_watermark.is_some_and(|it| it < 0),
+        Some(registration) => {
+            registration.fenced || high_watermark.is_some_and(|registration| registration < 0)
+        }
         None => is_broker(image, broker),
     }
 }
@@ -46,16 +49,17 @@ pub(super) fn may_be_starting(
 /// tombstones do not reach back so far, each new topic may be a restored one.
 pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Offset) -> bool {
     let after = offset - 1;
-    let deleted = image.deleted_since(after, ObjectKinds::TOPIC).filter_map(|it| match it.what {
-        ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
-        _ => None,
-    });
+    let deleted =
+        image.deleted_since(after, ObjectKinds::TOPIC).filter_map(|change| match change.what {
+            ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
+            _ => None,
+        });
     let deleted: BTreeSet<_> = deleted.collect();
     let are_all_known = image.complete_since() <= after;
     if are_all_known && deleted.is_empty() {
         return false;
     }
-    image.changed_since(after, ObjectKinds::TOPIC).any(|it| match it.what {
+    image.changed_since(after, ObjectKinds::TOPIC).any(|change| match change.what {
         ChangedObject::Topic(topic) if !are_all_known || deleted.contains(&topic.id()) => {
             topic.partitions().any(|partition| has_replica(partition, broker))
         }
@@ -68,7 +72,7 @@ pub(super) fn have_replicas_changed(image: &Image, broker: BrokerId, offset: Off
     let (after, kind) = (offset - 1, ObjectKinds::PARTITION);
     let mut changes = image.deleted_since(after, kind).chain(image.changed_since(after, kind));
     image.complete_since() > after
-        || changes.any(|it| match it.what {
+        || changes.any(|change| match change.what {
             ChangedObject::Partition(partition) => has_replica(partition, broker),
             ChangedObject::Deleted(DeletedObject::Partition { partition, .. }) => {
                 partition.replicas.contains(&broker)
@@ -91,14 +95,14 @@ impl AwaitedSnapshots {
     /// Records that this broker waits for a snapshot that ends at `end` or later.
     pub(super) fn add(&self, broker: BrokerId, end: Offset, now: Ticks) {
         let mut waiting = lock(&self.0);
-        waiting.retain(|_, (_, asked)| now.ms_since(*asked) <= WAITING_MS_MAX);
+        waiting.retain(|_, (_, requested_at)| now.ms_since(*requested_at) <= WAITING_MS_MAX);
         waiting.insert(broker, (end, now));
     }
 
     /// The end that this broker waits for.
     pub(super) fn end_for(&self, broker: BrokerId, now: Ticks) -> Option<Offset> {
-        let (end, asked) = *lock(&self.0).get(&broker)?;
-        (now.ms_since(asked) <= WAITING_MS_MAX).then_some(end)
+        let (end, requested_at) = *lock(&self.0).get(&broker)?;
+        (now.ms_since(requested_at) <= WAITING_MS_MAX).then_some(end)
     }
 
     /// Whether a broker waits for a later snapshot than the one that ends here.

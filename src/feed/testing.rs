@@ -10,8 +10,8 @@ use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::{BrokerId, Endpoint, Epoch, Offset, QuorumView, Uuid, Voter};
 use crate::time_and_random::Ticks;
 
-pub(super) const ME: i32 = 3000;
-pub(super) const OTHER: i32 = 3001;
+pub(super) const LOCAL_ID: i32 = 3000;
+pub(super) const OTHER_ID: i32 = 3001;
 pub(super) const CLUSTER: &str = "CNi-Mi4bQci9gi1TsXKryQ";
 
 /// Node 3000 of two voters. It leads epoch 5, has passed its barrier, and a majority responded at tick 0. The
@@ -28,11 +28,11 @@ pub(super) fn leader() -> PublishedState {
         }
     };
     let quorum = QuorumView {
-        node_id: ME,
+        node_id: LOCAL_ID,
         epoch: 5,
-        leader: Some(BrokerId(ME)),
+        leader: Some(BrokerId(LOCAL_ID)),
         active: true,
-        voters: Arc::new(vec![voter(ME), voter(OTHER)]),
+        voters: Arc::new(vec![voter(LOCAL_ID), voter(OTHER_ID)]),
         ..QuorumView::default()
     };
     let mut published = PublishedState { quorum, ..PublishedState::default() };
@@ -57,11 +57,11 @@ pub(super) fn with_snapshots(
     mut published: PublishedState,
     ids: &[(Epoch, Offset)],
 ) -> PublishedState {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let open = |&(epoch, end_offset): &(Epoch, Offset)| {
         let id = SnapshotId { epoch, end_offset };
-        fs::write(folder.path().join(id.file_name()), b"0123456789").unwrap();
-        Arc::new(Snapshot::open(folder.path(), id).unwrap())
+        fs::write(dir.path().join(id.file_name()), b"0123456789").unwrap();
+        Arc::new(Snapshot::open(dir.path(), id).unwrap())
     };
     published.snapshots = Arc::new(ids.iter().map(open).collect());
     published

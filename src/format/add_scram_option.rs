@@ -30,33 +30,35 @@ fn parse_parts(option: &str, random: &RandomSource) -> anyhow::Result<UserScramC
         None => *ITERATIONS.start(),
         Some(text) => {
             text.parse().ok().filter(|count| ITERATIONS.contains(count)).with_context(|| {
-                let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
-                format!("iterations must be {least} to {most}")
+                let (min, max) = (ITERATIONS.start(), ITERATIONS.end());
+                format!("iterations must be {min} to {max}")
             })?
         }
     };
-    let given_salt = fields.remove("salt").map(|text| bytes("salt", &text)).transpose()?;
+    let explicit_salt = fields.remove("salt").map(|text| bytes("salt", &text)).transpose()?;
     let salted_password = match (fields.remove("password"), fields.remove("saltedpassword")) {
         (Some(_), Some(_)) => bail!("it must have either password or saltedpassword, not both"),
         (None, None) => bail!("it must have password or saltedpassword"),
-        (None, Some(_)) if given_salt.is_none() => bail!("saltedpassword needs its salt"),
-        (None, Some(salted)) => Salted::Given(bytes("saltedpassword", &salted)?),
-        (Some(password), None) => Salted::From(password),
+        (None, Some(_)) if explicit_salt.is_none() => bail!("saltedpassword needs its salt"),
+        (None, Some(salted)) => PasswordInput::Salted(bytes("saltedpassword", &salted)?),
+        (Some(password), None) => PasswordInput::Plain(password),
     };
     if let Some(unknown) = fields.keys().next() {
         bail!("{unknown} is not a valid field");
     }
-    let salt = given_salt.unwrap_or_else(|| random_salt(random));
+    let salt = explicit_salt.unwrap_or_else(|| random_salt(random));
     let salted_password = match salted_password {
-        Salted::Given(salted) => salted,
-        Salted::From(password) => mechanism.salted_password(password.as_bytes(), &salt, iterations),
+        PasswordInput::Salted(salted) => salted,
+        PasswordInput::Plain(password) => {
+            mechanism.salted_password(password.as_bytes(), &salt, iterations)
+        }
     };
     Ok(mechanism.credential(&name, salt, &salted_password, iterations))
 }
 
-enum Salted {
-    Given(Vec<u8>),
-    From(String),
+enum PasswordInput {
+    Salted(Vec<u8>),
+    Plain(String),
 }
 
 /// Reads `[name=alice,salt="N3E=",password=secret]`. Values can be in quotes.
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_those_of_rfc_7677() {
+    fn keys_match_rfc_7677() {
         let user =
             record(r#"SCRAM-SHA-256=[name=user,password=pencil,salt="W22ZaJ0SNY7soEsUEjb6gQ=="]"#);
         let user = user.expect("valid");
@@ -124,19 +126,19 @@ mod tests {
     }
 
     #[test]
-    fn a_salted_password_is_taken_as_it_is() {
+    fn salted_password_is_used_unchanged() {
         let salted = ScramHash::Sha512.salted_password(b"secret", b"7q", 8192);
-        let given = record(&format!(
+        let explicit = record(&format!(
             r#"SCRAM-SHA-512=[name=alice,iterations=8192,salt="N3E=",saltedpassword="{}"]"#,
             STANDARD.encode(&salted)
         ));
         let derived =
             record("SCRAM-SHA-512=[name=alice,iterations=8192,salt=N3E=,password=secret]");
-        assert_eq!(given.expect("valid"), derived.expect("valid"));
+        assert_eq!(explicit.expect("valid"), derived.expect("valid"));
     }
 
     #[test]
-    fn a_salt_is_drawn_where_none_is_given() {
+    fn missing_salt_is_generated() {
         let user = record("SCRAM-SHA-512=[password=secret, name=alice]").expect("valid");
         assert_eq!(
             (user.name.as_str(), user.salt.0.len(), user.stored_key.0.len()),
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_omit_the_password() {
         let check = |option: &str, expected: &str| {
             let error = format!("{:#}", record(option).expect_err(option));
             assert_eq!(error, format!("--add-scram {expected}"));

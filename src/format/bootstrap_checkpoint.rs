@@ -64,8 +64,8 @@ pub fn read_beginning(directory: &Path) -> anyhow::Result<BootstrapRecords> {
     let snapshot = directory.join(LOG_DIRECTORY).join(VOTERS_FILE);
     let (mut records, voters) = read(&snapshot)?.unwrap_or_default();
     if records.is_empty() {
-        let (found, _) = read(&directory.join(BOOTSTRAP_FILE))?.unwrap_or_default();
-        records = found;
+        let (bootstrap_records, _) = read(&directory.join(BOOTSTRAP_FILE))?.unwrap_or_default();
+        records = bootstrap_records;
     }
     Ok(BootstrapRecords { records: (!records.is_empty()).then_some(records), voters })
 }
@@ -73,23 +73,26 @@ pub fn read_beginning(directory: &Path) -> anyhow::Result<BootstrapRecords> {
 /// The records and the voters in one file; `None` if it does not exist.
 fn read(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter>)>> {
     let (mut records, mut voters) = (Vec::new(), Vec::new());
-    let found = read_file(path, |batch| {
+    let exists = read_file(path, |batch| {
         if !batch.is_control() {
             records.extend(batch.decode()?);
             return Ok(());
         }
         for record in batch.decode_control()? {
-            if let ControlRecord::KRaftVoters(found) = record {
-                voters = found;
+            if let ControlRecord::KRaftVoters(voter_set) = record {
+                voters = voter_set;
             }
         }
         Ok(())
     })?;
-    Ok(found.then_some((records, voters)))
+    Ok(exists.then_some((records, voters)))
 }
 
-/// Calls `each` with every checked batch of the file; `false` if it does not exist.
-fn read_file(path: &Path, each: impl FnMut(&Batch) -> anyhow::Result<()>) -> anyhow::Result<bool> {
+/// Calls `on_batch` with every checked batch of the file; `false` if it does not exist.
+fn read_file(
+    path: &Path,
+    on_batch: impl FnMut(&Batch) -> anyhow::Result<()>,
+) -> anyhow::Result<bool> {
     let bytes = match std::fs::read(path) {
         Ok(bytes) => Bytes::from(bytes),
         // An administrator may have put a file in the place of the folder, to keep Kafka out.
@@ -100,13 +103,13 @@ fn read_file(path: &Path, each: impl FnMut(&Batch) -> anyhow::Result<()>) -> any
         }
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
-    read_batches(bytes, each).with_context(|| format!("{} is damaged", path.display()))?;
+    read_batches(bytes, on_batch).with_context(|| format!("{} is damaged", path.display()))?;
     Ok(true)
 }
 
 fn read_batches(
     bytes: Bytes,
-    mut each: impl FnMut(&Batch) -> anyhow::Result<()>,
+    mut on_batch: impl FnMut(&Batch) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let batches = Batch::split(bytes, CutTail::Refuse)?;
     let first = batches.first().context("it is empty")?;
@@ -116,7 +119,7 @@ fn read_batches(
     }
     for batch in &batches {
         batch.verify()?;
-        each(batch)?;
+        on_batch(batch)?;
     }
     Ok(())
 }
@@ -133,34 +136,34 @@ mod tests {
         "../../tests/data/formatted/controller/00000000000000000000-0000000000.checkpoint"
     );
 
-    const OF_4_4: &[u8] = include_bytes!(
+    const SNAPSHOT_4_4: &[u8] = include_bytes!(
         "../../tests/data/formatted/controller-4.4/00000000000000000000-0000000000.checkpoint"
     );
 
     /// Kafka reads its clock for each batch, YAKt once. With the same times the bytes are equal.
-    fn with_times_of(mine: &[u8], kafkas: &[u8]) -> Vec<u8> {
+    fn with_times_of(actual: &[u8], expected: &[u8]) -> Vec<u8> {
         let split = |bytes: &[u8]| {
             Batch::split(Bytes::copy_from_slice(bytes), CutTail::Refuse).expect("whole")
         };
-        let (mine, kafkas) = (split(mine), split(kafkas));
-        assert_eq!(mine.len(), kafkas.len());
-        let again = |(mine, kafkas): (&Batch, &Batch)| {
-            let (base, epoch, time) = (mine.base_offset(), mine.epoch(), kafkas.time());
-            let batch = if mine.is_control() {
-                Batch::control(base, epoch, time, &mine.decode_control().expect("control"))
+        let (actual, expected) = (split(actual), split(expected));
+        assert_eq!(actual.len(), expected.len());
+        let rebuild = |(actual, expected): (&Batch, &Batch)| {
+            let (base, epoch, time) = (actual.base_offset(), actual.epoch(), expected.time());
+            let batch = if actual.is_control() {
+                Batch::control(base, epoch, time, &actual.decode_control().expect("control"))
             } else {
-                Batch::build(base, epoch, time, 30, &mine.decode().expect("data"))
+                Batch::build(base, epoch, time, 30, &actual.decode().expect("data"))
             };
             batch.expect("valid").0
         };
-        mine.iter().zip(&kafkas).map(again).collect::<Vec<_>>().concat()
+        actual.iter().zip(&expected).map(rebuild).collect::<Vec<_>>().concat()
     }
 
     #[test]
-    fn the_files_are_kafkas() {
+    fn files_match_kafka_bytes() {
         let records = InitialFeatureLevels::choose(None, &[], 1).expect("defaults").records();
-        let mine = bootstrap(&records, 30, 0).expect("valid");
-        assert_eq!(with_times_of(&mine, BOOTSTRAP), BOOTSTRAP);
+        let actual = bootstrap(&records, 30, 0).expect("valid");
+        assert_eq!(with_times_of(&actual, BOOTSTRAP), BOOTSTRAP);
 
         let voter = Voter {
             id: BrokerId(3000),
@@ -172,12 +175,12 @@ mod tests {
             }],
         };
         // The header record has a time field of its own.
-        let mine = voters(&[voter], 1_795_396_874_654).expect("valid");
-        assert_eq!(with_times_of(&mine, VOTERS), VOTERS);
+        let actual = voters(&[voter], 1_795_396_874_654).expect("valid");
+        assert_eq!(with_times_of(&actual, VOTERS), VOTERS);
     }
 
     #[test]
-    fn a_damaged_file_is_named() {
+    fn error_names_damaged_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join(BOOTSTRAP_FILE);
         let check = |bytes: &[u8]| {
@@ -191,27 +194,27 @@ mod tests {
         flipped[200] ^= 1;
         check(&flipped);
         std::fs::write(&path, BOOTSTRAP).expect("written");
-        let found = read_beginning(directory.path()).expect("whole");
-        assert_eq!(found.records.expect("there").len(), 6);
-        assert_eq!(found.voters, []);
+        let bootstrap = read_beginning(directory.path()).expect("whole");
+        assert_eq!(bootstrap.records.expect("there").len(), 6);
+        assert_eq!(bootstrap.voters, []);
     }
 
     #[test]
-    fn kafka_4_4_says_all_in_the_snapshot() {
+    fn kafka_4_4_snapshot_has_bootstrap_records() {
         let directory = tempfile::tempdir().expect("a directory");
         let log = directory.path().join(LOG_DIRECTORY);
         std::fs::create_dir(&log).expect("created");
-        std::fs::write(log.join(VOTERS_FILE), OF_4_4).expect("written");
+        std::fs::write(log.join(VOTERS_FILE), SNAPSHOT_4_4).expect("written");
         // The records in the snapshot take precedence over these.
         std::fs::write(directory.path().join(BOOTSTRAP_FILE), BOOTSTRAP).expect("written");
-        let found = read_beginning(directory.path()).expect("whole");
-        let shown = |record: &Record| match record {
-            Record::FeatureLevel(it) => format!("{}={}", it.name, it.feature_level),
-            Record::UserScramCredential(it) => format!("user {}", it.name),
+        let bootstrap = read_beginning(directory.path()).expect("whole");
+        let describe = |record: &Record| match record {
+            Record::FeatureLevel(level) => format!("{}={}", level.name, level.feature_level),
+            Record::UserScramCredential(credential) => format!("user {}", credential.name),
             other => other.name().to_owned(),
         };
         assert_eq!(
-            found.records.expect("there").iter().map(shown).collect::<Vec<_>>(),
+            bootstrap.records.expect("there").iter().map(describe).collect::<Vec<_>>(),
             [
                 "metadata.version=33",
                 "eligible.leader.replicas.version=1",
@@ -221,6 +224,6 @@ mod tests {
                 "user alice",
             ]
         );
-        assert_eq!(found.voters.iter().map(|it| it.id.0).collect::<Vec<_>>(), [3000]);
+        assert_eq!(bootstrap.voters.iter().map(|voter| voter.id.0).collect::<Vec<_>>(), [3000]);
     }
 }

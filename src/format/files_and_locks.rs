@@ -30,7 +30,7 @@ impl LockedDirectory {
             Err(TryLockError::WouldBlock) => bail!(
                 "{} is in use by process {}; this process ({}) cannot share it",
                 directory.display(),
-                holder(&mut lock),
+                read_holder_pid(&mut lock),
                 std::process::id()
             ),
             Err(TryLockError::Error(error)) => {
@@ -54,8 +54,9 @@ pub fn lock_owner(directory: &Path) -> Option<u32> {
     // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF
     let locks = std::fs::read_to_string("/proc/locks").ok()?;
     let mut locks = locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let is_held = locks
-        .any(|it| it.contains(&process.trim()) && it.iter().any(|word| word.ends_with(&inode)));
+    let is_held = locks.any(|fields| {
+        fields.contains(&process.trim()) && fields.iter().any(|field| field.ends_with(&inode))
+    });
     process.trim().parse().ok().filter(|_| is_held)
 }
 
@@ -90,7 +91,7 @@ impl UnusedDirectory {
 }
 
 /// The process id in the lock file. Kafka writes none.
-fn holder(lock: &mut File) -> String {
+fn read_holder_pid(lock: &mut File) -> String {
     let mut text = String::new();
     match lock.read_to_string(&mut text) {
         Ok(_) if !text.trim().is_empty() => text.trim().to_owned(),
@@ -102,25 +103,25 @@ fn holder(lock: &mut File) -> String {
 /// remove the directory with all its files, even if those were synced.
 pub fn create_directory(directory: &Path) -> anyhow::Result<()> {
     let create = || -> io::Result<()> {
-        let missing = directory.ancestors().take_while(|it| !it.exists());
-        let missing: Vec<_> = missing.filter(|it| !it.as_os_str().is_empty()).collect();
+        let missing = directory.ancestors().take_while(|ancestor| !ancestor.exists());
+        let missing: Vec<_> = missing.filter(|ancestor| !ancestor.as_os_str().is_empty()).collect();
         std::fs::create_dir_all(directory)?;
         if !missing.is_empty() {
             return missing.into_iter().try_for_each(sync_parent);
         }
         // The process that created it may have stopped before the sync. If this user may not open the parent,
         // or it cannot be synced, its owner is responsible.
-        let is_ours = |error: &io::Error| {
+        let is_fatal = |error: &io::Error| {
             !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput)
         };
-        sync_parent(directory).or_else(|error| if is_ours(&error) { Err(error) } else { Ok(()) })
+        sync_parent(directory).or_else(|error| if is_fatal(&error) { Err(error) } else { Ok(()) })
     };
     create().with_context(|| format!("cannot create {}", directory.display()))
 }
 
 /// Syncs the parent directory, so that the name of the file or directory survives a power loss.
 fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
@@ -144,18 +145,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_locked_once() {
+    fn directory_lock_is_exclusive() {
         let directory = tempfile::tempdir().expect("a directory");
         let first = LockedDirectory::take(directory.path()).expect("free");
         let error = LockedDirectory::take(directory.path()).expect_err("taken");
-        let ours = format!("in use by process {}", std::process::id());
-        assert!(error.to_string().contains(&ours), "{error}");
+        let expected = format!("in use by process {}", std::process::id());
+        assert!(error.to_string().contains(&expected), "{error}");
         drop(first);
         LockedDirectory::take(directory.path()).expect("free again");
     }
 
     #[test]
-    fn an_error_names_the_path() {
+    fn write_error_names_the_path() {
         let error =
             write_durably(Path::new("/proc/none/file"), b"x").expect_err("no such directory");
         assert!(error.to_string().contains("/proc/none/file"), "{error}");

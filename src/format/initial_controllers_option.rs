@@ -49,7 +49,7 @@ mod tests {
     const B: &str = "MvDxzVmcRsaTz33bUuRU6A";
 
     #[test]
-    fn voters_come_in_the_order_of_their_ids() {
+    fn voters_are_sorted_by_id() {
         let voters =
             parse(&format!("1@[::1]:8083:{B},0@example.com:8082:{A}"), "CTRL").expect("valid");
         assert_eq!(voters.iter().map(|voter| voter.id.0).collect::<Vec<_>>(), [0, 1]);
@@ -59,8 +59,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_voter_is_refused() {
-        for wrong in [
+    fn invalid_voters_are_rejected() {
+        for invalid in [
             String::new(),
             format!("0@example.com:{A}"),
             format!("example.com:8082:{A}"),
@@ -70,7 +70,7 @@ mod tests {
             format!("0@a:1:{A},0@b:2:{B}"),
             format!("0@a:1:{A},1@b:2:{A}"),
         ] {
-            parse(&wrong, "CTRL").expect_err(&wrong);
+            parse(&invalid, "CTRL").expect_err(&invalid);
         }
     }
 }

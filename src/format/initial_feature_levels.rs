@@ -28,16 +28,16 @@ impl InitialFeatureLevels {
         options: &[String],
         kraft_version: i16,
     ) -> anyhow::Result<Self> {
-        let wanted = parse(options)?;
-        let metadata_version = match (release, wanted.get(METADATA_VERSION)) {
+        let requested = parse(options)?;
+        let metadata_version = match (release, requested.get(METADATA_VERSION)) {
             (Some(_), Some(_)) => bail!(
                 "use --release-version instead of --feature {METADATA_VERSION}=X to avoid ambiguity"
             ),
-            (Some(release), None) => named(release)?,
+            (Some(release), None) => level_of_release(release)?,
             (None, Some(level)) => *level,
             (None, None) => METADATA_VERSION_DEFAULT,
         };
-        if let Some(level) = wanted.get(KRAFT_VERSION) {
+        if let Some(level) = requested.get(KRAFT_VERSION) {
             ensure!(
                 *level == kraft_version,
                 "--feature {KRAFT_VERSION}={level}: it must be {kraft_version}, since it is 1 where \
@@ -46,7 +46,7 @@ impl InitialFeatureLevels {
         }
         let mut others = BTreeMap::new();
         for feature in user_features() {
-            let level = wanted.get(feature.name).copied();
+            let level = requested.get(feature.name).copied();
             let level = level.unwrap_or_else(|| feature.default_level(metadata_version));
             if let Some(needed) = feature.metadata_version_for(level) {
                 ensure!(
@@ -74,7 +74,7 @@ impl InitialFeatureLevels {
 }
 
 fn parse(options: &[String]) -> anyhow::Result<BTreeMap<&'static str, i16>> {
-    let mut wanted = BTreeMap::new();
+    let mut requested = BTreeMap::new();
     for option in options {
         let (name, level) = option
             .split_once('=')
@@ -89,20 +89,20 @@ fn parse(options: &[String]) -> anyhow::Result<BTreeMap<&'static str, i16>> {
             level.parse().ok().filter(|level| feature.supports(*level)).with_context(|| {
                 format!("--feature {option}: its level must be a whole number from {min} to {max}")
             })?;
-        ensure!(wanted.insert(feature.name, level).is_none(), "--feature {name} is given twice");
+        ensure!(requested.insert(feature.name, level).is_none(), "--feature {name} is given twice");
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-fn named(release: &str) -> anyhow::Result<i16> {
-    let found = metadata_version_named(release.trim()).with_context(|| {
+fn level_of_release(release: &str) -> anyhow::Result<i16> {
+    let version = metadata_version_named(release.trim()).with_context(|| {
         let known: Vec<String> = METADATA_VERSIONS.iter().map(ToString::to_string).collect();
         format!(
             "--release-version {release}: there is no such version; there are {}",
             known.join(", ")
         )
     })?;
-    Ok(found.level)
+    Ok(version.level)
 }
 
 #[cfg(test)]
@@ -114,20 +114,20 @@ mod tests {
         let options: Vec<String> = options.iter().map(|option| (*option).to_owned()).collect();
         match (InitialFeatureLevels::choose(release, &options, 1), expected) {
             (Ok(levels), Ok(expected)) => {
-                let shown: Vec<String> =
+                let texts: Vec<String> =
                     levels.others.iter().map(|(name, level)| format!(" {name}={level}")).collect();
-                assert_eq!(levels.version_name() + &shown.concat(), expected);
+                assert_eq!(levels.version_name() + &texts.concat(), expected);
             }
             (Err(error), Err(expected)) => {
                 let error = error.to_string();
                 assert!(error.contains(expected), "{error}");
             }
-            (found, _) => panic!("{found:?}, expected {expected:?}"),
+            (actual, _) => panic!("{actual:?}, expected {expected:?}"),
         }
     }
 
     #[test]
-    fn levels_as_kafka_storage_chooses_them() {
+    fn levels_match_kafka_storage() {
         check(
             None,
             &[],
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn invalid_feature_options_are_rejected() {
         check(
             Some("9.9"),
             &[],

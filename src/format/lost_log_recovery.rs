@@ -32,10 +32,10 @@ pub fn check_lost_log(
     let directory = &settings.metadata_log_dir;
     let mut meta = MetaProperties::read(directory)?.context("open has just read it")?;
     if meta.log != LogPresence::None && !has_log {
-        let named = opened.voters.len().max(settings.controller_quorum_voters.len());
-        if (1..=TOO_FEW_VOTERS).contains(&named) {
+        let voter_count = opened.voters.len().max(settings.controller_quorum_voters.len());
+        if (1..=TOO_FEW_VOTERS).contains(&voter_count) {
             bail!(
-                "the log of {} is missing, and a quorum of {named} cannot restore it: restore the whole directory \
+                "the log of {} is missing, and a quorum of {voter_count} cannot restore it: restore the whole directory \
                  from a copy, or recover the cluster from the copies of its brokers (yakt recover). If the quorum has \
                  grown since, format an empty directory with --no-initial-controllers",
                 directory.display()
@@ -77,24 +77,24 @@ mod tests {
 
     /// A directory that was formatted with these settings and started, and that then lost its log unless
     /// `has_log`.
-    fn restarted(
+    fn restart(
         lines: &str,
-        ask: &FormatOptions,
+        options: &FormatOptions,
         has_log: bool,
     ) -> Result<(Uuid, Settings), String> {
         let root = tempfile::tempdir().expect("a directory");
         let text = format!("node.id=1\nlog.dirs={}\n{lines}", root.path().display());
-        let given = crate::settings::parse_properties(text.as_bytes()).expect("properties");
-        let settings = || Settings::from_given(given.clone()).expect("settings");
-        format(&settings(), ask, NOW, &RandomSource::seeded(1)).expect("formatted");
+        let properties = crate::settings::parse_properties(text.as_bytes()).expect("properties");
+        let settings = || Settings::from_given(properties.clone()).expect("settings");
+        format(&settings(), options, NOW, &RandomSource::seeded(1)).expect("formatted");
         let start = |has_log, seed| -> Result<(Uuid, Settings), String> {
             let mut settings = settings();
             let opened =
                 open(&mut settings, None, None, NOW, &RandomSource::seeded(seed)).expect("open");
             let before = settings.directory_id;
-            let judged =
+            let result =
                 check_lost_log(&mut settings, &opened, has_log, NOW, &RandomSource::seeded(seed));
-            judged.map_err(|error| format!("{error:#}"))?;
+            result.map_err(|error| format!("{error:#}"))?;
             note_log_created(&settings, NOW).expect("written");
             Ok((before, settings))
         };
@@ -114,28 +114,28 @@ mod tests {
     }
 
     #[test]
-    fn without_its_log_a_directory_is_another_one() {
+    fn lost_log_gives_new_directory_id() {
         let three = "controller.quorum.voters=1@a:1,2@b:1,3@c:1";
         for (lines, controllers) in
             [(three, InitialControllers::Configured), ("", InitialControllers::None)]
         {
-            let ask = options(controllers);
-            let (before, there) = restarted(lines, &ask, true).expect("it starts");
-            assert_eq!((there.directory_id, there.log_was_lost), (before, false));
-            let (before, gone) = restarted(lines, &ask, false).expect("it starts");
-            assert_ne!(gone.directory_id, before);
-            assert!(gone.log_was_lost);
+            let format_options = options(controllers);
+            let (before, with_log) = restart(lines, &format_options, true).expect("it starts");
+            assert_eq!((with_log.directory_id, with_log.log_was_lost), (before, false));
+            let (before, without_log) = restart(lines, &format_options, false).expect("it starts");
+            assert_ne!(without_log.directory_id, before);
+            assert!(without_log.log_was_lost);
         }
     }
 
     #[test]
-    fn one_of_one_and_one_of_two_cannot_be_given_their_log_back() {
+    fn lost_log_is_fatal_below_three_voters() {
         let two = "controller.quorum.voters=1@a:1,2@b:1";
         for (lines, controllers) in
             [(two, InitialControllers::Configured), ("", InitialControllers::Standalone)]
         {
-            let said = restarted(lines, &options(controllers), false).expect_err("it is lost");
-            assert!(said.contains("cannot restore it"), "{said}");
+            let error = restart(lines, &options(controllers), false).expect_err("it is lost");
+            assert!(error.contains("cannot restore it"), "{error}");
         }
     }
 }

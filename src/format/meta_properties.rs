@@ -24,9 +24,9 @@ const HOST_NAMES: &str = "yakt.host.names";
 /// Host names only accumulate while there is no leader, because the leader replaces them in the voter set.
 const HOST_NAMES_MAX: usize = 32;
 /// YAKt's own key for [`MetaProperties::left_behind`].
-const LEFT_BEHIND: &str = "yakt.left.behind";
+const EXCLUDED_CONTROLLERS: &str = "yakt.left.behind";
 /// More than the number of controllers that are ever excluded. The newest ones are kept.
-const LEFT_BEHIND_MAX: usize = 100;
+const EXCLUDED_CONTROLLERS_MAX: usize = 100;
 /// YAKt's own key for [`MetaProperties::earlier_controllers`].
 const EARLIER_CONTROLLERS: &str = "yakt.earlier.controllers";
 
@@ -114,38 +114,39 @@ impl MetaProperties {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
         };
-        let meta = parse_properties(&text).and_then(|found| Self::from_properties(&found));
+        let meta =
+            parse_properties(&text).and_then(|properties| Self::from_properties(&properties));
         meta.map(Some).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    fn from_properties(found: &BTreeMap<String, String>) -> anyhow::Result<Self> {
-        let text = |key: &str| found.get(key).with_context(|| format!("it has no {key}"));
-        match found.get("version").map_or("0", String::as_str) {
+    fn from_properties(properties: &BTreeMap<String, String>) -> anyhow::Result<Self> {
+        let text = |key: &str| properties.get(key).with_context(|| format!("it has no {key}"));
+        match properties.get("version").map_or("0", String::as_str) {
             "1" => {}
             version => bail!("version={version}: it must be 1"),
         }
         let node_id = text("node.id")?;
         let node_id = node_id.parse().with_context(|| format!("node.id={node_id} is no number"))?;
-        let directory_id = match found.get("directory.id") {
+        let directory_id = match properties.get("directory.id") {
             None => Uuid::nil(),
             Some(id) => {
                 parse_base64(id).with_context(|| format!("directory.id={id} is no uuid"))?
             }
         };
-        let earlier = found.get(EARLIER_CONTROLLERS).map_or("", String::as_str);
+        let earlier = properties.get(EARLIER_CONTROLLERS).map_or("", String::as_str);
         let earlier = parse_servers(earlier).map_err(anyhow::Error::msg);
-        let host_names = found.get(HOST_NAMES);
+        let host_names = properties.get(HOST_NAMES);
         let host_names = host_names.map(|names| names.split(',').map(str::to_owned).collect());
         Ok(Self {
             cluster_id: text("cluster.id")?.clone(),
             node_id: BrokerId(node_id),
             directory_id,
-            log: LogPresence::parse(found.get(LogPresence::KEY).map(String::as_str))?,
-            is_unattended: found.contains_key(FORMATTED),
+            log: LogPresence::parse(properties.get(LogPresence::KEY).map(String::as_str))?,
+            is_unattended: properties.contains_key(FORMATTED),
             host_names: host_names.unwrap_or_default(),
-            left_behind: found
-                .get(LEFT_BEHIND)
-                .map_or_else(|| Ok(Vec::new()), |it| parse_left(it))?,
+            left_behind: properties
+                .get(EXCLUDED_CONTROLLERS)
+                .map_or_else(|| Ok(Vec::new()), |value| parse_excluded_controllers(value))?,
             earlier_controllers: earlier.context(EARLIER_CONTROLLERS)?,
         })
     }
@@ -154,16 +155,16 @@ impl MetaProperties {
     pub fn exclude_controller(&mut self, node: BrokerId, directory_id: Uuid) {
         self.left_behind.retain(|known| *known != (node, directory_id));
         self.left_behind.push((node, directory_id));
-        let too_many = self.left_behind.len().saturating_sub(LEFT_BEHIND_MAX);
-        self.left_behind.drain(..too_many);
+        let excess = self.left_behind.len().saturating_sub(EXCLUDED_CONTROLLERS_MAX);
+        self.left_behind.drain(..excess);
     }
 
     /// Adds the current host name.
     pub(super) fn add_host_name(&mut self, host_name: &str) {
         self.host_names.retain(|name| name != host_name);
         self.host_names.push(host_name.to_owned());
-        let too_many = self.host_names.len().saturating_sub(HOST_NAMES_MAX);
-        self.host_names.drain(..too_many);
+        let excess = self.host_names.len().saturating_sub(HOST_NAMES_MAX);
+        self.host_names.drain(..excess);
     }
 
     /// Writes the file of this directory atomically.
@@ -181,21 +182,21 @@ impl MetaProperties {
             [] => String::new(),
             names => format!("{HOST_NAMES}={}\n", escape(&names.join(","))),
         };
-        let left = self
+        let excluded = self
             .left_behind
             .iter()
             .map(|(id, directory)| format!("{}@{}", id.0, base64(*directory)));
-        let left_behind = match left.collect::<Vec<_>>().join(",") {
-            none if none.is_empty() => none,
-            some => format!("{LEFT_BEHIND}={some}\n"),
+        let excluded_line = match excluded.collect::<Vec<_>>().join(",") {
+            text if text.is_empty() => text,
+            text => format!("{EXCLUDED_CONTROLLERS}={text}\n"),
         };
         let earlier = self.earlier_controllers.iter().map(|(host, port)| join(host, *port));
         let earlier = match earlier.collect::<Vec<_>>().join(",") {
-            none if none.is_empty() => none,
-            some => format!("{EARLIER_CONTROLLERS}={}\n", escape(&some)),
+            text if text.is_empty() => text,
+            text => format!("{EARLIER_CONTROLLERS}={}\n", escape(&text)),
         };
         format!(
-            "#\n#{}\nnode.id={}\ndirectory.id={}\nversion=1\ncluster.id={}\n{}{formatted}{host_names}{left_behind}{earlier}",
+            "#\n#{}\nnode.id={}\ndirectory.id={}\nversion=1\ncluster.id={}\n{}{formatted}{host_names}{excluded_line}{earlier}",
             date(now),
             self.node_id.0,
             base64(self.directory_id),
@@ -206,13 +207,15 @@ impl MetaProperties {
 }
 
 /// `1@directory-id,…`
-fn parse_left(text: &str) -> anyhow::Result<Vec<(BrokerId, Uuid)>> {
-    let one = |one: &str| {
-        let (id, directory) = one.split_once('@')?;
+fn parse_excluded_controllers(text: &str) -> anyhow::Result<Vec<(BrokerId, Uuid)>> {
+    let parse_entry = |parse_entry: &str| {
+        let (id, directory) = parse_entry.split_once('@')?;
         Some((BrokerId(id.parse().ok()?), parse_base64(directory)?))
     };
-    let all = text.split(',').map(one).collect::<Option<Vec<_>>>();
-    all.with_context(|| format!("{LEFT_BEHIND}={text}: it must be node ids with directory ids"))
+    let entries = text.split(',').map(parse_entry).collect::<Option<Vec<_>>>();
+    entries.with_context(|| {
+        format!("{EXCLUDED_CONTROLLERS}={text}: it must be node ids with directory ids")
+    })
 }
 
 /// Prints the properties like `kafka-storage info`.
@@ -232,7 +235,7 @@ impl std::fmt::Display for MetaProperties {
 /// without characters beyond the basic multilingual plane, which the file format can only store as surrogate
 /// pairs.
 pub(super) fn is_cluster_id(text: &str) -> bool {
-    let is_in_plane = |letter| u32::from(letter) <= 0xffff;
+    let is_in_plane = |c| u32::from(c) <= 0xffff;
     (1..=STRING_BYTES_MAX).contains(&text.len()) && text.chars().all(is_in_plane)
 }
 
@@ -256,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_kafkas() {
+    fn text_matches_kafka_format() {
         let directory_id = parse_base64("2Qw-k9fZRgOOLIEHUcMsnQ").expect("a uuid");
         let meta =
             MetaProperties::new("CNi-Mi4bQci9gi1TsXKryQ".to_owned(), BrokerId(3000), directory_id);
@@ -267,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_a_directory_notes_survives() {
+    fn all_properties_round_trip() {
         for (id, log) in [
             (" my:cluster = #1!", LogPresence::None),
             ("späť→", LogPresence::Begun),
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn dates() {
+    fn dates_match_java_format() {
         assert_eq!(date(0), "Thu Jan 01 00:00:00 UTC 1970");
         assert_eq!(date(951_827_696_789), "Tue Feb 29 12:34:56 UTC 2000");
         assert_eq!(date(4_107_542_399_000), "Sun Feb 28 23:59:59 UTC 2100");
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_file_is_named() {
+    fn invalid_file_error_names_the_cause() {
         let directory = tempfile::tempdir().expect("a directory");
         let check = |text: &str, expected: &str| {
             std::fs::write(directory.path().join(FILE), text).expect("written");

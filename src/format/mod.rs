@@ -70,23 +70,26 @@ pub struct FormatOptions {
 /// be checked is checked before anything is written (`Formatter.run`, 4.3.1).
 pub fn format(
     settings: &Settings,
-    ask: &FormatOptions,
+    options: &FormatOptions,
     now: Millis,
     random: &RandomSource,
 ) -> anyhow::Result<Vec<String>> {
     check_formation_errors(settings)?;
     ensure!(
-        meta_properties::is_cluster_id(&ask.cluster_id),
+        meta_properties::is_cluster_id(&options.cluster_id),
         "--cluster-id {:?}: it must be text, for example what yakt random-uuid prints",
-        ask.cluster_id
+        options.cluster_id
     );
     let directory_id = random.uuid();
-    let voters = initial_voters(settings, &ask.controllers, directory_id)?;
+    let voters = initial_voters(settings, &options.controllers, directory_id)?;
     let kraft_version = i16::from(settings.controller_quorum_voters.is_empty());
-    let levels =
-        InitialFeatureLevels::choose(ask.release_version.as_deref(), &ask.features, kraft_version)?;
+    let levels = InitialFeatureLevels::choose(
+        options.release_version.as_deref(),
+        &options.features,
+        kraft_version,
+    )?;
     let mut records = levels.records();
-    for option in &ask.scram {
+    for option in &options.scram {
         ensure!(
             levels.metadata_version >= gate::SCRAM,
             "--add-scram: SCRAM needs metadata.version 3.5-IV2 or later, but this is {}",
@@ -94,25 +97,25 @@ pub fn format(
         );
         records.push(add_scram_option::parse(option, random)?.into());
     }
-    let empty = empty_directories(settings, ask)?;
+    let empty = empty_directories(settings, options)?;
     if empty.is_empty() {
         return Ok(vec!["All of the log directories are already formatted.".to_owned()]);
     }
     let content = FormatContent {
         settings,
-        cluster_id: &ask.cluster_id,
+        cluster_id: &options.cluster_id,
         bootstrap: bootstrap_checkpoint::bootstrap(&records, levels.metadata_version, now)?,
         levels,
         voters,
         // Who is to join a quorum that is there has no part in beginning one.
-        is_unattended: ask.is_unattended
-            || (ask.controllers == InitialControllers::None
+        is_unattended: options.is_unattended
+            || (options.controllers == InitialControllers::None
                 && !settings.controller_quorum_voters.is_empty()),
         now,
     };
     let format_one = |directory: &PathBuf| {
         let id = if *directory == settings.metadata_log_dir {
-            content.own_directory_id().unwrap_or(directory_id)
+            content.local_directory_id().unwrap_or(directory_id)
         } else {
             random.uuid()
         };
@@ -125,8 +128,8 @@ pub fn format(
 pub fn check_can_format(settings: &Settings, cluster_id: &str) -> anyhow::Result<()> {
     check_formation_errors(settings)?;
     let cluster_id = cluster_id.to_owned();
-    let ask = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
-    empty_directories(settings, &ask).map(drop)
+    let options = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
+    empty_directories(settings, &options).map(drop)
 }
 
 /// Refuses to create a cluster with a configuration that has formation errors. An existing cluster continues
@@ -161,10 +164,10 @@ struct FormatContent<'a> {
 
 impl FormatContent<'_> {
     /// The id of this node's metadata directory in the snapshot with the voters.
-    fn own_directory_id(&self) -> Option<Uuid> {
+    fn local_directory_id(&self) -> Option<Uuid> {
         let mut voters = self.voters.iter().flatten();
-        let own = voters.find(|voter| voter.id == self.settings.node_id);
-        own.map(|own| own.directory_id)
+        let voter = voters.find(|voter| voter.id == self.settings.node_id);
+        voter.map(|voter| voter.directory_id)
     }
 
     /// Writes the files of one directory, and returns a line of text for the operator.
@@ -219,7 +222,7 @@ fn initial_voters(
              --no-initial-controllers must be"
         ),
         InitialControllers::Configured | InitialControllers::None => Ok(None),
-        InitialControllers::Standalone => Ok(Some(vec![this_voter(settings, directory_id)])),
+        InitialControllers::Standalone => Ok(Some(vec![local_voter(settings, directory_id)])),
         InitialControllers::Initial(text) => {
             initial_controllers_option::parse(text, &settings.controller_listener_names[0])
                 .map(Some)
@@ -227,7 +230,7 @@ fn initial_voters(
     }
 }
 
-fn this_voter(settings: &Settings, directory_id: Uuid) -> Voter {
+fn local_voter(settings: &Settings, directory_id: Uuid) -> Voter {
     let mut endpoint: Endpoint = settings.controller_endpoint().clone();
     if endpoint.host.is_empty() {
         endpoint.host = LOCALHOST.to_owned();
@@ -241,15 +244,15 @@ pub fn directories(settings: &Settings) -> BTreeSet<PathBuf> {
 }
 
 /// The directories to format. Those that are formatted already must belong to the same node.
-fn empty_directories(settings: &Settings, ask: &FormatOptions) -> anyhow::Result<Vec<PathBuf>> {
+fn empty_directories(settings: &Settings, options: &FormatOptions) -> anyhow::Result<Vec<PathBuf>> {
     let mut empty = Vec::new();
     for directory in directories(settings) {
         match MetaProperties::read(&directory)? {
             None => empty.push(directory),
             Some(meta) => {
-                check_owner(&directory, &meta, Some(&ask.cluster_id), settings.node_id)?;
+                check_owner(&directory, &meta, Some(&options.cluster_id), settings.node_id)?;
                 ensure!(
-                    ask.ignore_formatted,
+                    options.ignore_formatted,
                     "Log directory {} is already formatted. Use --ignore-formatted to ignore this \
                      directory and format the others.",
                     directory.display()
@@ -268,10 +271,10 @@ pub fn check_owner(
     node_id: BrokerId,
 ) -> anyhow::Result<()> {
     // Earlier versions stored the line end of an environment variable with the id.
-    let is_other = |wanted: &&str| !text_normalization::is_same(wanted, &meta.cluster_id);
-    if let Some(wanted) = cluster_id.filter(is_other) {
+    let is_other = |expected: &&str| !text_normalization::is_same(expected, &meta.cluster_id);
+    if let Some(expected) = cluster_id.filter(is_other) {
         bail!(
-            "{} belongs to cluster {}, but the cluster id given is {wanted}",
+            "{} belongs to cluster {}, but the cluster id given is {expected}",
             directory.display(),
             meta.cluster_id
         );
@@ -318,9 +321,9 @@ pub fn open(
     let mut lines = Vec::new();
     if MetaProperties::read(&directory)?.is_none() {
         nearby::refuse_second_log(&directory, cluster_id, settings.node_id)?;
-        let mut ask = first_start(settings, cluster_id, random)?;
-        ask.release_version = release_version.map(str::to_owned);
-        lines = format(settings, &ask, now, random)?;
+        let mut options = first_start_options(settings, cluster_id, random)?;
+        options.release_version = release_version.map(str::to_owned);
+        lines = format(settings, &options, now, random)?;
         settings.cluster_is_new = cluster_id.is_none();
     }
     for other in directories(settings) {
@@ -350,11 +353,11 @@ pub fn open(
     settings.host_names = meta.host_names;
     settings.left_behind = meta.left_behind;
     settings.earlier_controllers = meta.earlier_controllers;
-    let found = bootstrap_checkpoint::read_beginning(&directory)?;
-    settings.initial_voters.clone_from(&found.voters);
-    let records = found.records.unwrap_or_else(default_records);
+    let bootstrap = bootstrap_checkpoint::read_beginning(&directory)?;
+    settings.initial_voters.clone_from(&bootstrap.voters);
+    let records = bootstrap.records.unwrap_or_else(default_records);
     check_levels(&directory, &records)?;
-    Ok(OpenedDirectory { lock, records, voters: found.voters, lines })
+    Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
 }
 
 /// A newer `kafka-storage` may have set levels that this version does not support.
@@ -383,18 +386,18 @@ fn default_records() -> Vec<Record> {
 
 /// The format options for `yakt run` with an unformatted directory. Several voters need the same cluster id.
 /// With bootstrap servers of other nodes, this node cannot know whether it is a voter.
-fn first_start(
+fn first_start_options(
     settings: &Settings,
     cluster_id: Option<&str>,
     random: &RandomSource,
 ) -> anyhow::Result<FormatOptions> {
     let directory = settings.metadata_log_dir.display();
     let voters = settings.controller_quorum_voters.len();
-    let joins = settings.controller_quorum_auto_join_enable && cluster_id.is_some();
+    let auto_joins = settings.controller_quorum_auto_join_enable && cluster_id.is_some();
     let controllers = match voters {
         1.. => InitialControllers::Configured,
-        0 if knows_only_itself(settings) => InitialControllers::Standalone,
-        0 if joins => InitialControllers::None,
+        0 if has_no_other_bootstrap_servers(settings) => InitialControllers::Standalone,
+        0 if auto_joins => InitialControllers::None,
         0 => bail!(
             "{directory} is not formatted, and controller.quorum.bootstrap.servers names other controllers: to join \
              theirs, set controller.quorum.auto.join.enable=true and give --cluster-id; for a new quorum, format it with \
@@ -414,30 +417,30 @@ fn first_start(
 }
 
 /// Whether there are no bootstrap servers, or only this node.
-fn knows_only_itself(settings: &Settings) -> bool {
-    let mut own = settings.listeners.iter().chain(&settings.advertised_listeners);
+fn has_no_other_bootstrap_servers(settings: &Settings) -> bool {
+    let mut endpoints = settings.listeners.iter().chain(&settings.advertised_listeners);
     match settings.controller_quorum_bootstrap_servers.as_slice() {
         [] => true,
-        [(host, port)] => {
-            own.any(|own| own.port == *port && (own.host == *host || is_this_machine(host)))
-        }
+        [(host, port)] => endpoints.any(|endpoint| {
+            endpoint.port == *port && (endpoint.host == *host || is_this_machine(host))
+        }),
         _ => false,
     }
 }
 
 /// The output of `kafka-storage info`, and whether everything is correct.
 pub fn info(settings: &Settings) -> (String, bool) {
-    let (mut found, mut problems, mut metas) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut existing, mut problems, mut metas) = (Vec::new(), Vec::new(), Vec::new());
     for directory in directories(settings) {
-        let shown = directory.display().to_string();
+        let path = directory.display().to_string();
         match MetaProperties::read(&directory) {
-            _ if !directory.exists() => problems.push(format!("{shown} does not exist")),
+            _ if !directory.exists() => problems.push(format!("{path} does not exist")),
             Ok(None) => {
-                problems.push(format!("{shown} is not formatted."));
-                found.push(shown);
+                problems.push(format!("{path} is not formatted."));
+                existing.push(path);
             }
             Ok(Some(meta)) => {
-                found.push(shown);
+                existing.push(path);
                 metas.push((directory, meta));
             }
             Err(error) => problems.push(format!("{error:#}")),
@@ -450,7 +453,7 @@ pub fn info(settings: &Settings) -> (String, bool) {
         }
     }
     let mut text = String::new();
-    text += &section(&found, "Found log directory:", "Found log directories:");
+    text += &section(&existing, "Found log directory:", "Found log directories:");
     if let Some((_, meta)) = metas.first() {
         text += &format!("Found metadata: {meta}\n\n");
     }
@@ -458,11 +461,11 @@ pub fn info(settings: &Settings) -> (String, bool) {
     (text, problems.is_empty())
 }
 
-fn section(entries: &[String], one: &str, several: &str) -> String {
+fn section(entries: &[String], singular: &str, plural: &str) -> String {
     if entries.is_empty() {
         return String::new();
     }
-    let title = if entries.len() == 1 { one } else { several };
+    let title = if entries.len() == 1 { singular } else { plural };
     let entries: String = entries.iter().map(|entry| format!("  {entry}\n")).collect();
     format!("{title}\n{entries}\n")
 }

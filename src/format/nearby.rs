@@ -24,8 +24,8 @@ pub(super) fn refuse_second_log(
         None => true,
         Some(id) => text_normalization::is_same(id, &meta.cluster_id) && meta.node_id == node_id,
     };
-    let found = beside(directory).into_iter().find(|(_, meta)| is_same(meta));
-    if let Some((other, MetaProperties { cluster_id, node_id, .. })) = found {
+    let existing = adjacent_log_directories(directory).into_iter().find(|(_, meta)| is_same(meta));
+    if let Some((other, MetaProperties { cluster_id, node_id, .. })) = existing {
         bail!(
             "{} is not formatted, but {other} holds the metadata of cluster {cluster_id}, node {id}: to use it, set \
              log.dirs={other} and node.id={id}; for another cluster, format {0} with yakt format",
@@ -38,14 +38,16 @@ pub(super) fn refuse_second_log(
 }
 
 /// Directories directly above or below this one that contain a controller's log. Unreadable ones are ignored.
-fn beside(directory: &Path) -> Vec<(PathBuf, MetaProperties)> {
-    let above = fs::canonicalize(directory).ok().and_then(|it| it.parent().map(Path::to_owned));
-    let below = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+fn adjacent_log_directories(directory: &Path) -> Vec<(PathBuf, MetaProperties)> {
+    let parent =
+        fs::canonicalize(directory).ok().and_then(|path| path.parent().map(Path::to_owned));
+    let children =
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let with_meta = |path: PathBuf| {
         let meta = MetaProperties::read(&path).ok().flatten()?;
         (meta.log == LogPresence::Begun).then_some((path, meta))
     };
-    above.into_iter().chain(below).filter_map(with_meta).collect()
+    parent.into_iter().chain(children).filter_map(with_meta).collect()
 }
 
 #[cfg(test)]
@@ -54,24 +56,24 @@ mod tests {
     use crate::ids::Uuid;
 
     #[test]
-    fn no_second_cluster_is_founded_right_beside_one() {
+    fn format_next_to_existing_log_is_rejected() {
         let volume = tempfile::tempdir().unwrap();
-        let (above, below) = (volume.path(), volume.path().join("yakt-data"));
-        fs::create_dir(&below).unwrap();
-        let check = |cluster_id, node| refuse_second_log(&below, cluster_id, BrokerId(node));
+        let (parent, child) = (volume.path(), volume.path().join("yakt-data"));
+        fs::create_dir(&child).unwrap();
+        let check = |cluster_id, node| refuse_second_log(&child, cluster_id, BrokerId(node));
         let mut meta = MetaProperties::new("x".to_owned(), BrokerId(1), Uuid::from_u128(1));
-        meta.write(above, 0).unwrap();
+        meta.write(parent, 0).unwrap();
         assert!(check(None, 1).is_ok(), "no log was begun there");
         meta.log = LogPresence::Begun;
-        meta.write(above, 0).unwrap();
-        let refused = check(None, 3000).unwrap_err().to_string();
-        assert!(refused.contains("holds the metadata of cluster x, node 1"), "{refused}");
+        meta.write(parent, 0).unwrap();
+        let error = check(None, 3000).unwrap_err().to_string();
+        assert!(error.contains("holds the metadata of cluster x, node 1"), "{error}");
         assert!(check(Some("x"), 1).is_err());
         assert!(check(Some("x"), 2).is_ok(), "several nodes of one cluster");
         assert!(check(Some("y"), 1).is_ok());
 
-        meta.write(&below, 0).unwrap();
-        fs::remove_file(above.join("meta.properties")).unwrap();
-        assert!(refuse_second_log(above, None, BrokerId(1)).is_err());
+        meta.write(&child, 0).unwrap();
+        fs::remove_file(parent.join("meta.properties")).unwrap();
+        assert!(refuse_second_log(parent, None, BrokerId(1)).is_err());
     }
 }

@@ -5,10 +5,10 @@ use crate::settings::suggestions::KafkaKeys;
 const NOW: Millis = 1_795_396_874_654;
 
 /// Settings of node 1 with two directories `a` (for the metadata) and `b` below `root`.
-fn settings(root: &Path, more: &str) -> Settings {
-    let text = format!("node.id=1\nlog.dirs={0}/a,{0}/b\n{more}", root.display());
-    let given = crate::settings::parse_properties(text.as_bytes()).expect("properties");
-    Settings::from_given(given).expect("settings")
+fn settings(root: &Path, extra_lines: &str) -> Settings {
+    let text = format!("node.id=1\nlog.dirs={0}/a,{0}/b\n{extra_lines}", root.display());
+    let properties = crate::settings::parse_properties(text.as_bytes()).expect("properties");
+    Settings::from_given(properties).expect("settings")
 }
 
 fn standalone(cluster_id: &str) -> FormatOptions {
@@ -24,16 +24,16 @@ fn root() -> tempfile::TempDir {
 }
 
 /// Formats, and returns the lines without the path of the root.
-fn run(root: &Path, more: &str, ask: &FormatOptions) -> Result<Vec<String>, String> {
+fn run(root: &Path, extra_lines: &str, options: &FormatOptions) -> Result<Vec<String>, String> {
     let shorten = |text: String| text.replace(&format!("{}/", root.display()), "");
-    let lines = format(&settings(root, more), ask, NOW, &RandomSource::seeded(1));
+    let lines = format(&settings(root, extra_lines), options, NOW, &RandomSource::seeded(1));
     lines
         .map(|lines| lines.into_iter().map(shorten).collect())
         .map_err(|error| shorten(format!("{error:#}")))
 }
 
 #[test]
-fn a_standalone_node() {
+fn standalone_node_is_the_only_voter() {
     let root = root();
     let lines = run(root.path(), "", &standalone("abc")).expect("formatted");
     assert_eq!(
@@ -57,38 +57,38 @@ fn a_standalone_node() {
 }
 
 #[test]
-fn formatted_directories_are_left_alone() {
+fn formatted_directories_are_not_changed() {
     let root = root();
     run(root.path(), "", &standalone("abc")).expect("formatted");
-    let again = run(root.path(), "", &standalone("abc")).expect_err("formatted");
+    let error = run(root.path(), "", &standalone("abc")).expect_err("formatted");
     assert_eq!(
-        again,
+        error,
         "Log directory a is already formatted. Use --ignore-formatted to ignore this directory and \
          format the others."
     );
-    let ignoring = |id| FormatOptions { ignore_formatted: true, ..standalone(id) };
-    let lines = run(root.path(), "", &ignoring("abc")).expect("nothing to do");
+    let ignore_formatted = |id| FormatOptions { ignore_formatted: true, ..standalone(id) };
+    let lines = run(root.path(), "", &ignore_formatted("abc")).expect("nothing to do");
     assert_eq!(lines, ["All of the log directories are already formatted."]);
-    let other = run(root.path(), "", &ignoring("abd")).expect_err("another cluster");
+    let other = run(root.path(), "", &ignore_formatted("abd")).expect_err("another cluster");
     assert_eq!(other, "a belongs to cluster abc, but the cluster id given is abd");
-    let other = run(root.path(), "node.id=2", &ignoring("abc")).expect_err("another node");
+    let other = run(root.path(), "node.id=2", &ignore_formatted("abc")).expect_err("another node");
     assert_eq!(other, "a belongs to node 1, but node.id is 2");
 
     std::fs::remove_dir_all(root.path().join("b")).expect("removed");
-    let lines = run(root.path(), "", &ignoring("abc")).expect("formatted");
+    let lines = run(root.path(), "", &ignore_formatted("abc")).expect("formatted");
     assert_eq!(lines, ["Formatting data directory b with metadata.version 4.3-IV0."]);
 }
 
 #[test]
-fn a_cluster_id_is_text() {
-    for wrong in ["", "😀", &"x".repeat(STRING_BYTES_MAX + 1)] {
-        let error = run(root().path(), "", &standalone(wrong)).expect_err(wrong);
+fn invalid_cluster_id_is_rejected() {
+    for invalid in ["", "😀", &"x".repeat(STRING_BYTES_MAX + 1)] {
+        let error = run(root().path(), "", &standalone(invalid)).expect_err(invalid);
         assert!(error.starts_with("--cluster-id "), "{error}");
     }
 }
 
 #[test]
-fn voters_come_from_one_place() {
+fn exactly_one_voter_source_is_required() {
     let voters = "controller.quorum.voters=1@localhost:9093";
     let configured = FormatOptions { cluster_id: "abc".to_owned(), ..FormatOptions::default() };
     let lines = run(root().path(), voters, &configured).expect("formatted");
@@ -100,12 +100,13 @@ fn voters_come_from_one_place() {
 }
 
 #[test]
-fn an_initial_controller_takes_the_directory_id_meant_for_it() {
+fn initial_controller_uses_its_listed_directory_id() {
     let id = "JEXY6aqzQY-32P5TStzaFg";
     let text = format!("1@localhost:9093:{id},2@localhost:9094:MvDxzVmcRsaTz33bUuRU6A");
-    let ask = FormatOptions { controllers: InitialControllers::Initial(text), ..standalone("abc") };
+    let options =
+        FormatOptions { controllers: InitialControllers::Initial(text), ..standalone("abc") };
     let root = root();
-    run(root.path(), "", &ask).expect("formatted");
+    run(root.path(), "", &options).expect("formatted");
     let meta = MetaProperties::read(&root.path().join("a")).expect("readable").expect("there");
     assert_eq!(Some(meta.directory_id), parse_base64(id));
     let opened = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
@@ -114,13 +115,13 @@ fn an_initial_controller_takes_the_directory_id_meant_for_it() {
 }
 
 #[test]
-fn users_follow_the_features() {
+fn scram_records_follow_feature_records() {
     let user = "SCRAM-SHA-256=[name=alice,password=secret]".to_owned();
-    let ask = FormatOptions { scram: vec![user.clone()], ..standalone("abc") };
+    let options = FormatOptions { scram: vec![user.clone()], ..standalone("abc") };
     let root = root();
-    run(root.path(), "", &ask).expect("formatted");
-    let found = bootstrap_checkpoint::read_beginning(&root.path().join("a")).expect("readable");
-    let records = found.records.expect("there");
+    run(root.path(), "", &options).expect("formatted");
+    let bootstrap = bootstrap_checkpoint::read_beginning(&root.path().join("a")).expect("readable");
+    let records = bootstrap.records.expect("there");
     assert!(
         matches!(records.last(), Some(Record::UserScramCredential(user)) if user.name == "alice")
     );
@@ -134,7 +135,7 @@ fn users_follow_the_features() {
 }
 
 #[test]
-fn a_first_start_formats() {
+fn first_start_formats_directories() {
     let root = root();
     let mut first = settings(root.path(), "");
     let opened = open(&mut first, None, None, NOW, &RandomSource::seeded(1)).expect("open");
@@ -142,9 +143,9 @@ fn a_first_start_formats() {
     assert_eq!(opened.voters[0].directory_id, first.directory_id);
     assert!(first.cluster_is_new);
 
-    let taken = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
+    let error = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
         .expect_err("locked");
-    assert!(taken.to_string().contains("is in use"), "{taken}");
+    assert!(error.to_string().contains("is in use"), "{error}");
     drop(opened);
 
     let mut second = settings(root.path(), "");
@@ -162,23 +163,23 @@ fn a_first_start_formats() {
 }
 
 #[test]
-fn what_the_machine_was_called_before_is_remembered() {
+fn previous_host_names_are_persisted() {
     let root = root();
-    let start = |more: &str| {
-        let mut settings = settings(root.path(), more);
+    let start = |extra_lines: &str| {
+        let mut settings = settings(root.path(), extra_lines);
         open(&mut settings, None, None, NOW, &RandomSource::seeded(1)).expect("open");
         settings.host_names
     };
     assert_eq!(start("listeners=CONTROLLER://127.0.0.1:9093"), Vec::<String>::new());
-    let nameless = "listeners=CONTROLLER://:9093";
-    assert_eq!(start(nameless), [host_name()]);
+    let wildcard = "listeners=CONTROLLER://:9093";
+    assert_eq!(start(wildcard), [host_name()]);
 
     let directory = root.path().join("a");
     let mut meta = MetaProperties::read(&directory).expect("readable").expect("there");
     meta.host_names = (0..100).map(|number| format!("container-{number}")).collect();
     meta.write(&directory, NOW).expect("written");
-    let names = start(nameless);
-    assert_eq!(names, start(nameless));
+    let names = start(wildcard);
+    assert_eq!(names, start(wildcard));
     assert!(names.len() < 100, "{names:?}");
     assert_eq!(names[names.len() - 2..], ["container-99", host_name()]);
 }
@@ -189,15 +190,15 @@ fn several_voters_need_one_cluster_id() {
     let voters = "controller.quorum.voters=1@localhost:9093,2@localhost:9094";
     let error = open(&mut settings(root.path(), voters), None, None, NOW, &RandomSource::seeded(1))
         .expect_err("no id");
-    let fresh = base64(RandomSource::seeded(1).uuid()).to_string();
-    assert!(error.to_string().ends_with(&format!("--cluster-id {fresh}")), "{error}");
-    let mut given = settings(root.path(), voters);
-    open(&mut given, Some("abc"), None, NOW, &RandomSource::seeded(1)).expect("open");
-    assert_eq!((given.cluster_id.as_str(), given.cluster_is_new), ("abc", false));
+    let generated_id = base64(RandomSource::seeded(1).uuid()).to_string();
+    assert!(error.to_string().ends_with(&format!("--cluster-id {generated_id}")), "{error}");
+    let mut with_id = settings(root.path(), voters);
+    open(&mut with_id, Some("abc"), None, NOW, &RandomSource::seeded(1)).expect("open");
+    assert_eq!((with_id.cluster_id.as_str(), with_id.cluster_is_new), ("abc", false));
 }
 
 #[test]
-fn a_node_that_knows_others_does_not_guess() {
+fn other_bootstrap_servers_require_auto_join() {
     let others = "controller.quorum.bootstrap.servers=a:9093,b:9093";
     let error = open(
         &mut settings(root().path(), others),
@@ -220,19 +221,24 @@ fn a_node_that_knows_others_does_not_guess() {
     .expect_err("unclear");
     assert!(error.to_string().contains("names other controllers"), "{error}");
     // But one that is told to join by itself, and which cluster, does.
-    let joins = format!("{others}\ncontroller.quorum.auto.join.enable=true");
+    let auto_join = format!("{others}\ncontroller.quorum.auto.join.enable=true");
     let root = root();
-    let opened =
-        open(&mut settings(root.path(), &joins), Some("abc"), None, NOW, &RandomSource::seeded(1));
+    let opened = open(
+        &mut settings(root.path(), &auto_join),
+        Some("abc"),
+        None,
+        NOW,
+        &RandomSource::seeded(1),
+    );
     assert_eq!(opened.expect("it joins").voters, []);
-    let itself = "controller.quorum.bootstrap.servers=localhost:9093";
-    let alone = tempfile::tempdir().expect("a directory");
-    open(&mut settings(alone.path(), itself), None, None, NOW, &RandomSource::seeded(1))
+    let self_only = "controller.quorum.bootstrap.servers=localhost:9093";
+    let other_root = tempfile::tempdir().expect("a directory");
+    open(&mut settings(other_root.path(), self_only), None, None, NOW, &RandomSource::seeded(1))
         .expect("alone");
 }
 
 #[test]
-fn an_apache_controllers_log_is_not_touched() {
+fn kafka_controller_log_is_rejected() {
     let root = root();
     run(root.path(), "", &standalone("abc")).expect("formatted");
     std::fs::write(root.path().join("a/__cluster_metadata-0/00000000000000000000.log"), b"x")
@@ -243,29 +249,29 @@ fn an_apache_controllers_log_is_not_touched() {
 }
 
 #[test]
-fn info_is_kafkas() {
+fn info_matches_kafka_storage() {
     let root = root();
-    let shorten = |(text, well): (String, bool)| {
-        (text.replace(&format!("{}/", root.path().display()), ""), well)
+    let shorten = |(text, is_ok): (String, bool)| {
+        (text.replace(&format!("{}/", root.path().display()), ""), is_ok)
     };
-    let nothing = shorten(info(&settings(root.path(), "")));
+    let unformatted = shorten(info(&settings(root.path(), "")));
     assert_eq!(
-        nothing,
+        unformatted,
         ("Found problems:\n  a does not exist\n  b does not exist\n\n".to_owned(), false)
     );
     run(root.path(), "", &standalone("abc")).expect("formatted");
     let meta = MetaProperties::read(&root.path().join("a")).expect("readable").expect("there");
-    let all = shorten(info(&settings(root.path(), "")));
+    let formatted = shorten(info(&settings(root.path(), "")));
     let id = base64(meta.directory_id);
     let text = format!(
         "Found log directories:\n  a\n  b\n\nFound metadata: {{cluster.id=abc, directory.id={id}, node.id=1, version=1}}\n\n"
     );
-    assert_eq!(all, (text, true));
+    assert_eq!(formatted, (text, true));
 }
 
 /// Earlier versions created clusters with each of these files, and those must continue to work.
 #[test]
-fn no_cluster_is_formed_under_a_doubt_but_one_that_is_there_goes_on() {
+fn formation_errors_block_only_new_clusters() {
     for lines in [
         "process.roles=controller\nnode.id=1\ncontroller.quorum.voter=1@a:1,2@b:1,3@c:1\nlisteners=CONTROLLER://a:1",
         "process.roles=controller\nnode.id=7\ncontroller.quorum.voters=7@a:1,\\ \n 8@b:1\nlisteners=CONTROLLER://a:1",
@@ -292,8 +298,8 @@ fn no_cluster_is_formed_under_a_doubt_but_one_that_is_there_goes_on() {
             open(&mut settings, cluster_id, None, NOW, &RandomSource::seeded(1))
                 .map(|_| settings.node_id)
         };
-        let refused = start(load(), Some("abc")).expect_err(lines);
-        assert_eq!(refused.to_string(), load().formation_errors.join(". And "));
+        let error = start(load(), Some("abc")).expect_err(lines);
+        assert_eq!(error.to_string(), load().formation_errors.join(". And "));
         assert!(!data.exists(), "nothing is made: {lines}");
         let before =
             Settings { formation_errors: Vec::new(), log_dirs: vec![data.clone()], ..load() };

@@ -69,13 +69,13 @@ pub(crate) struct InheritedValue {
 pub(crate) struct InheritedConfigs<'a> {
     /// The layers of each broker, and its file if that is known.
     brokers: Vec<(BrokerId, ConfigLayers<'a>, Option<&'a BrokerFile>)>,
-    own: ConfigLayers<'a>,
+    local_layers: ConfigLayers<'a>,
 }
 
 impl<'a> InheritedConfigs<'a> {
     /// `files`: of the brokers that count.
-    pub(crate) fn of(view: &ReadContext<'a>, files: &'a BrokerFiles) -> Self {
-        let own = effective_layers(view);
+    pub(crate) fn new(view: &ReadContext<'a>, files: &'a BrokerFiles) -> Self {
+        let local_layers = effective_layers(view);
         let brokers = files.iter().map(|(id, file)| {
             let file = file.as_deref().ok();
             let layers = ConfigLayers {
@@ -83,47 +83,55 @@ impl<'a> InheritedConfigs<'a> {
                     overrides(view.image, &ConfigResource::broker(*id)),
                     false,
                 ),
-                cluster: own.cluster.clone(),
+                cluster: local_layers.cluster.clone(),
                 given: file.into_iter().flat_map(BrokerFile::values).collect(),
-                is_kafka_3_9: own.is_kafka_3_9,
+                is_kafka_3_9: local_layers.is_kafka_3_9,
             };
             (*id, layers, file)
         });
-        Self { brokers: brokers.collect(), own }
+        Self { brokers: brokers.collect(), local_layers }
     }
 
     /// The value of a topic key. Brokers that have not reported their file do not count while another one has.
     pub(crate) fn value(&self, key: &'static ConfigKey) -> InheritedValue {
-        let of_broker = |(id, layers, file): &(BrokerId, ConfigLayers<'_>, Option<&BrokerFile>)| {
-            Some((id.0, known_value(key, layers, *file)?))
-        };
-        let known: Vec<_> = self.brokers.iter().filter_map(of_broker).collect();
+        let broker_value =
+            |(id, layers, file): &(BrokerId, ConfigLayers<'_>, Option<&BrokerFile>)| {
+                Some((id.0, known_value(key, layers, *file)?))
+            };
+        let known_values: Vec<_> = self.brokers.iter().filter_map(broker_value).collect();
         let has_file = self.brokers.iter().any(|(.., file)| file.is_some());
-        let first = match known.first() {
+        let first = match known_values.first() {
             Some((_, first)) => {
-                (has_file || known.len() == self.brokers.len()).then(|| first.clone())
+                (has_file || known_values.len() == self.brokers.len()).then(|| first.clone())
             }
             None => {
-                let cluster = self.own.cluster.clone();
+                let cluster = self.local_layers.cluster.clone();
                 known_value(key, &ConfigLayers { cluster, ..ConfigLayers::default() }, None)
             }
         };
         let Some((value, source)) = first else {
-            let own = self.own.resolve(key);
-            let value = own.value.map(|text| canonical(key, &text));
+            let resolved = self.local_layers.resolve(key);
+            let value = resolved.value.map(|text| canonical(key, &text));
             let assumption = Some(Assumption::BrokerDefault);
-            return InheritedValue { value, source: own.source, assumption, by_broker: [].into() };
+            return InheritedValue {
+                value,
+                source: resolved.source,
+                assumption,
+                by_broker: [].into(),
+            };
         };
-        let differs = known.iter().any(|(_, (other, _))| *other != value);
-        let by_broker = known.into_iter().filter(|_| differs).map(|(id, (value, _))| (id, value));
+        let differs = known_values.iter().any(|(_, (other, _))| *other != value);
+        let by_broker =
+            known_values.into_iter().filter(|_| differs).map(|(id, (value, _))| (id, value));
         let assumption = differs.then_some(Assumption::DiffersByBroker);
         InheritedValue { value, source, assumption, by_broker: by_broker.collect() }
     }
 
     /// The same by the name of a topic key.
-    pub(crate) fn named(&self, name: &str) -> InheritedValue {
+    pub(crate) fn value_by_name(&self, name: &str) -> InheritedValue {
         self.value(
-            config_keys::find(self.own.topic_keys(), name).expect("callers name keys of the table"),
+            config_keys::find(self.local_layers.topic_keys(), name)
+                .expect("callers name keys of the table"),
         )
     }
 }
@@ -156,7 +164,7 @@ impl InheritedValue {
         name: &str,
     ) -> (Option<&'a str>, Option<Assumption>) {
         match image.config_value(&ConfigResource::topic(topic), name) {
-            Some(own) => (Some(own), None),
+            Some(value) => (Some(value), None),
             None => (self.value.as_deref(), self.assumption),
         }
     }

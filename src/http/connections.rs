@@ -1,7 +1,7 @@
 //! HTTP connections, with limits for their number, duration and size.
 //!
 //! Every limit is a constant here. Beyond [`CONNECTIONS_MAX`] no connection is accepted until another one
-//! ends. A connection is closed if it sends no request for [`HEADER_WAIT_MAX`], or reads nothing of its
+//! ends. A connection is closed if it sends no request for [`HEADER_TIMEOUT`], or reads nothing of its
 //! response for [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX), so that idle clients do not block others for
 //! long. The TLS handshake has to end within the time for the first head.
 
@@ -35,7 +35,7 @@ use crate::sockets::{self, ConnectionStream};
 pub const CONNECTIONS_MAX: usize = 1024;
 /// Beyond this number, a connection ends after its first response, and its requests do not wait for changes.
 /// So clients that wait for changes do not block health checks.
-const LASTING_MAX: usize = CONNECTIONS_MAX - 64;
+const KEEP_ALIVE_CONNECTIONS_MAX: usize = CONNECTIONS_MAX - 64;
 /// Most headers of a request; more are answered 431.
 pub const HEADERS_MAX: usize = 64;
 /// Most bytes of a request's head; more are answered 431.
@@ -43,13 +43,13 @@ pub(super) const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Most bytes of a request's body; more are answered 413.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for the whole head of a request, after the previous response.
-pub(super) const HEADER_WAIT_MAX: Duration = Duration::from_secs(30);
+pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for a request's whole body; then 408.
-pub(super) const BODY_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for running responses to end when the node stops.
-const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, which mostly means too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Marks a connection that ends after its first response, because others are waiting.
 #[derive(Clone, Copy, Debug)]
@@ -78,18 +78,18 @@ pub(super) async fn serve(
 ) {
     let mut connections = JoinSet::new();
     loop {
-        let has_room = connections.len() < CONNECTIONS_MAX;
+        let has_capacity = connections.len() < CONNECTIONS_MAX;
         tokio::select! {
-            () = stopped(&mut stop) => break,
+            () = wait_for_stop(&mut stop) => break,
             Some(_) = connections.join_next() => {}
-            accepted = socket.accept(), if has_room => match accepted {
+            accepted = socket.accept(), if has_capacity => match accepted {
                 Ok((stream, peer)) => {
-                    let brief = (connections.len() >= LASTING_MAX).then_some(ShortConnection);
-                    connections.spawn(connection(stream, peer, brief, acceptor.clone(), stop.clone()));
+                    let short_connection = (connections.len() >= KEEP_ALIVE_CONNECTIONS_MAX).then_some(ShortConnection);
+                    connections.spawn(serve_connection(stream, peer, short_connection, acceptor.clone(), stop.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "an HTTP connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
         }
@@ -97,13 +97,13 @@ pub(super) async fn serve(
     drop(socket);
     let all_ended = async { while connections.join_next().await.is_some() {} };
     // Connections that are still open are closed when the set is dropped.
-    let _ = tokio::time::timeout(STOP_WAIT_MAX, all_ended).await;
+    let _ = tokio::time::timeout(STOP_TIMEOUT, all_ended).await;
 }
 
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     peer: SocketAddr,
-    brief: Option<ShortConnection>,
+    short_connection: Option<ShortConnection>,
     acceptor: HttpAcceptor,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -114,14 +114,14 @@ async fn connection(
         certificate: OnceLock::new(),
     });
     let info_for_handshake = Arc::clone(&connection_info);
-    let stopping = ShutdownSignal(stop.clone());
+    let shutdown = ShutdownSignal(stop.clone());
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
-        request.extensions_mut().insert(stopping.clone());
-        brief.map(|brief| request.extensions_mut().insert(brief));
-        let answer = router.call(request);
-        async move { answer.await as Result<Response, Infallible> }
+        request.extensions_mut().insert(shutdown.clone());
+        short_connection.map(|marker| request.extensions_mut().insert(marker));
+        let response = router.call(request);
+        async move { response.await as Result<Response, Infallible> }
     });
     if let Err(error) = sockets::set_socket_options(&stream) {
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
@@ -134,20 +134,20 @@ async fn connection(
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .keep_alive(brief.is_none())
-        .header_read_timeout(HEADER_WAIT_MAX)
+        .keep_alive(short_connection.is_none())
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_headers(HEADERS_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = stopped(&mut stop) => {
+    let result = tokio::select! {
+        result = connection.as_mut() => result,
+        () = wait_for_stop(&mut stop) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(%peer, %error, "an HTTP connection ended early");
     }
 }
@@ -163,12 +163,12 @@ impl AsyncRead for IdentifiedStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { stream, security, connection_info } = self.get_mut();
-        let read = ready!(Pin::new(&mut *stream).poll_read(cx, into));
-        if let (Some(tls), Some(shown)) = (&security.tls, stream.certificates()) {
-            connection_info.certificate.get_or_init(|| tls.principal(Some(shown)));
+        let read = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
+        if let (Some(tls), Some(certificates)) = (&security.tls, stream.certificates()) {
+            connection_info.certificate.get_or_init(|| tls.principal(Some(certificates)));
         }
         Poll::Ready(read)
     }
@@ -193,6 +193,6 @@ impl AsyncWrite for IdentifiedStream {
 }
 
 /// Returns when the node stops, or when the sender of the signal is dropped.
-async fn stopped(stop: &mut watch::Receiver<bool>) {
+async fn wait_for_stop(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }

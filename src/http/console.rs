@@ -92,11 +92,11 @@ impl ServedFile {
 }
 
 static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
-    let scripts = ASSETS.iter().filter(|it| it.kind == SCRIPT);
-    let scripts: Vec<_> = scripts.map(|it| (it.name, it.text)).collect();
+    let scripts = ASSETS.iter().filter(|asset| asset.kind == SCRIPT);
+    let scripts: Vec<_> = scripts.map(|asset| (asset.name, asset.text)).collect();
     let script = console_script::join("main.js", &scripts).expect("a test joins the same text");
-    let others = ASSETS.iter().filter(|it| ![SCRIPT, HTML].contains(&it.kind));
-    let others = others.map(|it| ServedFile::new(it.name, it.kind, it.text.to_owned()));
+    let others = ASSETS.iter().filter(|asset| ![SCRIPT, HTML].contains(&asset.kind));
+    let others = others.map(|asset| ServedFile::new(asset.name, asset.kind, asset.text.to_owned()));
     let mut files: Vec<_> = others.chain([ServedFile::new("main.js", SCRIPT, script)]).collect();
     let page =
         files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
@@ -122,39 +122,41 @@ pub(super) async fn asset(
 }
 
 fn serve(context: &HttpContext, name: &str, hash: Option<&str>, headers: &HeaderMap) -> Response {
-    let is_on = context.settings.yakt_http_console;
-    let Some(file) = is_on.then(|| FILES.iter().find(|file| file.name == name)).flatten() else {
+    let is_enabled = context.settings.yakt_http_console;
+    let Some(file) = is_enabled.then(|| FILES.iter().find(|file| file.name == name)).flatten()
+    else {
         return HttpError::not_found("There is no such page.").into_response();
     };
     // Behind a load balancer, the page may have come from a node of another release.
-    let is_lasting = hash == Some(&file.hash);
+    let is_immutable = hash == Some(&file.hash);
     let tag = format!("W/\"{}\"", file.hash);
-    let about: [(HeaderName, &str); 7] = [
+    let response_headers: [(HeaderName, &str); 7] = [
         (header::CONTENT_TYPE, file.kind),
         (header::ETAG, &tag),
         (
             header::CACHE_CONTROL,
-            if is_lasting { "max-age=31536000, immutable" } else { "no-cache" },
+            if is_immutable { "max-age=31536000, immutable" } else { "no-cache" },
         ),
         (header::VARY, "accept-encoding"),
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
     ];
-    if headers.get(header::IF_NONE_MATCH).is_some_and(|known| known == tag.as_str()) {
-        (StatusCode::NOT_MODIFIED, about).into_response()
+    if headers.get(header::IF_NONE_MATCH).is_some_and(|etag| etag == tag.as_str()) {
+        (StatusCode::NOT_MODIFIED, response_headers).into_response()
     } else if accepts_deflate(headers) {
         let encoding = [(header::CONTENT_ENCODING, HeaderValue::from_static("deflate"))];
-        (about, encoding, file.deflated.as_slice()).into_response()
+        (response_headers, encoding, file.deflated.as_slice()).into_response()
     } else {
-        (about, file.text.as_str()).into_response()
+        (response_headers, file.text.as_str()).into_response()
     }
 }
 
 /// Browsers name it without a weight. Other clients get the plain text.
 fn accepts_deflate(headers: &HeaderMap) -> bool {
-    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|it| it.to_str().ok());
-    accepted.is_some_and(|all| all.split(',').any(|it| it.trim() == "deflate"))
+    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    accepted
+        .is_some_and(|encodings| encodings.split(',').any(|encoding| encoding.trim() == "deflate"))
 }
 
 #[cfg(test)]
@@ -167,28 +169,33 @@ mod tests {
 
     /// Each file is in the binary, and each script is imported.
     #[test]
-    fn nothing_is_missing_or_left_over() {
+    fn all_assets_are_embedded_and_imported() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console");
-        let mut there = BTreeSet::new();
+        let mut on_disk = BTreeSet::new();
         for inner in ["", "vendor/"] {
             for file in fs::read_dir(folder.join(inner)).expect("it is there") {
                 let name = file.expect("it is readable").file_name().into_string().expect("text");
-                let for_us = ["LICENSE", ".md", ".json", ".d.ts"];
-                if name.contains('.') && !for_us.iter().any(|ending| name.ends_with(ending)) {
-                    there.insert(format!("{inner}{name}"));
+                let ignored_suffixes = ["LICENSE", ".md", ".json", ".d.ts"];
+                if name.contains('.')
+                    && !ignored_suffixes.iter().any(|suffix| name.ends_with(suffix))
+                {
+                    on_disk.insert(format!("{inner}{name}"));
                 }
             }
         }
         let served: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
-        assert_eq!(served, there);
+        assert_eq!(served, on_disk);
         let text = |name| &FILES.iter().find(|file| file.name == name).expect("it is served").text;
         for asset in ASSETS.iter().filter(|asset| asset.kind == SCRIPT) {
             let definition = format!("modules[{:?}] = ", asset.name);
             assert!(text("main.js").contains(&definition), "{}", asset.name);
         }
         // The page names the joined script and no single module.
-        for link in text(PAGE).split('"').filter_map(|it| it.strip_prefix("/console/")) {
-            assert!(FILES.iter().any(|it| link == format!("{}?{}", it.name, it.hash)), "{link}");
+        for link in text(PAGE).split('"').filter_map(|part| part.strip_prefix("/console/")) {
+            assert!(
+                FILES.iter().any(|file| link == format!("{}?{}", file.name, file.hash)),
+                "{link}"
+            );
         }
     }
 }

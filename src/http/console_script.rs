@@ -39,29 +39,29 @@ struct ConsoleScript<'a> {
 impl ConsoleScript<'_> {
     /// Appends a module behind those that it imports.
     fn add(&mut self, name: &str, depth: usize) -> Result<()> {
-        if self.joined.iter().any(|it| it == name) {
+        if self.joined.iter().any(|module| module == name) {
             return Ok(());
         }
         ensure!(depth < DEPTH_MAX, "the imports of {name} form a cycle");
-        let found = self.modules.iter().find(|(known, _)| *known == name);
-        let (_, text) = found.with_context(|| format!("the console has no module {name}"))?;
+        let module = self.modules.iter().find(|(module_name, _)| *module_name == name);
+        let (_, text) = module.with_context(|| format!("the console has no module {name}"))?;
         let folder = name.rfind('/').map_or("", |end| &name[..=end]);
         let (mut imports, mut exports) = (Vec::new(), Vec::new());
-        let text = self.import.replace_all(text, |it: &Captures<'_>| {
-            let names = it.get(1).map(|names| names.as_str().replace(" as ", ": "));
-            let names = names.unwrap_or_else(|| format!("default: {}", &it[2]));
-            let from = format!("{folder}{}", &it[3]);
+        let text = self.import.replace_all(text, |captures: &Captures<'_>| {
+            let names = captures.get(1).map(|names| names.as_str().replace(" as ", ": "));
+            let names = names.unwrap_or_else(|| format!("default: {}", &captures[2]));
+            let from = format!("{folder}{}", &captures[3]);
             let line = format!("const {{{names}}} = modules[{from:?}];");
             imports.push(from);
             line
         });
-        let text = self.declaration.replace_all(&text, |it: &Captures<'_>| {
-            exports.push(it[2].to_owned());
-            it[1].to_owned()
+        let text = self.declaration.replace_all(&text, |captures: &Captures<'_>| {
+            exports.push(captures[2].to_owned());
+            captures[1].to_owned()
         });
-        let text = self.list.replace(&text, |it: &Captures<'_>| {
-            let pairs = it[1].split(',').filter_map(|pair| pair.split_once(" as "));
-            exports.extend(pairs.map(|(own, public)| format!("{public}: {own}")));
+        let text = self.list.replace(&text, |captures: &Captures<'_>| {
+            let pairs = captures[1].split(',').filter_map(|pair| pair.split_once(" as "));
+            exports.extend(pairs.map(|(local, public)| format!("{public}: {local}")));
             ""
         });
         let text = match text.split_once("export default ") {
@@ -71,9 +71,10 @@ impl ConsoleScript<'_> {
             }
             None => text.into_owned(),
         };
-        let is_left = |line: &&str| line.starts_with("import ") || line.starts_with("export ");
-        let left = text.lines().find(is_left);
-        ensure!(left.is_none(), "{name}: this form is not supported: {left:?}");
+        let is_unsupported =
+            |line: &&str| line.starts_with("import ") || line.starts_with("export ");
+        let unsupported = text.lines().find(is_unsupported);
+        ensure!(unsupported.is_none(), "{name}: this form is not supported: {unsupported:?}");
         for import in imports {
             self.add(&import, depth + 1)?;
         }
@@ -94,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_module_follows_its_imports() {
+    fn module_is_emitted_after_its_imports() {
         let main = "import { a, b as c } from \"./lib/a.js\";\nimport d from \"./lib/d.js\";\nexport const e = a;";
         let modules = [
             ("main.js", main),
@@ -122,15 +123,15 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_refused() {
+    fn unsupported_imports_and_exports_are_rejected() {
         for (text, error) in [
             ("import { a } from \"./main.js\";", "form a cycle"),
             ("import { a } from \"./other.js\";", "no module other.js"),
             ("import * as a from \"./main.js\";", "not supported"),
             ("export let a = 1;", "not supported"),
         ] {
-            let found = join("main.js", &[("main.js", text)]).unwrap_err().to_string();
-            assert!(found.contains(error), "{text}: {found}");
+            let message = join("main.js", &[("main.js", text)]).unwrap_err().to_string();
+            assert!(message.contains(error), "{text}: {message}");
         }
     }
 }

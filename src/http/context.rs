@@ -28,10 +28,10 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
 /// Longest wait for the response to a write.
-const WRITE_WAIT_MAX: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Longest wait for the positions that the leader knows.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first version with directory ids.
 const DESCRIBE_QUORUM_VERSION: i16 = 2;
 
@@ -69,16 +69,16 @@ pub(super) struct LeaderView {
 }
 
 impl LeaderView {
-    fn of(answer: &DescribeQuorumResponse) -> Option<Self> {
-        let partition = answer.topics.first()?.partitions.first()?;
+    fn from_response(response: &DescribeQuorumResponse) -> Option<Self> {
+        let partition = response.topics.first()?.partitions.first()?;
         let voters = &partition.current_voters;
-        let leader = voters.iter().find(|it| it.replica_id == partition.leader_id)?;
-        let replicas = voters.iter().chain(&partition.observers).map(|it| ReplicaState {
-            id: BrokerId(it.replica_id.0),
-            directory_id: it.replica_directory_id,
-            end_offset: it.log_end_offset,
-            last_fetch_ms: it.last_fetch_timestamp,
-            last_caught_up_ms: it.last_caught_up_timestamp,
+        let leader = voters.iter().find(|replica| replica.replica_id == partition.leader_id)?;
+        let replicas = voters.iter().chain(&partition.observers).map(|replica| ReplicaState {
+            id: BrokerId(replica.replica_id.0),
+            directory_id: replica.replica_directory_id,
+            end_offset: replica.log_end_offset,
+            last_fetch_ms: replica.last_fetch_timestamp,
+            last_caught_up_ms: replica.last_caught_up_timestamp,
         });
         Some(Self {
             replicas: replicas.collect(),
@@ -96,20 +96,20 @@ pub trait SnapshotMaker: Send + Sync {
 
 impl HttpContext {
     /// The published state as it is now.
-    pub(super) fn now(&self) -> Arc<PublishedState> {
+    pub(super) fn current_state(&self) -> Arc<PublishedState> {
         self.published.borrow().clone()
     }
 
     /// The published state for users: a leader that its quorum does not answer is no leader.
     pub(super) fn published_for_users(&self) -> Arc<PublishedState> {
         let fetch_timeout_ms = self.settings.controller_quorum_fetch_timeout_ms;
-        self.now().for_users(self.clock.ticks(), fetch_timeout_ms)
+        self.current_state().for_users(self.clock.ticks(), fetch_timeout_ms)
     }
 
     /// The positions of voters and observers that this node knows. A follower knows only few.
-    pub(super) fn replicas(&self, now: &PublishedState) -> Vec<ReplicaState> {
-        let mut replicas = now.quorum.replicas.as_ref().clone();
-        replicas.extend(self.feed.observer_rows(now.quorum.epoch));
+    pub(super) fn replicas(&self, state: &PublishedState) -> Vec<ReplicaState> {
+        let mut replicas = state.quorum.replicas.as_ref().clone();
+        replicas.extend(self.feed.observer_rows(state.quorum.epoch));
         replicas
     }
 
@@ -130,12 +130,12 @@ impl HttpContext {
             body: body.freeze(),
             caller: Arc::new(Caller::internal()),
         };
-        let answer = tokio::time::timeout(LEADER_WAIT_MAX, self.leader.ask_leader(call));
+        let response = tokio::time::timeout(LEADER_TIMEOUT, self.leader.ask_leader(call));
         let mut body = BytesMut::new();
-        answer.await.ok()??.ok()?.append_to(&mut body, DESCRIBE_QUORUM_VERSION).ok()?;
-        let answer =
+        response.await.ok()??.ok()?.append_to(&mut body, DESCRIBE_QUORUM_VERSION).ok()?;
+        let response =
             DescribeQuorumResponse::decode(&mut body.freeze(), DESCRIBE_QUORUM_VERSION).ok()?;
-        LeaderView::of(&answer)
+        LeaderView::from_response(&response)
     }
 
     /// Sends a write to the leader, and waits until this node has applied it. Returns the result, and a state
@@ -145,15 +145,14 @@ impl HttpContext {
         change: YaktRequest,
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), WriteError> {
-        let answered =
-            tokio::time::timeout(WRITE_WAIT_MAX, self.leader.change(change, caller)).await;
-        let replied = answered.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
-        let done = YaktResponse::of(replied.result)?;
-        let now = self.now();
-        if now.image.end_offset() < replied.offset {
-            return Err(WriteError::Behind(replied.offset));
+        let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
+        let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
+        let response = YaktResponse::of(reply.result)?;
+        let state = self.current_state();
+        if state.image.end_offset() < reply.offset {
+            return Err(WriteError::Behind(reply.offset));
         }
-        Ok((done, now))
+        Ok((response, state))
     }
 
     /// Asks the leader what a request would do. Nothing is written, even if this fails.
@@ -163,7 +162,7 @@ impl HttpContext {
         caller: Caller,
     ) -> Result<(DryRunResult, Arc<PublishedState>), HttpError> {
         match self.read_at_leader(YaktRequest::DryRun(plan), caller).await? {
-            (YaktResponse::Planned(planned), now) => Ok((planned, now)),
+            (YaktResponse::Planned(dry_run), state) => Ok((dry_run, state)),
             _ => Err(refusal::internal().into()),
         }
     }
@@ -175,18 +174,18 @@ impl HttpContext {
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
         match self.write(request, caller).await {
-            Ok(answered) => Ok(answered),
+            Ok(result) => Ok(result),
             Err(WriteError::Refused(refusal)) if refusal != refusal::outcome_unknown() => {
                 Err(refusal.into())
             }
-            Err(unanswered) => Err(unwritten(unanswered)),
+            Err(error) => Err(unavailable_error(error)),
         }
     }
 
     /// Waits until this node has applied everything that was decided before. Nothing is written, so any
     /// failure is a 503.
     pub(super) async fn catch_up(&self) -> Result<(), HttpError> {
-        waited(self.write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
+        to_http_result(self.write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
     }
 
     /// The same, but it also fails if the leader blocks a diverged broker.
@@ -198,7 +197,7 @@ impl HttpContext {
             {
                 self.catch_up().await
             }
-            answered => waited(answered.map(drop)),
+            result => to_http_result(result.map(drop)),
         }
     }
 
@@ -210,19 +209,19 @@ impl HttpContext {
         time_limit: Duration,
     ) -> Option<Arc<PublishedState>> {
         let mut published = self.published.clone();
-        let there = published.wait_for(|now| now.image.end_offset() >= offset);
-        let now = tokio::time::timeout(time_limit, there).await.ok()?.ok()?;
-        Some(now.clone())
+        let reached = published.wait_for(|state| state.image.end_offset() >= offset);
+        let state = tokio::time::timeout(time_limit, reached).await.ok()?.ok()?;
+        Some(state.clone())
     }
 }
 
 /// The result of a wait in which nothing was written.
-fn waited(caught_up: Result<(), WriteError>) -> Result<(), HttpError> {
-    caught_up.map_err(unwritten)
+fn to_http_result(result: Result<(), WriteError>) -> Result<(), HttpError> {
+    result.map_err(unavailable_error)
 }
 
-fn unwritten(unanswered: WriteError) -> HttpError {
-    let text = match unanswered {
+fn unavailable_error(error: WriteError) -> HttpError {
+    let text = match error {
         WriteError::Behind(_) => "This node is too far behind the leader.".into(),
         WriteError::Refused(refusal) if refusal == refusal::outcome_unknown() => {
             "The leader did not answer.".into()

@@ -19,7 +19,7 @@ use crate::refusal;
 use crate::time_and_random::utc;
 
 /// Maximum size of a response that is converted to CSV.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The header that says where the next part begins, like `next` in JSON; absent: there is no more.
 const NEXT: HeaderName = HeaderName::from_static("yakt-next");
 
@@ -129,33 +129,35 @@ pub(super) const ACLS: &CsvFormat = &CsvFormat {
 
 impl CsvFormat {
     /// Converts the response to CSV, if the client asked for that.
-    pub(super) async fn pass(
+    pub(super) async fn middleware(
         State(csv_table): State<&'static Self>,
         mut request: Request,
         next: Next,
     ) -> Response {
-        let is_csv = match is_asked(&request) {
+        let is_csv = match is_csv_requested(&request) {
             Ok(is_csv) => is_csv,
-            Err(problem) => return problem.into_response(),
+            Err(error) => return error.into_response(),
         };
         if is_csv {
             request.extensions_mut().insert(CsvRequested);
         }
         let mut response = next.run(request).await;
         response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
-        let is_converted =
-            response.headers().get(header::CONTENT_TYPE).is_some_and(|it| *it == CONTENT_TYPE);
+        let is_converted = response
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .is_some_and(|value| *value == CONTENT_TYPE);
         if !is_csv || is_converted || response.status() != StatusCode::OK {
             return response;
         }
         let (mut parts, body) = response.into_parts();
-        let read = to_bytes(body, ANSWER_BYTES_MAX).await.map_err(anyhow::Error::from);
-        let answer = read.and_then(|body| Ok(serde_json::from_slice::<Value>(&body)?));
-        let written = answer.and_then(|answer| Ok((csv_table.write(&answer, true)?, answer)));
-        let Ok((text, answer)) = written else {
+        let bytes = to_bytes(body, RESPONSE_BYTES_MAX).await.map_err(anyhow::Error::from);
+        let json = bytes.and_then(|body| Ok(serde_json::from_slice::<Value>(&body)?));
+        let written = json.and_then(|json| Ok((csv_table.write(&json, true)?, json)));
+        let Ok((text, json)) = written else {
             return HttpError::from(refusal::internal()).into_response();
         };
-        let next = match &answer["next"] {
+        let next = match &json["next"] {
             Value::Null => None,
             Value::String(next) => HeaderValue::from_str(next).ok(),
             next => HeaderValue::from_str(&next.to_string()).ok(),
@@ -172,44 +174,46 @@ impl CsvFormat {
         &'static self,
         pages: impl Stream<Item = Result<impl Serialize, HttpError>> + Send + 'static,
     ) -> Response {
-        let text = pages.enumerate().map(|(nth, page)| {
+        let text = pages.enumerate().map(|(index, page)| {
             let page = page.map_err(|error| anyhow::anyhow!("{error}"))?;
-            self.write(&serde_json::to_value(page)?, nth == 0)
+            self.write(&serde_json::to_value(page)?, index == 0)
         });
         ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(text)).into_response()
     }
 
-    fn write(&self, answer: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
+    fn write(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
         if has_header {
             writer.write_record(self.columns)?;
         }
-        for row in answer[self.rows].as_array().into_iter().flatten() {
-            let whole = std::slice::from_ref(row);
+        for row in json[self.rows].as_array().into_iter().flatten() {
+            let single_row = std::slice::from_ref(row);
             let inner = self.inner.and_then(|inner| row[inner].as_array());
-            for element in inner.map_or(whole, Vec::as_slice) {
+            for element in inner.map_or(single_row, Vec::as_slice) {
                 // A cell has no room for a mark, so it says `broker default` in place of an assumed value.
-                let of = |name: &&str| {
-                    [&row["assumed"], element, row].into_iter().find_map(|it| it.get(name))
+                let column_value = |name: &&str| {
+                    [&row["assumed"], element, row].into_iter().find_map(|object| object.get(name))
                 };
-                writer.write_record(self.columns.iter().map(|name| cell(name, of(name))))?;
+                writer
+                    .write_record(self.columns.iter().map(|name| cell(name, column_value(name))))?;
             }
         }
         Ok(writer.into_inner()?)
     }
 }
 
-fn is_asked(request: &Request) -> Result<bool, HttpError> {
+fn is_csv_requested(request: &Request) -> Result<bool, HttpError> {
     let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
     let format = query.into_iter().find(|(name, _)| name == "format");
     match format.as_ref().map(|(_, format)| &**format) {
         Some("csv") => Ok(true),
         Some("json") => Ok(false),
-        Some(_) => Err(HttpError::bad("format must be json or csv.")),
+        Some(_) => Err(HttpError::bad_request("format must be json or csv.")),
         None => {
-            let accept = request.headers().get(header::ACCEPT).and_then(|it| it.to_str().ok());
-            Ok(accept.is_some_and(|it| it.trim_start().starts_with("text/csv")))
+            let accept =
+                request.headers().get(header::ACCEPT).and_then(|value| value.to_str().ok());
+            Ok(accept.is_some_and(|value| value.trim_start().starts_with("text/csv")))
         }
     }
 }
@@ -217,14 +221,14 @@ fn is_asked(request: &Request) -> Result<bool, HttpError> {
 fn cell(column: &str, value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => String::new(),
-        Some(Value::String(text)) => without_formulas(text),
+        Some(Value::String(text)) => escape_formulas(text),
         Some(Value::Number(time)) if column == "time" => utc(time.as_i64().unwrap_or_default()),
-        Some(Value::Array(list)) => without_formulas(
-            &list.iter().map(|it| cell("", Some(it))).collect::<Vec<_>>().join(" "),
+        Some(Value::Array(list)) => escape_formulas(
+            &list.iter().map(|element| cell("", Some(element))).collect::<Vec<_>>().join(" "),
         ),
         Some(Value::Object(fields)) => {
             let pair = |(name, value)| format!("{name}={}", cell("", Some(value)));
-            without_formulas(&fields.iter().map(pair).collect::<Vec<_>>().join(" "))
+            escape_formulas(&fields.iter().map(pair).collect::<Vec<_>>().join(" "))
         }
         Some(value) => value.to_string(),
     }
@@ -232,20 +236,20 @@ fn cell(column: &str, value: Option<&Value>) -> String {
 
 /// Characters that must not begin a cell, according to OWASP's page on CSV injection, and their full-width
 /// forms.
-const FORMULAS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+const FORMULA_PREFIXES: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 /// Characters that end a cell in place of the comma, or a row if quotes are ignored.
-const ENDS: [char; 4] = [';', '\t', '\r', '\n'];
+const CELL_SEPARATORS: [char; 4] = [';', '\t', '\r', '\n'];
 
-fn without_formulas(text: &str) -> String {
+fn escape_formulas(text: &str) -> String {
     let mut escaped_text = String::with_capacity(text.len() + 1);
-    for part in text.split_inclusive(ENDS) {
+    for part in text.split_inclusive(CELL_SEPARATORS) {
         // Some programs skip blanks, and quotes that open nothing.
-        if part.trim_start_matches([' ', '"']).starts_with(FORMULAS) {
+        if part.trim_start_matches([' ', '"']).starts_with(FORMULA_PREFIXES) {
             escaped_text.push('\'');
         }
         escaped_text.push_str(part);
     }
-    if text.starts_with(ENDS) { format!("'{escaped_text}") } else { escaped_text }
+    if text.starts_with(CELL_SEPARATORS) { format!("'{escaped_text}") } else { escaped_text }
 }
 
 #[cfg(test)]
@@ -255,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_formula_begins_anywhere_in_a_text() {
+    fn formulas_are_escaped_after_every_separator() {
         for (text, expected) in [
             ("x;=HYPERLINK(1)", "x;'=HYPERLINK(1)"),
             ("x; \"=1+1\"", "x;' \"=1+1\""),
@@ -266,12 +270,12 @@ mod tests {
             ("a=b;c=d, e-f", "a=b;c=d, e-f"),
             ("", ""),
         ] {
-            assert_eq!(without_formulas(text), expected);
+            assert_eq!(escape_formulas(text), expected);
         }
     }
 
     #[test]
-    fn a_row_for_each_change_and_no_formula() {
+    fn csv_has_one_escaped_row_per_change() {
         let change = |text: &str| json!({"action": "a", "key": "k", "text": text});
         let entry = json!({"time": 1_700_000_000_123_i64, "offset": 7, "principal": "User:a", "client_id": "=1+1",
             "host": null, "api": "CreateTopics", "because": null, "changes": [change("x, \"y\""), change("-2")]});

@@ -9,13 +9,13 @@ use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode};
 use serde_json::{Map, Value};
 
-use super::connections::{BODY_BYTES_MAX, BODY_WAIT_MAX};
+use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
 use super::site_check::check_name;
 use crate::text_normalization::{self, Text};
 
 /// From this value on, a time is in milliseconds: it means March 1973, and not the year 5138.
-const MILLIS_FROM: f64 = 1e11;
+const MILLIS_THRESHOLD: f64 = 1e11;
 
 /// An extractor of axum, with the same errors as all other responses.
 pub(super) struct CheckedExtractor<T>(pub(super) T);
@@ -29,7 +29,7 @@ where
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let checked = T::from_request_parts(parts, state).await;
-        checked.map(Self).map_err(|rejection| HttpError::bad(format!("{rejection}.")))
+        checked.map(Self).map_err(|rejection| HttpError::bad_request(format!("{rejection}.")))
     }
 }
 
@@ -60,10 +60,10 @@ impl<S: Sync> FromRequest<S> for JsonObject {
                 fields.map(|(name, value)| (name, value.into())).collect(),
             )));
         }
-        match json(&body) {
+        match parse_json(&body) {
             Ok(Value::Object(fields)) => Ok(Self(LenientFields(fields))),
-            Ok(_) => Err(HttpError::bad("The body must be a JSON object.")),
-            Err(error) => Err(HttpError::bad(format!("The body is not JSON: {error}"))),
+            Ok(_) => Err(HttpError::bad_request("The body must be a JSON object.")),
+            Err(error) => Err(HttpError::bad_request(format!("The body is not JSON: {error}"))),
         }
     }
 }
@@ -71,13 +71,15 @@ impl<S: Sync> FromRequest<S> for JsonObject {
 /// The body of a request, within the limits of its size and of the time to receive it.
 pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError> {
     let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
-    match tokio::time::timeout(BODY_WAIT_MAX, body).await {
+    match tokio::time::timeout(BODY_TIMEOUT, body).await {
         Ok(Ok(body)) => Ok(body),
         Ok(Err(error)) if is_too_long(&error) => Err(HttpError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             format!("The body may have at most {BODY_BYTES_MAX} bytes."),
         )),
-        Ok(Err(error)) => Err(HttpError::bad(format!("The request body is incomplete: {error}"))),
+        Ok(Err(error)) => {
+            Err(HttpError::bad_request(format!("The request body is incomplete: {error}")))
+        }
         Err(_) => Err(HttpError::new(
             StatusCode::REQUEST_TIMEOUT,
             "The request body was not received in time.",
@@ -86,21 +88,21 @@ pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError
 }
 
 /// Parses a body in UTF-8 or UTF-16, because editors and shells write either.
-fn json(body: &[u8]) -> Result<Value, String> {
-    let read = match text_normalization::read(body) {
-        Ok(Text::Letters(letters)) => serde_json::from_str(&letters),
+fn parse_json(body: &[u8]) -> Result<Value, String> {
+    let parsed = match text_normalization::read(body) {
+        Ok(Text::Letters(text)) => serde_json::from_str(&text),
         Ok(Text::Bytes(bytes)) if std::str::from_utf8(bytes).is_err() => {
             return Err("it is not in UTF-8".to_owned());
         }
         Ok(Text::Bytes(bytes)) => serde_json::from_slice(bytes),
         Err(error) => return Err(error.to_string()),
     };
-    read.map_err(|error| error.to_string())
+    parsed.map_err(|error| error.to_string())
 }
 
 fn is_too_long(error: &axum::Error) -> bool {
     let source = std::error::Error::source(error);
-    source.is_some_and(|it| it.to_string().contains("length limit"))
+    source.is_some_and(|source| source.to_string().contains("length limit"))
 }
 
 /// The fields of a JSON object, with lenient conversions.
@@ -110,24 +112,24 @@ pub(super) struct LenientFields(Map<String, Value>);
 impl LenientFields {
     /// The fields of a record in an envelope, if the record has one of these names. Everything else in the
     /// envelope, such as the caller's timestamp, is ignored.
-    pub(super) fn of_record(&self, names: &[&str]) -> Result<Self, HttpError> {
+    pub(super) fn record_fields(&self, names: &[&str]) -> Result<Self, HttpError> {
         let name = self.0.get("name").and_then(Value::as_str).unwrap_or_default();
         if !names.contains(&text_normalization::trim(name)) {
-            return Err(HttpError::bad(format!(
+            return Err(HttpError::bad_request(format!(
                 "The record's name must be {}.",
                 names.join(" or ")
             )));
         }
         match self.0.get("fields") {
             Some(Value::Object(fields)) => Ok(Self(fields.clone())),
-            _ => Err(HttpError::bad("The record must have an object called fields.")),
+            _ => Err(HttpError::bad_request("The record must have an object called fields.")),
         }
     }
 
     /// The value of a field, unless it is absent, null or empty text.
     fn get(&self, name: &str) -> Option<&Value> {
         let is_empty = |value: &Value| {
-            value.as_str().is_some_and(|it| text_normalization::trim(it).is_empty())
+            value.as_str().is_some_and(|text| text_normalization::trim(text).is_empty())
         };
         self.0.get(name).filter(|value| !value.is_null() && !is_empty(value))
     }
@@ -135,8 +137,8 @@ impl LenientFields {
     /// The value of a field that is an object.
     pub(super) fn object(&self, name: &str) -> Result<Option<&Map<String, Value>>, HttpError> {
         let value = self.get(name);
-        let object = value.map(|it| it.as_object().ok_or(it)).transpose();
-        object.map_err(|_| HttpError::bad(format!("{name} must be a JSON object.")))
+        let object = value.map(|value| value.as_object().ok_or(value)).transpose();
+        object.map_err(|_| HttpError::bad_request(format!("{name} must be a JSON object.")))
     }
 
     /// A text without surrounding blanks. A number becomes its digits.
@@ -145,21 +147,23 @@ impl LenientFields {
             None => Ok(None),
             Some(Value::String(value)) => Ok(Some(text_normalization::trim(value).to_owned())),
             Some(Value::Number(number)) => Ok(Some(number.to_string())),
-            Some(_) => Err(HttpError::bad(format!("{name} must be a string."))),
+            Some(_) => Err(HttpError::bad_request(format!("{name} must be a string."))),
         }
     }
 
     /// A whole number, or a text with its digits.
     pub(super) fn number<N: TryFrom<i64>>(&self, name: &str) -> Result<Option<N>, HttpError> {
-        self.get(name).map(|value| whole(name, value)).transpose()
+        self.get(name).map(|value| parse_integer(name, value)).transpose()
     }
 
     /// A list of numbers, or a single one.
     pub(super) fn numbers<N: TryFrom<i64>>(&self, name: &str) -> Result<Vec<N>, HttpError> {
         match self.get(name) {
             None => Ok(Vec::new()),
-            Some(Value::Array(list)) => list.iter().map(|value| whole(name, value)).collect(),
-            Some(value) => Ok(vec![whole(name, value)?]),
+            Some(Value::Array(list)) => {
+                list.iter().map(|value| parse_integer(name, value)).collect()
+            }
+            Some(value) => Ok(vec![parse_integer(name, value)?]),
         }
     }
 
@@ -175,9 +179,9 @@ impl LenientFields {
             _ => None,
         };
         match seconds.filter(|seconds| seconds.is_finite()) {
-            Some(millis) if millis >= MILLIS_FROM => Ok(Some(millis as i64)),
+            Some(millis) if millis >= MILLIS_THRESHOLD => Ok(Some(millis as i64)),
             Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-            None => Err(HttpError::bad(format!("{name} must be a number of seconds."))),
+            None => Err(HttpError::bad_request(format!("{name} must be a number of seconds."))),
         }
     }
 }
@@ -185,29 +189,31 @@ impl LenientFields {
 /// The value of a parameter that is `true` or `false`.
 pub(super) fn flag(name: &str, text: Option<String>) -> Result<Option<bool>, HttpError> {
     let parsed = text.map(|text| text.parse()).transpose();
-    parsed.map_err(|_| HttpError::bad(format!("{name} must be true or false.")))
+    parsed.map_err(|_| HttpError::bad_request(format!("{name} must be true or false.")))
 }
 
 /// The value of a required field.
 pub(super) fn required<T>(name: &str, value: Option<T>) -> Result<T, HttpError> {
-    value.ok_or_else(|| HttpError::bad(format!("{name} is missing.")))
+    value.ok_or_else(|| HttpError::bad_request(format!("{name} is missing.")))
 }
 
-fn whole<N: TryFrom<i64>>(name: &str, value: &Value) -> Result<N, HttpError> {
+fn parse_integer<N: TryFrom<i64>>(name: &str, value: &Value) -> Result<N, HttpError> {
     let number = match value {
-        Value::Number(number) => number.as_i64().or_else(|| without_point(number.as_f64()?)),
+        Value::Number(number) => number.as_i64().or_else(|| exact_integer(number.as_f64()?)),
         Value::String(value) => {
             let digits = text_normalization::trim(value);
-            digits.parse().ok().or_else(|| without_point(digits.parse().ok()?))
+            digits.parse().ok().or_else(|| exact_integer(digits.parse().ok()?))
         }
         _ => None,
     };
-    let fits = number.and_then(|number| N::try_from(number).ok());
-    fits.ok_or_else(|| HttpError::bad(format!("{name} must be a whole number in its range.")))
+    let converted = number.and_then(|number| N::try_from(number).ok());
+    converted.ok_or_else(|| {
+        HttpError::bad_request(format!("{name} must be a whole number in its range."))
+    })
 }
 
 /// A whole number that spreadsheets and JavaScript write as `2.0`, as far as a float is exact.
-fn without_point(number: f64) -> Option<i64> {
+fn exact_integer(number: f64) -> Option<i64> {
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0; // 2^53
     (number.fract() == 0.0 && number.abs() < EXACT_MAX).then_some(number as i64)
 }
@@ -220,36 +226,36 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_body_is_the_same_however_it_is_saved(
+        fn body_parses_equally_in_all_encodings(
             name in "[ -~äß€😀]{0,10}",
             number in -1_000_000_000i64..1_000_000_000,
             blank in "[ \t\r\n]{0,2}",
         ) {
             let value = serde_json::json!({"name": name, "number": number});
             let text = format!("{blank}{value}{blank}");
-            let marked = format!("\u{feff}{text}");
+            let with_bom = format!("\u{feff}{text}");
             let utf_16 = |to_bytes: fn(u16) -> [u8; 2]| {
-                marked.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>()
+                with_bom.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>()
             };
             for body in [
                 text.clone().into_bytes(),
-                marked.clone().into_bytes(),
+                with_bom.clone().into_bytes(),
                 utf_16(u16::to_le_bytes),
                 utf_16(u16::to_be_bytes),
             ] {
-                prop_assert_eq!(json(&body), Ok(value.clone()));
+                prop_assert_eq!(parse_json(&body), Ok(value.clone()));
             }
-            for spelled in [format!("{number}"), format!("{number}.0"), format!("\" {number}\\r\\n\""), format!("\"{number}.0\"")] {
-                let fields = fields(&format!("{{\"number\": {spelled}}}"));
+            for literal in [format!("{number}"), format!("{number}.0"), format!("\" {number}\\r\\n\""), format!("\"{number}.0\"")] {
+                let fields = fields(&format!("{{\"number\": {literal}}}"));
                 prop_assert_eq!(fields.number::<i64>("number").unwrap(), Some(number));
             }
         }
     }
 
     #[test]
-    fn a_body_that_is_no_text_says_so() {
-        assert_eq!(json(b"{\"name\": \"B\xfcro\"}").unwrap_err(), "it is not in UTF-8");
-        assert!(json(b"{}\0").unwrap_err().contains("no plain text"));
+    fn binary_body_is_rejected() {
+        assert_eq!(parse_json(b"{\"name\": \"B\xfcro\"}").unwrap_err(), "it is not in UTF-8");
+        assert!(parse_json(b"{}\0").unwrap_err().contains("no plain text"));
     }
 
     fn fields(text: &str) -> LenientFields {
@@ -258,40 +264,40 @@ mod tests {
     }
 
     #[test]
-    fn digits_may_come_as_text_and_empty_text_is_absent() {
-        let read = fields(
+    fn fields_accept_numeric_and_empty_strings() {
+        let parsed = fields(
             r#"{"a": 5, "b": "8005", "c": "", "d": null, "e": 1.5, "f": "x", "g": [1, "2"], "h": " \n", "i": " x\r\n"}"#,
         );
         assert_eq!(
-            (read.text("h").unwrap(), read.text("i").unwrap()),
+            (parsed.text("h").unwrap(), parsed.text("i").unwrap()),
             (None, Some("x".to_owned()))
         );
-        assert_eq!(read.number("a").unwrap(), Some(5));
-        assert_eq!(read.number("b").unwrap(), Some(8005u16));
-        assert_eq!(read.number::<i32>("c").unwrap(), None);
-        assert_eq!(read.number::<i32>("d").unwrap(), None);
-        assert_eq!(read.text("b").unwrap().as_deref(), Some("8005"));
-        assert_eq!(read.text("a").unwrap().as_deref(), Some("5"));
-        assert_eq!(read.numbers::<i32>("g").unwrap(), vec![1, 2]);
-        assert_eq!(read.numbers::<i32>("a").unwrap(), vec![5]);
-        assert_eq!(read.numbers::<i32>("c").unwrap(), Vec::<i32>::new());
-        assert_eq!(read.seconds("e").unwrap(), Some(1500));
+        assert_eq!(parsed.number("a").unwrap(), Some(5));
+        assert_eq!(parsed.number("b").unwrap(), Some(8005u16));
+        assert_eq!(parsed.number::<i32>("c").unwrap(), None);
+        assert_eq!(parsed.number::<i32>("d").unwrap(), None);
+        assert_eq!(parsed.text("b").unwrap().as_deref(), Some("8005"));
+        assert_eq!(parsed.text("a").unwrap().as_deref(), Some("5"));
+        assert_eq!(parsed.numbers::<i32>("g").unwrap(), vec![1, 2]);
+        assert_eq!(parsed.numbers::<i32>("a").unwrap(), vec![5]);
+        assert_eq!(parsed.numbers::<i32>("c").unwrap(), Vec::<i32>::new());
+        assert_eq!(parsed.seconds("e").unwrap(), Some(1500));
         let times = fields(r#"{"s": 1700000000.5, "ms": "1700000000500", "never": -1e300}"#);
         assert_eq!(times.seconds("s").unwrap(), times.seconds("ms").unwrap());
         assert_eq!(times.seconds("never").unwrap(), Some(i64::MIN));
         for (bad, text) in [("e", "e must be"), ("f", "f must be"), ("g", "g must be")] {
-            assert!(read.number::<i32>(bad).unwrap_err().to_string().contains(text));
+            assert!(parsed.number::<i32>(bad).unwrap_err().to_string().contains(text));
         }
-        assert!(read.number::<i8>("b").is_err(), "out of its range");
+        assert!(parsed.number::<i8>("b").is_err(), "out of its range");
     }
 
     #[test]
-    fn an_envelope_must_carry_the_right_record() {
+    fn envelope_with_wrong_record_is_rejected() {
         let record =
             fields(r#"{"type": "metadata", "name": "TopicRecord", "fields": {"name": "Likes"}}"#);
-        let read = record.of_record(&["TopicRecord"]).unwrap();
-        assert_eq!(read.text("name").unwrap().as_deref(), Some("Likes"));
-        assert!(record.of_record(&["PartitionRecord"]).is_err());
-        assert!(fields(r#"{"name": "TopicRecord"}"#).of_record(&["TopicRecord"]).is_err());
+        let parsed = record.record_fields(&["TopicRecord"]).unwrap();
+        assert_eq!(parsed.text("name").unwrap().as_deref(), Some("Likes"));
+        assert!(record.record_fields(&["PartitionRecord"]).is_err());
+        assert!(fields(r#"{"name": "TopicRecord"}"#).record_fields(&["TopicRecord"]).is_err());
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Health {
 
 /// `GET /healthz`: the process lives and answers.
 pub(super) async fn healthz(State(context): State<HttpContext>) -> JsonReply<Health> {
-    JsonReply::at_end(&context.now().image, Health { status: "ok", problems: Vec::new() })
+    JsonReply::at_end(&context.current_state().image, Health { status: "ok", problems: Vec::new() })
 }
 
 /// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
@@ -33,7 +33,7 @@ pub(super) async fn readyz(
     check(&context).await?;
     let problems = context.health.latest().problems;
     let problems = problems.into_iter().map(|problem| problem.name.into()).collect();
-    Ok(JsonReply::at_end(&context.now().image, Health { status: "ready", problems }))
+    Ok(JsonReply::at_end(&context.current_state().image, Health { status: "ready", problems }))
 }
 
 /// Whether `GET /readyz` would succeed.
@@ -43,19 +43,19 @@ pub async fn is_ready(context: &HttpContext) -> bool {
 
 async fn check(context: &HttpContext) -> Result<(), HttpError> {
     let unready = |text: String| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text);
-    let now = context.now();
-    let quorum = &now.quorum;
-    if now.is_transferred() {
+    let state = context.current_state();
+    let quorum = &state.quorum;
+    if state.is_transferred() {
         return Err(unready(refusal::quorum_handed_over().text.into_owned()));
     }
-    if let Some(divergence) = &now.divergence {
+    if let Some(divergence) = &state.divergence {
         return Err(unready(format!("{divergence}.")));
     }
     if quorum.leader.is_none() {
         return Err(unready("No leader is known.".to_owned()));
     }
     let fetch_timeout_ms = context.settings.controller_quorum_fetch_timeout_ms;
-    if quorum.leads() && !now.leads_with_quorum(context.clock.ticks(), fetch_timeout_ms) {
+    if quorum.leads() && !state.leads_with_quorum(context.clock.ticks(), fetch_timeout_ms) {
         return Err(unready(
             "This node leads, but a majority of the voters does not respond.".to_owned(),
         ));
@@ -72,9 +72,10 @@ async fn check(context: &HttpContext) -> Result<(), HttpError> {
 
 /// Whether this node is a configured voter, but the voter set lacks it or has its lost directory.
 fn is_missing_voter(context: &HttpContext) -> bool {
-    let (id, own) = (context.settings.node_id, context.settings.directory_id);
-    let now = context.now();
-    let mut with_its_id = now.quorum.voters.iter().filter(|it| it.id == id);
-    context.settings.controller_quorum_voters.iter().any(|it| it.0 == id)
-        && !with_its_id.any(|it| it.directory_id.is_nil() || it.directory_id == own)
+    let (id, directory_id) = (context.settings.node_id, context.settings.directory_id);
+    let state = context.current_state();
+    let mut matching_voters = state.quorum.voters.iter().filter(|voter| voter.id == id);
+    context.settings.controller_quorum_voters.iter().any(|voter| voter.0 == id)
+        && !matching_voters
+            .any(|voter| voter.directory_id.is_nil() || voter.directory_id == directory_id)
 }

@@ -52,43 +52,46 @@ pub(super) async fn page(
     Extension(rates): Extension<Arc<Rates>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {
-    let now = context.published_for_users();
+    let published = context.published_for_users();
     let mut page = MetricsPage::default();
-    controller(&mut page, &context, &now);
-    let rate = rates.since_last(&context, &now);
+    controller(&mut page, &context, &published);
+    let rate = rates.since_last(&context, &published);
     event_manager(&mut page, &context.metrics, rate);
-    raft(&mut page, &context, &now, rate);
-    loader_and_snapshots(&mut page, &context, &now);
+    raft(&mut page, &context, &published, rate);
+    loader_and_snapshots(&mut page, &context, &published);
     requests(&mut page, &context);
-    let authorizer =
-        RequestAuthorizer::of(&client.view(&now, &context.settings), ApiKey::DescribeClientQuotas);
+    let authorizer = RequestAuthorizer::of(
+        &client.view(&published, &context.settings),
+        ApiKey::DescribeClientQuotas,
+    );
     // The names of users and clients need the same permission as DescribeClientQuotas.
     if authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster) {
         mutations(&mut page, &context);
     }
-    own(&mut page, &context);
-    cluster(&mut page, &context, &now);
-    let moves = context.leader.moves.current(&now).filter(|_| now.quorum.active);
+    yakt_metrics(&mut page, &context);
+    cluster(&mut page, &context, &published);
+    let moves = context.leader.moves.current(&published).filter(|_| published.quorum.active);
     move_metrics::add_to(&mut page, moves.as_deref());
-    policy_metrics::add_to(&mut page, &context.metrics, &now.image);
+    policy_metrics::add_to(&mut page, &context.metrics, &published.image);
     process_metrics::add_to(&mut page, &context.settings.metadata_log_dir);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.text())
 }
 
 /// `kafka.controller:type=KafkaController` and `ControllerStats`.
-fn controller(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState) {
-    let (image, quorum, metrics) = (&now.image, &now.quorum, &context.metrics);
-    let count =
-        |is: fn(&BrokerRegistration) -> bool| image.brokers().filter(|it| is(it)).count() as f64;
+fn controller(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
+    let (image, quorum, metrics) = (&published.image, &published.quorum, &context.metrics);
+    let count = |predicate: fn(&BrokerRegistration) -> bool| {
+        image.brokers().filter(|broker| predicate(broker)).count() as f64
+    };
     let counts = image.counts();
     let end = image.end_offset() as f64;
     let static_voters_ignored = !context.settings.controller_quorum_voters.is_empty()
         && image.features().kraft_version() >= 1;
     let gauges = [
         ("ActiveControllerCount", f64::from(u8::from(quorum.active))),
-        ("ActiveBrokerCount", count(|it| !it.fenced)),
-        ("FencedBrokerCount", count(|it| it.fenced)),
-        ("ControlledShutdownBrokerCount", count(|it| it.in_controlled_shutdown)),
+        ("ActiveBrokerCount", count(|broker| !broker.fenced)),
+        ("FencedBrokerCount", count(|broker| broker.fenced)),
+        ("ControlledShutdownBrokerCount", count(|broker| broker.in_controlled_shutdown)),
         ("GlobalTopicCount", counts.topics as f64),
         ("GlobalPartitionCount", counts.partitions as f64),
         ("OfflinePartitionsCount", counts.leaderless as f64),
@@ -107,7 +110,7 @@ fn controller(page: &mut MetricsPage, context: &HttpContext, now: &PublishedStat
     for (name, value) in gauges {
         page.gauge("controller", "KafkaController", name, single(value));
     }
-    brokers(page, context, now);
+    brokers(page, context, published);
     let meters = [
         ("UncleanLeaderElections", &metrics.unclean_elections),
         ("ElectionFromEligibleLeaderReplicas", &metrics.eligible_elections),
@@ -118,20 +121,22 @@ fn controller(page: &mut MetricsPage, context: &HttpContext, now: &PublishedStat
 }
 
 /// The metrics of `KafkaController` for each broker. Only the leader knows the times of the last heartbeats.
-fn brokers(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState) {
-    let (image, metrics) = (&now.image, &context.metrics);
+fn brokers(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
+    let (image, metrics) = (&published.image, &context.metrics);
     let mut gauge =
         |name, series: Vec<Series>| page.gauge("controller", "KafkaController", name, series);
-    let states = image.brokers().map(|it| (broker_label(it.id), f64::from(registration_state(it))));
+    let states = image
+        .brokers()
+        .map(|broker| (broker_label(broker.id), f64::from(registration_state(broker))));
     gauge("BrokerRegistrationState", states.collect());
-    if now.quorum.active {
-        let (heard, ticks) = (metrics.heartbeats(), context.clock.ticks());
-        let longest = context.settings.broker_session_timeout_ms;
-        let silence = image.brokers().filter_map(|it| {
-            let ms = ticks.ms_since(*heard.get(&it.id)?).clamp(0, longest);
-            Some((broker_label(it.id), ms as f64))
+    if published.quorum.active {
+        let (last_heartbeats, ticks) = (metrics.heartbeats(), context.clock.ticks());
+        let timeout_ms = context.settings.broker_session_timeout_ms;
+        let heartbeat_ages = image.brokers().filter_map(|broker| {
+            let ms = ticks.ms_since(*last_heartbeats.get(&broker.id)?).clamp(0, timeout_ms);
+            Some((broker_label(broker.id), ms as f64))
         });
-        gauge("TimeSinceLastHeartbeatReceivedMs", silence.collect());
+        gauge("TimeSinceLastHeartbeatReceivedMs", heartbeat_ages.collect());
     }
 }
 
@@ -162,10 +167,10 @@ fn event_manager(page: &mut MetricsPage, metrics: &Metrics, rates: Rate) {
 }
 
 /// `kafka.server:type=raft-metrics` and `raft-channel-metrics`.
-fn raft(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState, rates: Rate) {
-    let (image, quorum, metrics) = (&now.image, &now.quorum, &context.metrics);
+fn raft(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState, rates: Rate) {
+    let (image, quorum, metrics) = (&published.image, &published.quorum, &context.metrics);
     // Kafka's name for a node that does not vote (`KafkaRaftMetrics`, 4.3.1).
-    let state = if role(now) == "learner" { "observer" } else { role(now) };
+    let state = if role(published) == "learner" { "observer" } else { role(published) };
     page.attribute("raft-metrics", "current-state", [(label("current_state", state), 1.0)]);
     let mut attributes = vec![
         ("current-leader", quorum.leader.map_or(-1.0, |leader| f64::from(leader.0))),
@@ -186,8 +191,8 @@ fn raft(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState, rat
         ("fetch-records-rate", if quorum.active { 0.0 } else { rates.records }),
     ];
     if quorum.active {
-        let replicas = context.replicas(now);
-        let observers = replicas.iter().filter(|it| !quorum.has_vote(it)).count();
+        let replicas = context.replicas(published);
+        let observers = replicas.iter().filter(|replica| !quorum.has_vote(replica)).count();
         attributes.push(("number-of-observers", observers as f64));
         // The voters in the log follow those that Raft has committed.
         let changing = image.features().voters() != &quorum.voters;
@@ -208,15 +213,15 @@ fn raft(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState, rat
 }
 
 /// `kafka.server:type=MetadataLoader`, `SnapshotEmitter`, `node-metrics`, `ControllerServer`.
-fn loader_and_snapshots(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState) {
-    let image = &now.image;
+fn loader_and_snapshots(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
+    let image = &published.image;
     let version = image.features().metadata_version().map_or(-1.0, f64::from);
-    let leader = now.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0));
-    let (snapshot_bytes, snapshot_age) = newest_snapshot(context, now);
+    let leader = published.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0));
+    let (snapshot_bytes, snapshot_age) = newest_snapshot(context, published);
     let gauges = [
         ("MetadataLoader", "CurrentMetadataVersion", version),
         ("MetadataLoader", "CurrentControllerId", leader),
-        ("MetadataLoader", "HandleLoadSnapshotCount", now.snapshots_loaded as f64),
+        ("MetadataLoader", "HandleLoadSnapshotCount", published.snapshots_loaded as f64),
         ("SnapshotEmitter", "LatestSnapshotGeneratedBytes", snapshot_bytes),
         ("SnapshotEmitter", "LatestSnapshotGeneratedAgeMs", snapshot_age),
     ];
@@ -228,11 +233,12 @@ fn loader_and_snapshots(page: &mut MetricsPage, context: &HttpContext, now: &Pub
         levels.map(|(name, level, _)| (label("featureName", &camel_case(name)), f64::from(level)));
     page.gauge("server", "MetadataLoader", "FinalizedLevel", levels);
     let supported = |level: fn(&crate::features::Feature) -> i16| {
-        let row = move |it| (label("feature_name", &dashed(it)), f64::from(level(it)));
+        let row =
+            move |feature| (label("feature_name", &dashed(feature)), f64::from(level(feature)));
         FEATURES.iter().map(row)
     };
-    page.attribute("node-metrics", "maximum-supported-level", supported(|it| it.max));
-    page.attribute("node-metrics", "minimum-supported-level", supported(|it| it.min));
+    page.attribute("node-metrics", "maximum-supported-level", supported(|feature| feature.max));
+    page.attribute("node-metrics", "minimum-supported-level", supported(|feature| feature.min));
     if let Some((read, written)) = disk_bytes() {
         page.gauge("server", "ControllerServer", "linux-disk-read-bytes", single(read));
         let written = single(written);
@@ -241,13 +247,14 @@ fn loader_and_snapshots(page: &mut MetricsPage, context: &HttpContext, now: &Pub
 }
 
 /// Size of the newest snapshot, and how many milliseconds ago it was finished; zeros before the first.
-fn newest_snapshot(context: &HttpContext, now: &PublishedState) -> (f64, f64) {
-    let Some(snapshot) = now.snapshots.last() else {
+fn newest_snapshot(context: &HttpContext, published: &PublishedState) -> (f64, f64) {
+    let Some(snapshot) = published.snapshots.last() else {
         return (0.0, 0.0);
     };
     let finished = std::fs::metadata(snapshot.path()).and_then(|file| file.modified());
-    let since_1970 = finished.ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
-    let age = since_1970.map_or(0, |it| context.clock.now() - it.as_millis() as i64);
+    let since_1970 =
+        finished.ok().and_then(|modified| modified.duration_since(std::time::UNIX_EPOCH).ok());
+    let age = since_1970.map_or(0, |elapsed| context.clock.now() - elapsed.as_millis() as i64);
     (snapshot.bytes() as f64, age.max(0) as f64)
 }
 
@@ -255,9 +262,9 @@ fn newest_snapshot(context: &HttpContext, now: &PublishedState) -> (f64, f64) {
 fn camel_case(name: &str) -> String {
     let mut parts = name.split('.');
     let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |whole, part| {
+    parts.fold(first, |joined, part| {
         let (head, tail) = part.split_at_checked(1).unwrap_or((part, ""));
-        whole + &head.to_ascii_uppercase() + tail
+        joined + &head.to_ascii_uppercase() + tail
     })
 }
 
@@ -281,17 +288,18 @@ fn requests(page: &mut MetricsPage, context: &HttpContext) {
     let waiting = single(context.mailbox.waiting() as f64);
     page.gauge("network", "RequestChannel", "RequestQueueSize", waiting);
     let metrics = &context.metrics;
-    let asked: Vec<_> = (0..=i16::from(i8::MAX))
+    let used_apis: Vec<_> = (0..=i16::from(i8::MAX))
         .filter_map(|key| Some((ApiKey::try_from(key).ok()?, metrics.api(key))))
         .filter(|(_, api)| api.requests.get() > 0)
         .map(|(key, api)| (label("request", &format!("{key:?}")), api))
         .collect();
-    let requests = asked.iter().map(|(label, api)| (label.clone(), api.requests.get() as f64));
+    let requests = used_apis.iter().map(|(label, api)| (label.clone(), api.requests.get() as f64));
     page.meter("network", "RequestMetrics", "Requests", requests);
-    let errors = asked.iter().map(|(label, api)| (label.clone(), api.errors.get() as f64));
+    let errors = used_apis.iter().map(|(label, api)| (label.clone(), api.errors.get() as f64));
     page.meter("network", "RequestMetrics", "Errors", errors);
     let mut times = |name: &str, timer: fn(&ApiMetrics) -> &Timer| {
-        let times: Vec<_> = asked.iter().map(|(label, api)| (label.clone(), timer(api))).collect();
+        let times: Vec<_> =
+            used_apis.iter().map(|(label, api)| (label.clone(), timer(api))).collect();
         page.histogram("network", "RequestMetrics", name, &times);
     };
     times("TotalTimeMs", |api| &api.time);
@@ -302,100 +310,102 @@ fn requests(page: &mut MetricsPage, context: &HttpContext) {
 
 /// `kafka.server:type=ControllerMutation`, on the leader.
 fn mutations(page: &mut MetricsPage, context: &HttpContext) {
-    let all = context.mailbox.mutations();
-    let mut gauge = |name: &str, about: &str, value: fn(&QuotaBalance) -> f64| {
-        let series = all.iter().map(|left| {
-            let client_id = label("client_id", left.client_id.as_deref().unwrap_or_default());
-            let user = label("user", left.user.as_deref().unwrap_or_default());
-            (format!("{client_id},{user}"), value(left))
+    let balances = context.mailbox.mutations();
+    let mut gauge = |name: &str, help: &str, value: fn(&QuotaBalance) -> f64| {
+        let series = balances.iter().map(|balance| {
+            let client_id = label("client_id", balance.client_id.as_deref().unwrap_or_default());
+            let user = label("user", balance.user.as_deref().unwrap_or_default());
+            (format!("{client_id},{user}"), value(balance))
         });
-        page.one(&format!("kafka_server_controllermutation_{name}"), "gauge", about, series);
+        page.metric(&format!("kafka_server_controllermutation_{name}"), "gauge", help, series);
     };
     let tokens = "Partitions that a client can create or delete before it is throttled";
-    gauge("tokens", tokens, |left| left.tokens);
+    gauge("tokens", tokens, |balance| balance.tokens);
     let wait = "Throttle time before the next partition change, in ms";
-    gauge("throttle_time", wait, |left| f64::from(left.wait_ms));
+    gauge("throttle_time", wait, |balance| f64::from(balance.wait_ms));
     let rate = "Partitions that a client creates and deletes per second";
-    gauge("mutation_rate", rate, |left| left.mutations_per_s);
+    gauge("mutation_rate", rate, |balance| balance.mutations_per_s);
 }
 
 /// YAKt's own metrics.
-fn own(page: &mut MetricsPage, context: &HttpContext) {
+fn yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
     let metrics = &context.metrics;
     let open = single(metrics.connections.get() as f64);
-    page.one("yakt_connections", "gauge", "Open connections on the Kafka listeners", open);
+    page.metric("yakt_connections", "gauge", "Open connections on the Kafka listeners", open);
     let accepted = single(metrics.connections_accepted.get() as f64);
-    let about = "Connections accepted by the Kafka listeners";
-    page.one("yakt_connections_accepted_total", "counter", about, accepted);
-    let closed = CloseReason::ALL.map(|why| {
-        let why_label = label("reason", &format!("{why:?}").to_ascii_lowercase());
-        (why_label, metrics.connections_closed(why) as f64)
+    let help = "Connections accepted by the Kafka listeners";
+    page.metric("yakt_connections_accepted_total", "counter", help, accepted);
+    let closed = CloseReason::ALL.map(|reason| {
+        let reason_label = label("reason", &format!("{reason:?}").to_ascii_lowercase());
+        (reason_label, metrics.connections_closed(reason) as f64)
     });
-    let about = "Closed connections of the Kafka listeners, by reason";
-    page.one("yakt_connections_closed_total", "counter", about, closed);
-    let about = "Successful authentications, including reauthentications";
-    page.one("yakt_logins_total", "counter", about, single(metrics.logins.get() as f64));
-    let failed = LoginFailure::ALL.map(|why| {
-        let why_label = label("reason", &format!("{why:?}").to_ascii_lowercase());
-        (why_label, metrics.logins_failed(why) as f64)
+    let help = "Closed connections of the Kafka listeners, by reason";
+    page.metric("yakt_connections_closed_total", "counter", help, closed);
+    let help = "Successful authentications, including reauthentications";
+    page.metric("yakt_logins_total", "counter", help, single(metrics.logins.get() as f64));
+    let failed = LoginFailure::ALL.map(|reason| {
+        let reason_label = label("reason", &format!("{reason:?}").to_ascii_lowercase());
+        (reason_label, metrics.logins_failed(reason) as f64)
     });
-    let about = "Failed authentications, by reason";
-    page.one("yakt_logins_failed_total", "counter", about, failed);
+    let help = "Failed authentications, by reason";
+    page.metric("yakt_logins_failed_total", "counter", help, failed);
     page.attribute("socket-server-metrics", "successful-authentication-total", {
         single(metrics.logins.get() as f64)
     });
-    let all_failed = LoginFailure::ALL.iter().map(|why| metrics.logins_failed(*why)).sum::<u64>();
+    let all_failed =
+        LoginFailure::ALL.iter().map(|reason| metrics.logins_failed(*reason)).sum::<u64>();
     let all_failed = single(all_failed as f64);
     page.attribute("socket-server-metrics", "failed-authentication-total", all_failed);
     if context.settings.authorizer_is_set {
-        let answers = &context.settings.authorizations;
-        let answers = [("allowed", &answers.allowed), ("denied", &answers.denied)];
-        let answers = answers.map(|(it, count)| (label("answer", it), count.get() as f64));
-        let about = "Authorization decisions of this node, by result";
-        page.one("yakt_authorizations_total", "counter", about, answers);
-        let entries = single(context.now().image.acls().count() as f64);
-        page.one("yakt_acls", "gauge", "Number of ACLs", entries);
+        let decisions = &context.settings.authorizations;
+        let decisions = [("allowed", &decisions.allowed), ("denied", &decisions.denied)];
+        let decisions =
+            decisions.map(|(result, count)| (label("answer", result), count.get() as f64));
+        let help = "Authorization decisions of this node, by result";
+        page.metric("yakt_authorizations_total", "counter", help, decisions);
+        let entries = single(context.current_state().image.acls().count() as f64);
+        page.metric("yakt_acls", "gauge", "Number of ACLs", entries);
     }
     let fenced = [
         ("session_timeout", &metrics.fenced_session_timeout),
         ("process_ended", &metrics.fenced_process_ended),
     ];
-    let fenced = fenced.map(|(why, count)| (label("reason", why), count.get() as f64));
-    let about = "Brokers that this node fenced without a request, by reason";
-    page.one("yakt_brokers_fenced_total", "counter", about, fenced);
-    let ends = metrics.certificate_ends_ms.get();
-    if ends > 0 {
-        let about = "Earliest expiry of this node's certificates, in seconds since 1970";
-        page.one("yakt_certificate_end_seconds", "gauge", about, single(ends as f64 / 1e3));
+    let fenced = fenced.map(|(reason, count)| (label("reason", reason), count.get() as f64));
+    let help = "Brokers that this node fenced without a request, by reason";
+    page.metric("yakt_brokers_fenced_total", "counter", help, fenced);
+    let expiry_ms = metrics.certificate_ends_ms.get();
+    if expiry_ms > 0 {
+        let help = "Earliest expiry of this node's certificates, in seconds since 1970";
+        page.metric("yakt_certificate_end_seconds", "gauge", help, single(expiry_ms as f64 / 1e3));
     }
-    let lead = single(metrics.old_controllers_active.get() as f64);
-    let about = "1 if the replaced Kafka controllers are active again: see the log";
-    page.one("yakt_earlier_controllers_lead", "gauge", about, lead);
-    let ahead = context.feed.observers().diverged_brokers().all().len() as f64;
-    let about = "Brokers whose metadata log has records that this quorum does not: see the log";
-    page.one("yakt_replicas_ahead", "gauge", about, single(ahead));
+    let old_active = single(metrics.old_controllers_active.get() as f64);
+    let help = "1 if the replaced Kafka controllers are active again: see the log";
+    page.metric("yakt_earlier_controllers_lead", "gauge", help, old_active);
+    let diverged = context.feed.observers().diverged_brokers().all().len() as f64;
+    let help = "Brokers whose metadata log has records that this quorum does not: see the log";
+    page.metric("yakt_replicas_ahead", "gauge", help, single(diverged));
 }
 
 /// The state of the cluster in a few values.
-fn cluster(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState) {
-    let (image, quorum) = (&now.image, &now.quorum);
+fn cluster(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
+    let (image, quorum) = (&published.image, &published.quorum);
     let version = label("version", env!("CARGO_PKG_VERSION"));
-    page.one("yakt_build_info", "gauge", "1, with the version of this node", [(version, 1.0)]);
+    page.metric("yakt_build_info", "gauge", "1, with the version of this node", [(version, 1.0)]);
     let states = [("fenced", 10), ("stopping", 20), ("alive", 30)];
     let brokers = states.map(|(state, number)| {
-        let count = image.brokers().filter(|it| registration_state(it) == number).count();
+        let count = image.brokers().filter(|broker| registration_state(broker) == number).count();
         (label("state", state), count as f64)
     });
-    page.one("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
+    page.metric("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
     let health = context.health.latest();
     let problems = health::known_problems().map(|(name, severity)| {
-        let found = health.problems.iter().find(|problem| problem.name == name);
+        let active_problem = health.problems.iter().find(|problem| problem.name == name);
         let severity = label("severity", severity.name());
         let labels = format!("{},{severity}", label("name", name));
-        (labels, found.map_or(0, |problem| problem.count) as f64)
+        (labels, active_problem.map_or(0, |problem| problem.count) as f64)
     });
-    let about = "Objects with a problem, by the name of the problem, as /v1/health lists them";
-    page.one("yakt_problems", "gauge", about, problems);
+    let help = "Objects with a problem, by the name of the problem, as /v1/health lists them";
+    page.metric("yakt_problems", "gauge", help, problems);
     let counts = image.counts();
     let partitions = [
         ("leaderless", counts.leaderless),
@@ -404,18 +414,22 @@ fn cluster(page: &mut MetricsPage, context: &HttpContext, now: &PublishedState) 
         ("under_replicated", counts.under_replicated),
     ];
     let partitions = partitions.map(|(state, count)| (label("state", state), count as f64));
-    let about = "Partitions with a problem, by state; a partition can have several states";
-    page.one("yakt_partitions", "gauge", about, partitions);
+    let help = "Partitions with a problem, by state; a partition can have several states";
+    page.metric("yakt_partitions", "gauge", help, partitions);
     if quorum.active {
-        let (replicas, end) = (context.replicas(now), image.end_offset());
+        let (replicas, end) = (context.replicas(published), image.end_offset());
         let lag = quorum.voters.iter().map(|voter| {
-            let known = replicas.iter().find(|it| voter.is_replica(it));
-            let is_here = voter.id.0 == quorum.node_id;
-            let at = if is_here { end } else { known.map_or(0, |it| it.end_offset.max(0)) };
-            (label("voter", &voter.id.0.to_string()), (end - at).max(0) as f64)
+            let position = replicas.iter().find(|replica| voter.is_replica(replica));
+            let is_local = voter.id.0 == quorum.node_id;
+            let end_offset = if is_local {
+                end
+            } else {
+                position.map_or(0, |replica| replica.end_offset.max(0))
+            };
+            (label("voter", &voter.id.0.to_string()), (end - end_offset).max(0) as f64)
         });
-        let about = "Records that a voter is behind; only the leader reports it";
-        page.one("yakt_voter_lag_records", "gauge", about, lag);
+        let help = "Records that a voter is behind; only the leader reports it";
+        page.metric("yakt_voter_lag_records", "gauge", help, lag);
     }
 }
 
@@ -432,7 +446,7 @@ struct Window {
 /// Counters at some moment.
 #[derive(Clone, Copy)]
 struct CounterSample {
-    at: Ticks,
+    time: Ticks,
     busy_us: u64,
     end: Offset,
 }
@@ -452,19 +466,19 @@ impl Default for Rate {
 
 impl Rates {
     fn since_last(&self, context: &HttpContext, published: &PublishedState) -> Rate {
-        let now = CounterSample {
-            at: context.clock.ticks(),
+        let sample = CounterSample {
+            time: context.clock.ticks(),
             busy_us: context.metrics.busy_us.get(),
             end: published.image.end_offset(),
         };
         let mut window = lock(&self.0);
-        let from = *window.from.get_or_insert(now);
-        let ms = now.at.ms_since(from.at);
+        let from = *window.from.get_or_insert(sample);
+        let ms = sample.time.ms_since(from.time);
         if ms >= RATE_WINDOW_MS {
-            let records = (now.end - from.end).max(0) as f64 * 1000.0 / ms as f64;
-            let busy = now.busy_us.saturating_sub(from.busy_us) as f64 / (ms as f64 * 1000.0);
+            let records = (sample.end - from.end).max(0) as f64 * 1000.0 / ms as f64;
+            let busy = sample.busy_us.saturating_sub(from.busy_us) as f64 / (ms as f64 * 1000.0);
             window.rate = Rate { idle: (1.0 - busy).clamp(0.0, 1.0), records };
-            window.from = Some(now);
+            window.from = Some(sample);
         }
         window.rate
     }
@@ -475,7 +489,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn feature_names_are_spelled_as_kafka_spells_them() {
+    fn feature_names_use_kafka_spelling() {
         assert_eq!(camel_case("metadata.version"), "metadataVersion");
         assert_eq!(camel_case("eligible.leader.replicas.version"), "eligibleLeaderReplicasVersion");
         assert_eq!(dashed(&FEATURES[0]), "metadata-version");

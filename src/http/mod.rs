@@ -76,324 +76,328 @@ fn routes() -> Vec<Route> {
     vec![
         Route::get("/get_node_info", Cluster(ApiKey::DescribeQuorum, Describe), get(legacy::endpoints::node_info))
             .describe("This node: its address, role, leader and term.")
-            .answers::<legacy::endpoints::NodeInfo>(),
+            .returns::<legacy::endpoints::NodeInfo>(),
         Route::post("/register_broker", Cluster(ApiKey::BrokerRegistration, ClusterAction), post(legacy::endpoints::register_broker))
-            .also_at("/register")
+            .alias("/register")
             .describe("Registers a broker that has no session.")
             .accepts(legacy::endpoints::REGISTER_BROKER)
             .requires(&["name", "fields.brokerId"])
-            .answers::<legacy::endpoints::Registered>(),
+            .returns::<legacy::endpoints::Registered>(),
         Route::get("/get_active_brokers", Cluster(ApiKey::DescribeCluster, Describe), get(legacy::endpoints::active_brokers))
-            .also_at("/get_all_active_brokers")
+            .alias("/get_all_active_brokers")
             .describe("The brokers that are ALIVE.")
-            .answers::<legacy::endpoints::ActiveBrokers>(),
+            .returns::<legacy::endpoints::ActiveBrokers>(),
         Route::post("/get_broker_by_id", Cluster(ApiKey::DescribeCluster, Describe), post(legacy::endpoints::broker_by_id))
             .describe("The record of a broker, a closed one too.")
-            .only_reads()
+            .read_only()
             .accepts(r#"{"internalUUID": "L8yzvSMmSgCYTYFrEhJw8w"}"#)
             .requires(&["internalUUID"])
-            .answers::<legacy::record_json::RecordJson>(),
+            .returns::<legacy::record_json::RecordJson>(),
         Route::post("/create_topic", Each("Create on the cluster or on the topic"), post(legacy::endpoints::create_topic))
             .describe("Creates a topic without partitions.")
             .accepts(legacy::endpoints::CREATE_TOPIC)
             .requires(&["name", "fields.name"])
-            .answers::<legacy::endpoints::TopicCreated>(),
+            .returns::<legacy::endpoints::TopicCreated>(),
         Route::post("/get_topic_by_name", Each("Describe on the topic"), post(legacy::endpoints::topic_by_name))
             .describe("The record of a topic.")
-            .only_reads()
+            .read_only()
             .accepts(r#"{"topic_name": "Likes"}"#)
             .requires(&["topic_name"])
-            .answers::<legacy::record_json::RecordJson>(),
+            .returns::<legacy::record_json::RecordJson>(),
         Route::post("/create_partition", Each("Alter on the topic"), post(legacy::endpoints::create_partition))
             .describe("Adds one partition to a topic.")
             .accepts(legacy::endpoints::CREATE_PARTITION)
             .requires(&["name", "fields.topicUUID", "fields.partitionId"])
-            .answers::<legacy::endpoints::PartitionChanged>(),
+            .returns::<legacy::endpoints::PartitionChanged>(),
         Route::post("/add_replica", Cluster(ApiKey::AlterPartitionReassignments, Alter), post(legacy::endpoints::add_replica))
             .describe("Begins a reassignment that adds replicas.")
             .accepts(legacy::endpoints::ADD_REPLICA)
             .requires(&["name", "fields.partitionId"])
-            .answers::<legacy::endpoints::PartitionChanged>(),
+            .returns::<legacy::endpoints::PartitionChanged>(),
         Route::post("/remove_replica", Cluster(ApiKey::AlterPartitionReassignments, Alter), post(legacy::endpoints::remove_replica))
             .describe("Begins a reassignment that removes replicas.")
             .accepts(legacy::endpoints::REMOVE_REPLICA)
             .requires(&["name", "fields.partitionId"])
-            .answers::<legacy::endpoints::PartitionChanged>(),
+            .returns::<legacy::endpoints::PartitionChanged>(),
         Route::post("/record_producer", Cluster(ApiKey::AllocateProducerIds, ClusterAction), post(legacy::endpoints::record_producer))
-            .also_at("/register_producer")
+            .alias("/register_producer")
             .describe("Allocates a block of 1,000 producer ids to a broker and gives its first.")
             .accepts(legacy::endpoints::RECORD_PRODUCER)
             .requires(&["name", "fields.brokerId"])
-            .answers::<legacy::endpoints::ProducerRecorded>(),
+            .returns::<legacy::endpoints::ProducerRecorded>(),
         Route::post("/register_broker_change", Each("ClusterAction on the cluster, and Alter to close a broker"), post(legacy::endpoints::register_broker_change))
             .describe("Changes the address or the status of a broker registered over HTTP.")
             .accepts(legacy::endpoints::CHANGE_BROKER)
             .requires(&["name", "fields.brokerId"])
-            .answers::<legacy::record_json::RecordJson>(),
+            .returns::<legacy::record_json::RecordJson>(),
         Route::delete("/unregister_broker", Cluster(ApiKey::UnregisterBroker, Alter), delete(legacy::endpoints::unregister_broker))
             .describe("Unregisters a broker; it is CLOSED and keeps its record. The id may also come as JSON in a body.")
-            .takes(legacy::endpoints::BROKER_ID)
+            .parameters(legacy::endpoints::BROKER_ID)
             .requires(&["brokerId"])
-            .answers::<legacy::endpoints::MessageJson>(),
+            .returns::<legacy::endpoints::MessageJson>(),
         Route::post("/broker_mgmt", SECRETS, post(legacy::changed_records::broker_mgmt))
             .describe("The records that changed since a time or an offset, by key, for brokers.")
-            .only_reads()
+            .read_only()
             .accepts(r#"{"timestamp": 1700000000.5}"#)
-            .answers_map_of::<legacy::record_json::RecordJson>(),
+            .returns_map_of::<legacy::record_json::RecordJson>(),
         Route::post("/client_mgmt", SECRETS, post(legacy::changed_records::client_mgmt))
             .describe("The same for clients: topics, partitions and brokers only.")
-            .only_reads()
+            .read_only()
             .accepts(r#"{"offset": 42}"#)
-            .answers_map_of::<legacy::record_json::RecordJson>(),
+            .returns_map_of::<legacy::record_json::RecordJson>(),
         Route::get("/v1/deltas", SECRETS, get(v1::deltas::since))
             .describe("What changed after an offset or since a time, in the order of offsets.")
-            .takes(v1::deltas::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::deltas::Deltas>(),
+            .parameters(v1::deltas::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::deltas::Deltas>(),
         Route::get("/v1/audit", SECRETS, get(history::audit_trail::audit))
             .describe("The audit trail: who changed what.")
-            .takes(history::audit_trail::PARAMETERS)
-            .takes(history::change_filter::WHO)
-            .takes(history::change_filter::WHAT)
-            .answers::<history::audit_trail::AuditJson>()
+            .parameters(history::audit_trail::PARAMETERS)
+            .parameters(history::change_filter::ORIGIN_PARAMETERS)
+            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .returns::<history::audit_trail::AuditJson>()
             .or_csv(csv_format::AUDIT),
         Route::get("/v1/watch", SECRETS, get(history::watch_stream::watch))
             .describe("New audit entries as server-sent events: hello, change, quorum, reset.")
-            .takes(history::watch_stream::PARAMETERS)
-            .takes(history::change_filter::WHO)
-            .takes(history::change_filter::WHAT)
-            .answers_bytes("text/event-stream"),
+            .parameters(history::watch_stream::PARAMETERS)
+            .parameters(history::change_filter::ORIGIN_PARAMETERS)
+            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .returns_bytes("text/event-stream"),
         Route::get("/v1/diff", SECRETS, get(history::diff::diff))
             .describe("The differences between the states at two moments.")
-            .takes(history::diff::PARAMETERS)
+            .parameters(history::diff::PARAMETERS)
             .requires(&["from"])
-            .takes(history::change_filter::WHAT)
-            .answers::<history::diff::DiffJson>(),
+            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .returns::<history::diff::DiffJson>(),
         Route::get("/v1/timeline", SECRETS, get(history::change_histogram::timeline))
             .describe("The number of changes over time.")
-            .takes(history::change_histogram::PARAMETERS)
-            .takes(history::change_filter::WHO)
-            .takes(history::change_filter::WHAT)
-            .answers::<history::change_histogram::TimelineJson>(),
+            .parameters(history::change_histogram::PARAMETERS)
+            .parameters(history::change_filter::ORIGIN_PARAMETERS)
+            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .returns::<history::change_histogram::TimelineJson>(),
         Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::time))
             .describe("The time that a text means, in the forms that all routes and commands take.")
-            .takes(history::offset_or_time::PARAMETERS)
-            .answers::<history::offset_or_time::TimeJson>(),
+            .parameters(history::offset_or_time::PARAMETERS)
+            .returns::<history::offset_or_time::TimeJson>(),
         Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::quorum))
             .describe("The quorum as this node sees it; only the leader knows all log positions.")
-            .takes(history::state_at::AT)
-            .answers::<v1::cluster_quorum_snapshots::QuorumJson>(),
+            .parameters(history::state_at::AT)
+            .returns::<v1::cluster_quorum_snapshots::QuorumJson>(),
         Route::get("/v1/cluster", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_quorum_snapshots::cluster))
             .describe("A summary of the cluster.")
-            .takes(history::state_at::AT)
-            .answers::<v1::cluster_quorum_snapshots::ClusterJson>(),
+            .parameters(history::state_at::AT)
+            .returns::<v1::cluster_quorum_snapshots::ClusterJson>(),
         Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::health))
             .describe("The problems of the cluster, the most urgent ones first.")
-            .answers::<v1::cluster_health::ClusterHealthJson>(),
+            .returns::<v1::cluster_health::ClusterHealthJson>(),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::brokers))
             .describe("The registered brokers, by id.")
-            .takes(v1::describe_brokers_acls_users::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_brokers_acls_users::BrokersJson>()
+            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_brokers_acls_users::BrokersJson>()
             .or_csv(csv_format::BROKERS),
         Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::broker_configs))
             .describe("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_configs::EffectiveConfigsJson>(),
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::partitions))
             .describe("The partitions of all topics, by condition, broker and topic.")
-            .takes(v1::list_partitions::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::list_partitions::PartitionsJson>()
+            .parameters(v1::list_partitions::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::list_partitions::PartitionsJson>()
             .or_csv(csv_format::ALL_PARTITIONS),
         Route::get("/v1/topics", Each("Describe on each topic; other topics are left out"), get(v1::list_topics::topics))
             .describe("The topics with their state and settings.")
-            .takes(v1::list_topics::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::list_topics::TopicsJson>()
+            .parameters(v1::list_topics::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::list_topics::TopicsJson>()
             .or_csv(csv_format::TOPICS),
         Route::get("/v1/topics/{name}", Each("Describe on the topic, and DescribeConfigs to see its configuration"), get(v1::describe_topics::topic))
             .describe("A topic with its configuration and its partitions.")
-            .takes(v1::describe_topics::PARTS)
-            .takes(history::state_at::AT)
-            .answers::<v1::json_views::TopicDetailsJson>()
+            .parameters(v1::describe_topics::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::json_views::TopicDetailsJson>()
             .or_csv(csv_format::PARTITIONS),
         Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::topic_configs))
             .describe("The configuration that applies to a topic.")
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_configs::EffectiveConfigsJson>(),
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/acls", Cluster(ApiKey::DescribeAcls, Describe), get(v1::describe_brokers_acls_users::acls))
             .describe("The ACLs.")
-            .takes(v1::describe_brokers_acls_users::PARAMETERS)
-            .takes(v1::describe_brokers_acls_users::APPLIES_TO)
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_brokers_acls_users::AclsJson>()
+            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
+            .parameters(v1::describe_brokers_acls_users::APPLIES_TO)
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_brokers_acls_users::AclsJson>()
             .or_csv(csv_format::ACLS),
         Route::get("/v1/users", Cluster(ApiKey::DescribeUserScramCredentials, Describe), get(v1::describe_brokers_acls_users::users))
             .describe("The users with SCRAM credentials.")
-            .takes(v1::describe_brokers_acls_users::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_brokers_acls_users::UsersJson>()
+            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_brokers_acls_users::UsersJson>()
             .or_csv(csv_format::USERS),
         Route::get("/v1/quotas", Cluster(ApiKey::DescribeClientQuotas, DescribeConfigs), get(v1::describe_configs::quotas))
             .describe("The client quotas.")
-            .takes(v1::describe_brokers_acls_users::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<v1::describe_configs::QuotasJson>()
+            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<v1::describe_configs::QuotasJson>()
             .or_csv(csv_format::QUOTAS),
         Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
             .describe("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
-            .answers::<StopReport>(),
+            .returns::<StopReport>(),
         Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
             .describe("The same for controllers: whether a majority of the voters would remain.")
-            .answers::<StopReport>(),
+            .returns::<StopReport>(),
         Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::demotion))
             .describe("Whether a broker is demoted, and how many leaders still have to move.")
-            .answers::<DemotionReport>(),
+            .returns::<DemotionReport>(),
         Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::demote))
             .describe("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
-            .takes(v1::maintenance::IF_CAN_STOP)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<DemotionReport>(),
+            .parameters(v1::maintenance::IF_CAN_STOP)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<DemotionReport>(),
         Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::demote))
             .describe("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<DemotionReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<DemotionReport>(),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
             .describe("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
-            .answers::<MovesReport>(),
+            .returns::<MovesReport>(),
         Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::plan))
             .describe("The plan of a decommission or a rebalance, as its dry run gives it.")
-            .takes(v1::move_plan::PARAMETERS)
-            .answers::<MovesReport>(),
+            .parameters(v1::move_plan::PARAMETERS)
+            .returns::<MovesReport>(),
         Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
             .describe("Pauses or resumes the moves, or changes their throttle.")
-            .takes(v1::moves::PAUSE)
-            .takes(v1::moves::THROTTLE)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::moves::PAUSE)
+            .parameters(v1::moves::THROTTLE)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::decommission))
             .describe("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
-            .takes(v1::moves::DECOMMISSION)
-            .takes(v1::moves::THROTTLE)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::moves::DECOMMISSION)
+            .parameters(v1::moves::THROTTLE)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::decommission))
             .describe("Cancels the decommission: running moves are taken back.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::rebalance))
             .describe("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
-            .takes(v1::moves::REBALANCE)
-            .takes(v1::moves::THROTTLE)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::moves::REBALANCE)
+            .parameters(v1::moves::THROTTLE)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::rebalance))
             .describe("Cancels the rebalance: running moves are taken back.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::post("/v1/replication-factor", Each(v1::moves::PERMISSIONS), post(v1::moves::replication_factor))
             .describe("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
-            .takes(v1::moves::FACTOR_TOPICS)
-            .takes(v1::moves::REPLICATION_FACTOR)
-            .takes(v1::moves::THROTTLE)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::moves::FACTOR_TOPICS)
+            .parameters(v1::moves::REPLICATION_FACTOR)
+            .parameters(v1::moves::THROTTLE)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::replication_factor))
             .describe("Cancels the change of replication factors: running copies are taken back.")
-            .takes(v1::moves::FACTOR_TOPICS)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<MovesReport>(),
+            .parameters(v1::moves::FACTOR_TOPICS)
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<MovesReport>(),
         Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::policy))
             .describe("The rules for topics, the topics that violate them, and the protected topics.")
-            .takes(v1::policy::PARAMETERS)
-            .takes(history::state_at::AT)
-            .answers::<PolicyReport>(),
+            .parameters(v1::policy::PARAMETERS)
+            .parameters(history::state_at::AT)
+            .returns::<PolicyReport>(),
         Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace))
             .describe("Replaces all rules by those of the properties file in the body.")
             .accepts_text(v1::policy::EXAMPLE)
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<PolicyReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<PolicyReport>(),
         Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear))
             .describe("Deletes all rules. Topics that are protected by name stay protected.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<PolicyReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<PolicyReport>(),
         Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::protection))
             .describe("Protects a topic by name: its deletion and a lower retention are refused.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<PolicyReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<PolicyReport>(),
         Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::protection))
             .describe("Ends the protection by name.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<PolicyReport>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<PolicyReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
             .describe("Makes a snapshot of the state as it is now.")
-            .takes(v1::dry_run::DRY_RUN)
-            .answers::<v1::cluster_quorum_snapshots::SnapshotJson>(),
+            .parameters(v1::dry_run::DRY_RUN)
+            .returns::<v1::cluster_quorum_snapshots::SnapshotJson>(),
         Route::post("/v1/plan", Each("the permissions of the planned request"), post(v1::dry_run::plan))
             .describe("A dry run of a Kafka request: its response and the changes that it would make.")
-            .only_reads()
-            .accepts(v1::dry_run::PLAN)
+            .read_only()
+            .accepts(v1::dry_run::EXAMPLE_BODY)
             .requires(&["api", "request"])
-            .answers::<v1::dry_run::PlanJson>(),
+            .returns::<v1::dry_run::PlanJson>(),
         Route::get("/v1/snapshots", SECRETS, get(v1::cluster_quorum_snapshots::snapshots))
             .describe("The available snapshots, oldest first.")
-            .answers::<v1::cluster_quorum_snapshots::SnapshotsJson>(),
+            .returns::<v1::cluster_quorum_snapshots::SnapshotsJson>(),
         Route::get("/v1/snapshots/{id}", SECRETS, get(v1::cluster_quorum_snapshots::snapshot))
             .describe(
                 "A snapshot as a Kafka checkpoint file. It contains credentials: 403 if \
                  yakt.http.writes is false, or if no authorizer is set and the user is not in \
                  super.users.",
             )
-            .answers_bytes("application/octet-stream"),
+            .returns_bytes("application/octet-stream"),
         Route::get("/healthz", Nothing, get(health::healthz))
             .describe("Liveness: whether the process responds.")
-            .answers::<health::Health>(),
+            .returns::<health::Health>(),
         Route::get("/readyz", Nothing, get(health::readyz))
             .describe("Readiness: 200 if this node has a live quorum and is caught up; else 503.")
-            .answers::<health::Health>(),
+            .returns::<health::Health>(),
         Route::get("/metrics", OptionalLogin, get(metrics_page::page))
             .describe("Metrics for Prometheus.")
-            .answers_bytes("text/plain"),
+            .returns_bytes("text/plain"),
         Route::get("/openapi.json", Nothing, get(openapi::page))
             .describe("This document.")
-            .answers_bytes("application/json"),
+            .returns_bytes("application/json"),
     ]
 }
 
 /// The routes of `yakt.http.metrics.listeners`.
 const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
 
-/// The router for all routes. `bearers` checks signed tokens.
-pub fn router(context: HttpContext, bearers: TokenValidator) -> Router {
+/// The router for all routes. `token_validator` checks signed tokens.
+pub fn router(context: HttpContext, token_validator: TokenValidator) -> Router {
     let pages =
         Router::new().route("/", get(console::page)).route("/console/{*name}", get(console::asset));
-    with_routes(pages, routes(), context, bearers)
+    with_routes(pages, routes(), context, token_validator)
 }
 
 /// The router for metrics and health alone.
-fn monitoring_router(context: HttpContext, bearers: TokenValidator) -> Router {
+fn monitoring_router(context: HttpContext, token_validator: TokenValidator) -> Router {
     let mut routes = routes();
     routes.retain(|route| route.paths.iter().any(|path| MONITORING.contains(path)));
-    with_routes(Router::new(), routes, context, bearers)
+    with_routes(Router::new(), routes, context, token_validator)
 }
 
 fn with_routes(
     mut router: Router<HttpContext>,
     routes: Vec<Route>,
     context: HttpContext,
-    bearers: TokenValidator,
+    token_validator: TokenValidator,
 ) -> Router {
     let document = Arc::new(openapi::document(&routes));
-    let passwords = Arc::new(HttpAuthenticator::new(bearers));
+    let authenticator = Arc::new(HttpAuthenticator::new(token_validator));
     for route in routes {
         let check = route.query_check();
-        let Route { paths, handler, needs, .. } = route;
+        let Route { paths, handler, access, .. } = route;
         // The access check comes before the check of the query.
-        let handler = handler.route_layer(middleware::from_fn_with_state(check, QueryCheck::pass));
-        let layer =
-            AuthLayer { context: context.clone(), passwords: Arc::clone(&passwords), needs };
-        let handler = match needs {
+        let handler =
+            handler.route_layer(middleware::from_fn_with_state(check, QueryCheck::middleware));
+        let layer = AuthLayer {
+            context: context.clone(),
+            authenticator: Arc::clone(&authenticator),
+            access,
+        };
+        let handler = match access {
             Nothing => handler,
             _ => handler.route_layer(middleware::from_fn_with_state(layer, AuthLayer::authorize)),
         };
@@ -409,7 +413,7 @@ fn with_routes(
             let text = format!("{} does not take {}.", request.uri().path(), request.method());
             HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text)
         })
-        .layer(middleware::from_fn_with_state(context.clone(), every_request))
+        .layer(middleware::from_fn_with_state(context.clone(), request_middleware))
         .layer(Extension(document))
         .layer(Extension(broker_configs::BrokerFileCache::new(&context.settings)))
         .layer(Extension(history::watch_stream::SharedLogReader::default()))
@@ -424,23 +428,23 @@ fn with_routes(
 
 /// Runs for every request: refuses pages of other sites, waits for the leader if `consistent=true`, and adds
 /// the headers that name the state of the response.
-async fn every_request(
+async fn request_middleware(
     State(context): State<HttpContext>,
     request: Request,
     next: Next,
 ) -> Response {
     // If a response names no state, the state before the request counts, so that a client that continues from
     // there misses nothing.
-    let at = response::end_of(&context.now().image);
+    let stamp = response::end_of(&context.current_state().image);
     let query = request.uri().query().unwrap_or_default();
     let checked =
         site_check::check(&request).map(|()| unsupported_query_params::is_consistent(query));
     let response = match catch_up_if_consistent(&context, checked).await {
         Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+        Err(error) => error.into_response(),
     };
     let (mut parts, body) = response.into_parts();
-    response::set_state_headers(&mut parts.headers, at);
+    response::set_state_headers(&mut parts.headers, stamp);
     Response::from_parts(parts, body)
 }
 
@@ -525,22 +529,22 @@ pub async fn start(
     context: HttpContext,
     security: ListenerSecurity,
 ) -> anyhow::Result<HttpServer> {
-    let (stop, stopping) = watch::channel(false);
+    let (stop, shutdown) = watch::channel(false);
     let (mut addresses, mut tasks) = (Vec::new(), Vec::new());
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
-    let all_routes = context.settings.yakt_http_listeners.len();
-    let monitoring = (listeners.len() > all_routes)
+    let api_listener_count = context.settings.yakt_http_listeners.len();
+    let monitoring = (listeners.len() > api_listener_count)
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
     let (router, worker) = (router(context, security.token_validator.clone()), Worker::start()?);
-    for (place, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
-        let router = monitoring.as_ref().filter(|_| place >= all_routes).unwrap_or(&router);
+    for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
+        let router = monitoring.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
         let security = if listener.is_tls { security.clone() } else { ListenerSecurity::default() };
         let acceptor = HttpAcceptor { listener, security, router: router.clone() };
         // The socket belongs to the runtime that serves it.
         let listening = worker.spawn(async move { port.listen() });
         let socket = listening.await.context("the HTTP thread ended")??;
         addresses.push(socket.local_addr().context("a listener has no address")?);
-        tasks.push(worker.spawn(connections::serve(socket, acceptor, stopping.clone())));
+        tasks.push(worker.spawn(connections::serve(socket, acceptor, shutdown.clone())));
     }
     Ok(HttpServer { addresses, stop, tasks, _worker: worker })
 }

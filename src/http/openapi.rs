@@ -20,20 +20,20 @@ use super::{HttpContext, MethodRouter, query_warnings};
 pub(super) struct Route {
     pub(super) paths: Vec<&'static str>,
     pub(super) handler: MethodRouter<HttpContext>,
-    pub(super) needs: RouteAccess,
+    pub(super) access: RouteAccess,
     method: &'static str,
-    about: &'static str,
+    description: &'static str,
     parameters: Vec<&'static Parameter>,
     /// Parameters, or fields of the body, without which the request is refused. A dot leads into an object.
     required: &'static [&'static str],
     /// Whether it never changes anything.
-    only_reads: bool,
+    read_only: bool,
     /// Whether its response is also available as CSV.
     has_csv: bool,
     example: Option<&'static str>,
     /// An example of a body that is plain text.
     text_example: Option<&'static str>,
-    answer: RouteResponse,
+    response: RouteResponse,
 }
 
 /// A parameter of a query.
@@ -41,7 +41,7 @@ pub(super) struct Parameter {
     /// Its name.
     pub(super) name: &'static str,
     /// Its description.
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     /// `string`, `integer` or `boolean`, or a JSON schema.
     pub(super) kind: &'static str,
 }
@@ -55,12 +55,12 @@ enum RouteResponse {
 /// A parameter of every route.
 const CONSISTENT: Parameter = Parameter {
     name: "consistent",
-    about: "true: answer only after this node has caught up with the leader. Every other value but false, 0 and no does the same.",
+    description: "true: answer only after this node has caught up with the leader. Every other value but false, 0 and no does the same.",
     kind: "{}",
 };
 
 /// The schema of an offset, a time, or how long ago.
-pub(super) const MOMENT: &str = r#"{"anyOf": [
+pub(super) const POSITION_SCHEMA: &str = r#"{"anyOf": [
     {"type": "integer", "minimum": 0, "maximum": 99999999999},
     {"type": "string", "pattern": "^-[0-9]{1,9}[smhd]$"},
     {"type": "string", "format": "date-time"},
@@ -70,7 +70,7 @@ pub(super) const MOMENT: &str = r#"{"anyOf": [
 /// The parameter of routes that can respond in CSV.
 const FORMAT: &[Parameter] = &[Parameter {
     name: "format",
-    about: "json or csv; with csv, the header YAKt-Next has the start of the next page.",
+    description: "json or csv; with csv, the header YAKt-Next has the start of the next page.",
     kind: r#"{"type": "string", "enum": ["json", "csv"]}"#,
 }];
 
@@ -78,64 +78,64 @@ impl Route {
     fn new(
         method: &'static str,
         path: &'static str,
-        needs: RouteAccess,
+        access: RouteAccess,
         handler: MethodRouter<HttpContext>,
     ) -> Self {
         Self {
             paths: vec![path],
             handler,
-            needs,
+            access,
             method,
-            about: "",
+            description: "",
             parameters: Vec::new(),
             required: &[],
-            only_reads: method == "get",
+            read_only: method == "get",
             has_csv: false,
             example: None,
             text_example: None,
-            answer: RouteResponse::Bytes("text/plain"),
+            response: RouteResponse::Bytes("text/plain"),
         }
     }
     pub(super) fn get(
         path: &'static str,
-        needs: RouteAccess,
+        access: RouteAccess,
         handler: MethodRouter<HttpContext>,
     ) -> Self {
-        Self::new("get", path, needs, handler)
+        Self::new("get", path, access, handler)
     }
     pub(super) fn post(
         path: &'static str,
-        needs: RouteAccess,
+        access: RouteAccess,
         handler: MethodRouter<HttpContext>,
     ) -> Self {
-        Self::new("post", path, needs, handler)
+        Self::new("post", path, access, handler)
     }
     pub(super) fn put(
         path: &'static str,
-        needs: RouteAccess,
+        access: RouteAccess,
         handler: MethodRouter<HttpContext>,
     ) -> Self {
-        Self::new("put", path, needs, handler)
+        Self::new("put", path, access, handler)
     }
     pub(super) fn delete(
         path: &'static str,
-        needs: RouteAccess,
+        access: RouteAccess,
         handler: MethodRouter<HttpContext>,
     ) -> Self {
-        Self::new("delete", path, needs, handler)
+        Self::new("delete", path, access, handler)
     }
     /// Adds another path.
-    pub(super) fn also_at(mut self, path: &'static str) -> Self {
+    pub(super) fn alias(mut self, path: &'static str) -> Self {
         self.paths.push(path);
         self
     }
     /// Sets the description, one sentence.
-    pub(super) fn describe(mut self, about: &'static str) -> Self {
-        self.about = about;
+    pub(super) fn describe(mut self, description: &'static str) -> Self {
+        self.description = description;
         self
     }
     /// Adds query parameters.
-    pub(super) fn takes(mut self, parameters: &'static [Parameter]) -> Self {
+    pub(super) fn parameters(mut self, parameters: &'static [Parameter]) -> Self {
         self.parameters.extend(parameters);
         self
     }
@@ -145,23 +145,24 @@ impl Route {
         self
     }
     /// Marks a route that changes nothing, although its method could.
-    pub(super) fn only_reads(mut self) -> Self {
-        self.only_reads = true;
+    pub(super) fn read_only(mut self) -> Self {
+        self.read_only = true;
         self
     }
     /// The check for unknown parameters in its queries.
     pub(super) fn query_check(&self) -> QueryCheck {
         QueryCheck {
-            writes: !self.only_reads,
+            writes: !self.read_only,
             is_v1: self.paths.iter().all(|path| path.starts_with("/v1/")),
-            known: self.parameters.iter().map(|it| it.name).collect(),
+            known_names: self.parameters.iter().map(|parameter| parameter.name).collect(),
         }
     }
     /// Adds CSV as a format of the response.
-    pub(super) fn or_csv(mut self, sheet: &'static CsvFormat) -> Self {
-        self.handler = self.handler.layer(middleware::from_fn_with_state(sheet, CsvFormat::pass));
+    pub(super) fn or_csv(mut self, format: &'static CsvFormat) -> Self {
+        self.handler =
+            self.handler.layer(middleware::from_fn_with_state(format, CsvFormat::middleware));
         self.has_csv = true;
-        self.takes(FORMAT)
+        self.parameters(FORMAT)
     }
     /// Sets an example of the request body.
     pub(super) fn accepts(mut self, example: &'static str) -> Self {
@@ -174,38 +175,39 @@ impl Route {
         self
     }
     /// Sets the type of the JSON response.
-    pub(super) fn answers<T: ToSchema>(self) -> Self {
-        self.answers_json::<T>(false)
+    pub(super) fn returns<T: ToSchema>(self) -> Self {
+        self.returns_json::<T>(false)
     }
     /// Sets the response to a JSON object with values of this type.
-    pub(super) fn answers_map_of<T: ToSchema>(self) -> Self {
-        self.answers_json::<T>(true)
+    pub(super) fn returns_map_of<T: ToSchema>(self) -> Self {
+        self.returns_json::<T>(true)
     }
     /// Sets the content type of a response that is not JSON.
-    pub(super) fn answers_bytes(mut self, content_type: &'static str) -> Self {
-        self.answer = RouteResponse::Bytes(content_type);
+    pub(super) fn returns_bytes(mut self, content_type: &'static str) -> Self {
+        self.response = RouteResponse::Bytes(content_type);
         self
     }
 
-    fn answers_json<T: ToSchema>(mut self, map: bool) -> Self {
+    fn returns_json<T: ToSchema>(mut self, map: bool) -> Self {
         let mut parts = vec![(T::name().into_owned(), T::schema())];
         T::schemas(&mut parts);
         let schema = json!({"$ref": format!("#/components/schemas/{}", T::name())});
-        self.answer = RouteResponse::Json { schema, parts, map };
+        self.response = RouteResponse::Json { schema, parts, map };
         self
     }
 
     fn operation(&self, path: &str) -> Value {
-        let in_path = path.split('/').filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'));
+        let in_path =
+            path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
         let in_path = in_path.map(|name| {
             json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})
         });
-        let in_query = self.parameters.iter().copied().chain([&CONSISTENT]).map(|it| {
-            let schema = it.schema();
-            let required = self.required.contains(&it.name);
-            json!({"name": it.name, "in": "query", "required": required, "description": it.about, "schema": schema})
+        let in_query = self.parameters.iter().copied().chain([&CONSISTENT]).map(|parameter| {
+            let schema = parameter.schema();
+            let required = self.required.contains(&parameter.name);
+            json!({"name": parameter.name, "in": "query", "required": required, "description": parameter.description, "schema": schema})
         });
-        let mut content = match &self.answer {
+        let mut content = match &self.response {
             RouteResponse::Json { schema, map: false, .. } => {
                 json!({"application/json": {"schema": schema}})
             }
@@ -222,15 +224,15 @@ impl Route {
             content["text/csv"] = json!({"schema": {"type": "string"}});
         }
         let mut operation = json!({
-            "summary": self.about,
+            "summary": self.description,
             "parameters": in_path.chain(in_query).collect::<Vec<_>>(),
             "responses": {
                 "200": {"description": "Success.", "content": content},
                 "default": {"$ref": "#/components/responses/Error"},
             },
         });
-        if let Some(needs) = self.needs.required_permission() {
-            operation["description"] = json!(needs);
+        if let Some(permission) = self.access.required_permission() {
+            operation["description"] = json!(permission);
             operation["security"] = json!([{}, {"basic": []}, {"bearer": []}]);
         }
         if let Some(example) = self.example {
@@ -297,10 +299,10 @@ pub(super) fn document(routes: &[Route]) -> Value {
     let mut schemas: BTreeMap<String, Value> = BTreeMap::new();
     for route in routes {
         for path in &route.paths {
-            let place = paths.entry(*path).or_insert_with(|| json!({}));
-            place[route.method] = route.operation(path);
+            let path_item = paths.entry(*path).or_insert_with(|| json!({}));
+            path_item[route.method] = route.operation(path);
         }
-        if let RouteResponse::Json { parts, .. } = &route.answer {
+        if let RouteResponse::Json { parts, .. } = &route.response {
             for (name, schema) in parts {
                 schemas.insert(name.clone(), any_of(json!(schema)));
             }
@@ -308,12 +310,13 @@ pub(super) fn document(routes: &[Route]) -> Value {
     }
     schemas.insert("Error".to_owned(), error_schema());
     let v1 = routes.iter().filter(|route| route.query_check().is_v1);
-    let responses = v1.filter_map(|route| match &route.answer {
+    let responses = v1.filter_map(|route| match &route.response {
         RouteResponse::Json { parts, .. } => parts.first().map(|(name, _)| name.as_str()),
         RouteResponse::Bytes(_) => None,
     });
     for name in responses.chain(["Error"]) {
-        let Some(schema) = schemas.get_mut(name).filter(|it| it["properties"].is_object()) else {
+        let Some(schema) = schemas.get_mut(name).filter(|schema| schema["properties"].is_object())
+        else {
             continue;
         };
         schema["properties"][query_warnings::FIELD] = json!({
@@ -375,33 +378,35 @@ mod tests {
     use super::*;
 
     /// All names that a `$ref` in the document refers to.
-    fn references(value: &Value, found: &mut Vec<String>) {
+    fn references(value: &Value, targets: &mut Vec<String>) {
         match value {
             Value::Object(fields) => {
                 if let Some(Value::String(target)) = fields.get("$ref") {
-                    found.push(target.clone());
+                    targets.push(target.clone());
                 }
-                fields.values().for_each(|value| references(value, found));
+                fields.values().for_each(|value| references(value, targets));
             }
-            Value::Array(items) => items.iter().for_each(|value| references(value, found)),
+            Value::Array(items) => items.iter().for_each(|value| references(value, targets)),
             _ => {}
         }
     }
 
     #[test]
-    fn every_route_is_listed_and_every_reference_leads_somewhere() {
+    fn document_lists_all_routes_and_resolves_references() {
         let routes = super::super::routes();
         let document = document(&routes);
-        let told: Vec<_> = document["paths"].as_object().expect("paths").keys().collect();
+        let documented: Vec<_> = document["paths"].as_object().expect("paths").keys().collect();
         let paths: Vec<_> = routes.iter().flat_map(|route| &route.paths).collect();
-        assert!(paths.iter().all(|path| told.iter().any(|it| it.as_str() == **path)));
-        assert!(routes.iter().all(|route| !route.about.is_empty()));
-        let mut found = Vec::new();
-        references(&document, &mut found);
-        assert!(!found.is_empty());
-        for target in found {
-            let place = target.strip_prefix('#').expect("a place in this document");
-            assert!(document.pointer(place).is_some(), "{target}");
+        assert!(paths.iter().all(|path| {
+            documented.iter().any(|documented_path| documented_path.as_str() == **path)
+        }));
+        assert!(routes.iter().all(|route| !route.description.is_empty()));
+        let mut targets = Vec::new();
+        references(&document, &mut targets);
+        assert!(!targets.is_empty());
+        for target in targets {
+            let pointer = target.strip_prefix('#').expect("a place in this document");
+            assert!(document.pointer(pointer).is_some(), "{target}");
         }
     }
 }

@@ -27,11 +27,11 @@ pub(crate) struct QueryWarnings(Arc<Mutex<Vec<String>>>);
 impl QueryWarnings {
     /// Adds a sentence.
     pub(crate) fn add(&self, warning: String) {
-        let mut all = lock(&self.0);
-        match all.len() {
-            _ if all.contains(&warning) => {}
-            ..WARNINGS_MAX => all.push(warning),
-            WARNINGS_MAX => all.push("Further warnings are left out.".to_owned()),
+        let mut warnings = lock(&self.0);
+        match warnings.len() {
+            _ if warnings.contains(&warning) => {}
+            ..WARNINGS_MAX => warnings.push(warning),
+            WARNINGS_MAX => warnings.push("Further warnings are left out.".to_owned()),
             _ => {}
         }
     }
@@ -45,20 +45,25 @@ impl QueryWarnings {
         }
         let length = response.body().size_hint().exact();
         let headers = response.headers_mut();
-        for value in warnings.iter().filter_map(|it| HeaderValue::from_str(&header_text(it)).ok()) {
+        for value in
+            warnings.iter().filter_map(|warning| HeaderValue::from_str(&header_text(warning)).ok())
+        {
             headers.append(WARNING, value);
         }
-        let (prefix, skipped_bytes) =
-            match headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes) {
-                // The prefix replaces the opening brace. All these objects have a field.
-                Some(b"application/json") if is_v1 => {
-                    (format!("{{\"{FIELD}\":{},", serde_json::json!(warnings)), 1)
-                }
-                Some(b"text/event-stream") => {
-                    (warnings.iter().map(|it| format!(": {}\n", escape_line(it))).collect(), 0)
-                }
-                _ => return response,
-            };
+        let (prefix, skipped_bytes) = match headers
+            .get(header::CONTENT_TYPE)
+            .map(HeaderValue::as_bytes)
+        {
+            // The prefix replaces the opening brace. All these objects have a field.
+            Some(b"application/json") if is_v1 => {
+                (format!("{{\"{FIELD}\":{},", serde_json::json!(warnings)), 1)
+            }
+            Some(b"text/event-stream") => (
+                warnings.iter().map(|warning| format!(": {}\n", escape_line(warning))).collect(),
+                0,
+            ),
+            _ => return response,
+        };
         match length {
             Some(length) => {
                 let length = (length + prefix.len() as u64).saturating_sub(skipped_bytes as u64);
@@ -67,12 +72,12 @@ impl QueryWarnings {
             None => headers.remove(header::CONTENT_LENGTH),
         };
         let mut prefix = Some(prefix);
-        let prepend = move |piece: Result<Bytes, axum::Error>| {
-            piece.map(|piece| match prefix.take() {
-                Some(prefix) => [prefix.as_bytes(), piece.get(skipped_bytes..).unwrap_or_default()]
+        let prepend = move |chunk: Result<Bytes, axum::Error>| {
+            chunk.map(|chunk| match prefix.take() {
+                Some(prefix) => [prefix.as_bytes(), chunk.get(skipped_bytes..).unwrap_or_default()]
                     .concat()
                     .into(),
-                None => piece,
+                None => chunk,
             })
         };
         response.map(|body| Body::from_stream(body.into_data_stream().map(prepend)))
@@ -82,8 +87,13 @@ impl QueryWarnings {
 /// Printable ASCII of limited length.
 fn header_text(warning: &str) -> String {
     let escaped = escape_line(warning);
-    let ascii =
-        |it: char| if it.is_ascii() { it.to_string() } else { it.escape_unicode().to_string() };
+    let ascii = |character: char| {
+        if character.is_ascii() {
+            character.to_string()
+        } else {
+            character.escape_unicode().to_string()
+        }
+    };
     let mut text: String = escaped.chars().map(ascii).collect();
     if text.len() > WARNING_CHARS_MAX {
         text.replace_range(WARNING_CHARS_MAX.., "...");

@@ -26,20 +26,20 @@ pub(super) const TIME: HeaderName = HeaderName::from_static("yakt-time");
 const FULL: HeaderName = HeaderName::from_static("yakt-full");
 
 /// Approximate size of the pieces of a long response.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A response: 200, JSON, and the state that it describes.
 pub(super) struct JsonReply<T> {
     /// What becomes JSON.
     pub(super) body: T,
     /// End offset and log time of that state.
-    pub(super) at: Stamp,
+    pub(super) stamp: Stamp,
 }
 
 impl<T> JsonReply<T> {
     /// A response that describes the end of this image.
     pub(super) fn at_end(image: &Image, body: T) -> Self {
-        Self { body, at: end_of(image) }
+        Self { body, stamp: end_of(image) }
     }
 }
 
@@ -51,28 +51,32 @@ pub(super) fn end_of(image: &Image) -> Stamp {
 impl<T: Serialize> IntoResponse for JsonReply<T> {
     fn into_response(self) -> Response {
         let mut response = Json(self.body).into_response();
-        set_state_headers(response.headers_mut(), self.at);
+        set_state_headers(response.headers_mut(), self.stamp);
         response
     }
 }
 
 /// A JSON response that may name every partition, so it is written while it is sent. `full`: it is the full
 /// state.
-pub(super) fn stream_json<W>(full: bool, at: Stamp, write: impl FnOnce(BodyStream) -> W) -> Response
+pub(super) fn stream_json<W>(
+    full: bool,
+    stamp: Stamp,
+    write: impl FnOnce(BodyStream) -> W,
+) -> Response
 where
     W: Future<Output = ()> + Send + 'static,
 {
-    let (pieces, mut written) = mpsc::channel(1);
-    let mut writing = Box::pin(write(BodyStream(pieces)).fuse());
+    let (sender, mut receiver) = mpsc::channel(1);
+    let mut writer = Box::pin(write(BodyStream(sender)).fuse());
     let body = stream::poll_fn(move |context| {
         // When the writer ends, it closes the channel.
-        let _ = writing.as_mut().poll(context);
-        written.poll_recv(context).map(|piece| piece.map(Ok::<Bytes, Infallible>))
+        let _ = writer.as_mut().poll(context);
+        receiver.poll_recv(context).map(|chunk| chunk.map(Ok::<Bytes, Infallible>))
     });
     let full = if full { "true" } else { "false" };
     let headers = [(header::CONTENT_TYPE, "application/json"), (FULL, full)];
     let mut response = (headers, Body::from_stream(body)).into_response();
-    set_state_headers(response.headers_mut(), at);
+    set_state_headers(response.headers_mut(), stamp);
     response
 }
 
@@ -83,32 +87,32 @@ impl BodyStream {
     /// Writes the whole body, with commas between the elements. They are created as the client reads.
     pub(super) async fn write(
         self,
-        before: &[u8],
+        prefix: &[u8],
         elements: impl Iterator<Item = Vec<u8>>,
-        behind: &[u8],
+        suffix: &[u8],
     ) {
-        let mut piece = before.to_vec();
+        let mut chunk = prefix.to_vec();
         for (index, element) in elements.enumerate() {
             if index > 0 {
-                piece.push(b',');
+                chunk.push(b',');
             }
-            piece.extend(element);
-            if piece.len() >= PIECE_BYTES
-                && self.0.send(mem::take(&mut piece).into()).await.is_err()
+            chunk.extend(element);
+            if chunk.len() >= CHUNK_BYTES
+                && self.0.send(mem::take(&mut chunk).into()).await.is_err()
             {
                 return;
             }
         }
-        piece.extend(behind);
+        chunk.extend(suffix);
         // This fails if the client has gone.
-        let _ = self.0.send(piece.into()).await;
+        let _ = self.0.send(chunk.into()).await;
     }
 }
 
 /// Adds the headers that name the state of a response, unless it has them already.
-pub(super) fn set_state_headers(headers: &mut HeaderMap, at: Stamp) {
-    headers.entry(OFFSET).or_insert_with(|| at.offset.into());
-    headers.entry(TIME).or_insert_with(|| at.time.into());
+pub(super) fn set_state_headers(headers: &mut HeaderMap, stamp: Stamp) {
+    headers.entry(OFFSET).or_insert_with(|| stamp.offset.into());
+    headers.entry(TIME).or_insert_with(|| stamp.time.into());
 }
 
 /// Marks a refusal because of a missing permission, which another user may have.
@@ -118,14 +122,14 @@ pub(super) struct MissingPermission;
 /// Makes clients ask for a user and a password.
 pub(super) fn challenge(response: &mut Response) {
     *response.status_mut() = StatusCode::UNAUTHORIZED;
-    let how = HeaderValue::from_static("Basic realm=\"yakt\"");
-    response.headers_mut().insert(header::WWW_AUTHENTICATE, how);
+    let scheme = HeaderValue::from_static("Basic realm=\"yakt\"");
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
 }
 
 /// Tells clients that they can also log in with a token.
 pub(super) fn challenge_for_token(response: &mut Response) {
-    let how = HeaderValue::from_static("Bearer realm=\"yakt\"");
-    response.headers_mut().append(header::WWW_AUTHENTICATE, how);
+    let scheme = HeaderValue::from_static("Bearer realm=\"yakt\"");
+    response.headers_mut().append(header::WWW_AUTHENTICATE, scheme);
 }
 
 /// Why a write has no result.
@@ -149,9 +153,9 @@ pub(crate) struct HttpError {
     status: StatusCode,
     text: String,
     /// Whether the caller lacks a permission.
-    is_lacking: bool,
+    lacks_permission: bool,
     /// The write succeeded nevertheless. States from this end offset on include it.
-    written: Option<Offset>,
+    written_offset: Option<Offset>,
     /// The requested state is too old. This is the oldest one.
     oldest: Option<Stamp>,
 }
@@ -159,10 +163,16 @@ pub(crate) struct HttpError {
 impl HttpError {
     /// An error with this status and message.
     pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, text: text.into(), is_lacking: false, written: None, oldest: None }
+        Self {
+            status,
+            text: text.into(),
+            lacks_permission: false,
+            written_offset: None,
+            oldest: None,
+        }
     }
     /// 400.
-    pub(super) fn bad(text: impl Into<String>) -> Self {
+    pub(super) fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
     /// 410: the requested state is too old.
@@ -184,20 +194,20 @@ impl From<Refusal> for HttpError {
         use ResponseError::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
         let status = StatusCode::from_u16(refusal.http_status());
         let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let is_lacking =
+        let lacks_permission =
             [ClusterAuthorizationFailed, TopicAuthorizationFailed].contains(&refusal.code);
-        Self { is_lacking, ..Self::new(status, refusal.text) }
+        Self { lacks_permission, ..Self::new(status, refusal.text) }
     }
 }
 
 impl From<WriteError> for HttpError {
-    fn from(unanswered: WriteError) -> Self {
-        let offset = match unanswered {
+    fn from(error: WriteError) -> Self {
+        let offset = match error {
             WriteError::Refused(refusal) => return refusal.into(),
             WriteError::Behind(offset) => offset,
         };
         let text = "Write committed, but this node has not applied it yet.";
-        Self { written: Some(offset), ..Self::new(StatusCode::GATEWAY_TIMEOUT, text) }
+        Self { written_offset: Some(offset), ..Self::new(StatusCode::GATEWAY_TIMEOUT, text) }
     }
 }
 
@@ -209,10 +219,11 @@ impl fmt::Display for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let body = match (self.written, self.status) {
+        let body = match (self.written_offset, self.status) {
             (Some(_), _) => json!({ "error": self.text, "outcome": "written" }),
             (None, StatusCode::GONE) => {
-                let oldest = self.oldest.map(|it| json!({ "offset": it.offset, "time": it.time }));
+                let oldest =
+                    self.oldest.map(|stamp| json!({ "offset": stamp.offset, "time": stamp.time }));
                 json!({ "error": self.text, "oldest": oldest })
             }
             (None, StatusCode::GATEWAY_TIMEOUT) => {
@@ -221,10 +232,10 @@ impl IntoResponse for HttpError {
             _ => json!({ "error": self.text }),
         };
         let mut response = (self.status, Json(body)).into_response();
-        if let Some(offset) = self.written {
+        if let Some(offset) = self.written_offset {
             response.headers_mut().insert(OFFSET, offset.into());
         }
-        if self.is_lacking {
+        if self.lacks_permission {
             response.extensions_mut().insert(MissingPermission);
         }
         if self.status == StatusCode::UNAUTHORIZED {

@@ -28,8 +28,8 @@ pub(super) fn check(request: &Request) -> Result<(), HttpError> {
     {
         // Bodies are read whatever their content type, so a browser may send such a request without a
         // preflight.
-        let own = text(headers, "host").unwrap_or_default();
-        if origin.split_once("://").is_none_or(|(_, host)| host != own) {
+        let own_host = text(headers, "host").unwrap_or_default();
+        if origin.split_once("://").is_none_or(|(_, host)| host != own_host) {
             let text = "A page of another site may not do this.";
             return Err(HttpError::new(StatusCode::FORBIDDEN, text));
         }
@@ -52,34 +52,40 @@ fn is_browser(headers: &HeaderMap) -> bool {
 /// Refuses a host name that may belong to another site. Addresses, `localhost`, and the names of this node in
 /// its machine and configuration are safe.
 pub(super) fn check_name(headers: &HeaderMap, extensions: &Extensions) -> Result<(), HttpError> {
-    if extensions.get::<Arc<ConnectionInfo>>().is_some_and(|it| it.listener.is_tls) {
+    if extensions.get::<Arc<ConnectionInfo>>().is_some_and(|info| info.listener.is_tls) {
         return Ok(());
     }
-    let asked = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
-    let asked = asked.as_ref().map_or("", |it| it.host().trim_matches(['[', ']']));
-    let asked = asked.strip_suffix('.').unwrap_or(asked);
+    let requested_host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
+    let requested_host =
+        requested_host.as_ref().map_or("", |authority| authority.host().trim_matches(['[', ']']));
+    let requested_host = requested_host.strip_suffix('.').unwrap_or(requested_host);
     let settings = extensions.get::<Arc<Settings>>();
-    if asked.parse::<IpAddr>().is_ok() || settings.is_some_and(|it| is_own_name(it, asked)) {
+    if requested_host.parse::<IpAddr>().is_ok()
+        || settings.is_some_and(|settings| is_own_name(settings, requested_host))
+    {
         return Ok(());
     }
     let text = format!(
-        "{asked:?} is not a known name of this node. Use an IP address, localhost or {}, or add the name to \
+        "{requested_host:?} is not a known name of this node. Use an IP address, localhost or {}, or add the name to \
          advertised.listeners. A proxy in front may send one of these as Host.",
         host_name()
     );
     Err(HttpError::new(StatusCode::FORBIDDEN, text))
 }
 
-fn is_own_name(settings: &Settings, asked: &str) -> bool {
-    let advertised = settings.advertised_listeners.iter().map(|it| &it.host);
-    let http = settings.yakt_http_listeners.iter().map(|it| &it.host);
+fn is_own_name(settings: &Settings, requested_host: &str) -> bool {
+    let advertised = settings.advertised_listeners.iter().map(|listener| &listener.host);
+    let http = settings.yakt_http_listeners.iter().map(|listener| &listener.host);
     let voters = settings.controller_quorum_voters.iter().map(|(_, host, _)| host);
     let servers = settings.controller_quorum_bootstrap_servers.iter().map(|(host, _)| host);
     let configured = advertised.chain(http).chain(voters).chain(servers).map(String::as_str);
-    let mut own = [LOCALHOST, host_name()].into_iter().chain(configured);
-    let is_below_localhost =
-        asked.to_ascii_lowercase().strip_suffix(LOCALHOST).is_some_and(|it| it.ends_with('.'));
-    is_below_localhost || own.any(|own| !own.is_empty() && own.eq_ignore_ascii_case(asked))
+    let mut own_names = [LOCALHOST, host_name()].into_iter().chain(configured);
+    let is_below_localhost = requested_host
+        .to_ascii_lowercase()
+        .strip_suffix(LOCALHOST)
+        .is_some_and(|prefix| prefix.ends_with('.'));
+    is_below_localhost
+        || own_names.any(|name| !name.is_empty() && name.eq_ignore_ascii_case(requested_host))
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -94,26 +100,26 @@ mod tests {
     use crate::ids::BrokerId;
 
     #[track_caller]
-    fn check_host(host: &str, more: &[(&str, &str)], is_taken: bool) {
+    fn check_host(host: &str, headers: &[(&str, &str)], is_accepted: bool) {
         let settings = Settings {
             controller_quorum_voters: vec![(BrokerId(1), "c1.example".to_owned(), 9093)],
             ..Settings::default()
         };
         let mut request = Request::get("/v1/acls").header("host", host);
-        for (name, value) in more {
+        for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let mut request = request.body(Body::empty()).unwrap();
         request.extensions_mut().insert(Arc::new(settings));
-        assert_eq!(check(&request).is_ok(), is_taken, "{host} {more:?}");
+        assert_eq!(check(&request).is_ok(), is_accepted, "{host} {headers:?}");
     }
 
     #[test]
-    fn browsers_have_to_use_a_name_of_this_node() {
+    fn browsers_must_use_known_host_name() {
         let browser = ("accept-language", "de");
-        for own in ["127.0.0.1:5012", "[::1]:5012", "LocalHost", "yakt.localhost:1", "C1.example."]
+        for host in ["127.0.0.1:5012", "[::1]:5012", "LocalHost", "yakt.localhost:1", "C1.example."]
         {
-            check_host(own, &[browser], true);
+            check_host(host, &[browser], true);
         }
         for other in ["a-page.example:5012", "xlocalhost", "c1.example.org", ""] {
             check_host(other, &[browser], false);
@@ -124,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_use_any_name() {
+    fn non_browser_clients_may_use_any_host() {
         check_host("kafka-yakt.data.svc:5012", &[("user-agent", "Prometheus/3.5.0")], true);
         let node_js = [("accept-language", "*"), ("sec-fetch-mode", "cors")];
         check_host("kafka-yakt.data.svc:5012", &node_js, true);

@@ -26,24 +26,24 @@ pub(super) struct QueryCheck {
     /// Whether the route belongs to `/v1`.
     pub(super) is_v1: bool,
     /// The names of its parameters.
-    pub(super) known: Vec<&'static str>,
+    pub(super) known_names: Vec<&'static str>,
 }
 
 impl QueryCheck {
     /// Refuses such a request before anything is done.
-    pub(super) async fn pass(
+    pub(super) async fn middleware(
         State(check): State<Self>,
         mut request: Request,
         next: Next,
     ) -> Response {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        if let Err(problem) = check.check(path, query) {
-            return problem.into_response();
+        if let Err(error) = check.check(path, query) {
+            return error.into_response();
         }
         let warnings = QueryWarnings::default();
         parameters(query)
             .filter_map(|(name, value)| check.warning(&name, &value))
-            .for_each(|it| warnings.add(it));
+            .for_each(|warning| warnings.add(warning));
         request.extensions_mut().insert(warnings.clone());
         warnings.add_to(next.run(request).await, check.is_v1)
     }
@@ -52,9 +52,13 @@ impl QueryCheck {
         match name {
             CONSISTENT => None,
             DRY_RUN if value == "false" => None,
-            _ if !self.known.contains(&name) => {
-                let known: Vec<_> = self.known.iter().copied().chain([CONSISTENT]).collect();
-                Some(format!("Unknown parameter {name:?} is ignored. Known: {}.", known.join(", ")))
+            _ if !self.known_names.contains(&name) => {
+                let known_names: Vec<_> =
+                    self.known_names.iter().copied().chain([CONSISTENT]).collect();
+                Some(format!(
+                    "Unknown parameter {name:?} is ignored. Known: {}.",
+                    known_names.join(", ")
+                ))
             }
             "config"
                 if !["", "*"].contains(&value) && config_keys::find(TOPIC, value).is_none() =>
@@ -67,39 +71,42 @@ impl QueryCheck {
 
     fn check(&self, path: &str, query: &str) -> Result<(), HttpError> {
         for (name, value) in parameters(query) {
-            if self.known.contains(&&*name) {
+            if self.known_names.contains(&&*name) {
                 continue;
             }
             if self.is_v1 && name == AT {
-                return Err(HttpError::bad(format!("{path} does not know the parameter at.")));
+                return Err(HttpError::bad_request(format!(
+                    "{path} does not know the parameter at."
+                )));
             }
             let is_off = name == DRY_RUN && value == "false";
             if !self.writes || is_off || !is_dry_run(&name) {
                 continue;
             }
-            let text = match self.known.contains(&DRY_RUN) {
+            let text = match self.known_names.contains(&DRY_RUN) {
                 true => format!("Nothing was done: the parameter is {DRY_RUN}, not {name}."),
                 false => format!(
                     "Nothing was done: {path} has no dry run. /v1/plan says what a request of Kafka's would do."
                 ),
             };
-            return Err(HttpError::bad(text));
+            return Err(HttpError::bad_request(text));
         }
         Ok(())
     }
 }
 
 fn is_dry_run(name: &str) -> bool {
-    let letters = name.chars().filter(char::is_ascii_alphanumeric);
-    let letters: String = letters.map(|it| it.to_ascii_lowercase()).collect();
-    DRY_RUNS.contains(&letters.as_str())
+    let chars = name.chars().filter(char::is_ascii_alphanumeric);
+    let normalized: String = chars.map(|character| character.to_ascii_lowercase()).collect();
+    DRY_RUNS.contains(&normalized.as_str())
 }
 
 /// Whether `consistent` is requested. Every value but a negative one counts, because an ignored request would
 /// promise what is not true.
 pub(super) fn is_consistent(query: &str) -> bool {
-    let is_no = |value: &str| ["false", "0", "no"].iter().any(|no| value.eq_ignore_ascii_case(no));
-    parameters(query).any(|(name, value)| name == CONSISTENT && !is_no(&value))
+    let is_false =
+        |value: &str| ["false", "0", "no"].iter().any(|no| value.eq_ignore_ascii_case(no));
+    parameters(query).any(|(name, value)| name == CONSISTENT && !is_false(&value))
 }
 
 fn parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
@@ -111,10 +118,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dry_run_is_never_passed_over() {
-        let check = |known: &[&'static str], writes, query: &str| {
-            let check = QueryCheck { writes, is_v1: false, known: known.to_vec() };
-            check.check("/x", query).map_err(|problem| problem.to_string())
+    fn unsupported_dry_run_is_rejected() {
+        let check = |known_names: &[&'static str], writes, query: &str| {
+            let check = QueryCheck { writes, is_v1: false, known_names: known_names.to_vec() };
+            check.check("/x", query).map_err(|error| error.to_string())
         };
         for query in
             ["dry_run=true", "a=b&dry%5Frun", "dryRun=All", "dry-run=1", "validateOnly=true"]
@@ -130,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn the_consistent_parameter_is_recognized_in_all_spellings() {
-        for (query, wanted) in [
+    fn consistent_parameter_accepts_all_spellings() {
+        for (query, expected) in [
             ("consistent=true", true),
             ("a=b&consistent=True", true),
             ("consistent", true),
@@ -140,7 +147,7 @@ mod tests {
             ("inconsistent=true", false),
             ("", false),
         ] {
-            assert_eq!(is_consistent(query), wanted, "{query}");
+            assert_eq!(is_consistent(query), expected, "{query}");
         }
     }
 }

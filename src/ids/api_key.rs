@@ -57,15 +57,17 @@ api_keys! {
 impl ApiKey {
     /// Version of the request header for this version of the API.
     pub fn request_header_version(self, version: i16) -> i16 {
-        self.known().map_or(REQUEST_HEADER, |known| known.request_header_version(version))
+        self.to_protocol_key()
+            .map_or(REQUEST_HEADER, |protocol_key| protocol_key.request_header_version(version))
     }
 
     /// Version of the response header for this version of the API.
     pub fn response_header_version(self, version: i16) -> i16 {
-        self.known().map_or(RESPONSE_HEADER, |known| known.response_header_version(version))
+        self.to_protocol_key()
+            .map_or(RESPONSE_HEADER, |protocol_key| protocol_key.response_header_version(version))
     }
 
-    fn known(self) -> Option<Known> {
+    fn to_protocol_key(self) -> Option<Known> {
         Known::try_from(self as i16).ok()
     }
 }
@@ -75,13 +77,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_numbers_are_the_wire_crates_and_kafkas() {
+    fn api_keys_match_kafka_protocol_crate() {
         for key in -1..200 {
             match (ApiKey::try_from(key), Known::try_from(key)) {
-                (Ok(ours), Ok(known)) => assert_eq!(format!("{ours:?}"), format!("{known:?}")),
+                (Ok(api_key), Ok(protocol_key)) => {
+                    assert_eq!(format!("{api_key:?}"), format!("{protocol_key:?}"))
+                }
                 (Err(()), Err(())) => {}
-                (ours, known) => {
-                    assert_eq!((key, ours, known), (94, Ok(ApiKey::UnregisterController), Err(())))
+                (api_key, protocol_key) => {
+                    assert_eq!(
+                        (key, api_key, protocol_key),
+                        (94, Ok(ApiKey::UnregisterController), Err(()))
+                    )
                 }
             }
         }

@@ -89,9 +89,9 @@ pub struct ResponseFrameHeader {
 
 impl ResponseFrameHeader {
     /// The header of the response to this request.
-    pub fn request(head: &RequestFrameHeader, api: ApiKey) -> Self {
-        let flexible = api.response_header_version(head.version) >= 1;
-        Self { correlation_id: head.correlation_id, flexible }
+    pub fn request(header: &RequestFrameHeader, api: ApiKey) -> Self {
+        let flexible = api.response_header_version(header.version) >= 1;
+        Self { correlation_id: header.correlation_id, flexible }
     }
 
     /// Writes the header without the frame's length.
@@ -114,21 +114,21 @@ impl ResponseFrameHeader {
 mod tests {
     use super::*;
 
-    fn head(bytes: &[u8]) -> Result<(RequestFrameHeader, usize), CloseReason> {
+    fn parse_header(bytes: &[u8]) -> Result<(RequestFrameHeader, usize), CloseReason> {
         let mut frame = Bytes::copy_from_slice(bytes);
-        RequestFrameHeader::take(&mut frame).map(|head| (head, frame.len()))
+        RequestFrameHeader::take(&mut frame).map(|header| (header, frame.len()))
     }
 
     #[test]
-    fn headers_end_where_their_version_says() {
+    fn request_header_layout_depends_on_version() {
         let start = |key: i16, version: i16| {
             [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 9]].concat()
         };
         let check = |key, version, rest: &[u8], client_id: Option<&'static str>, body| {
             let client_id = client_id.map(StrBytes::from_static_str);
-            let read = head(&[start(key, version), rest.to_vec()].concat());
+            let parsed = parse_header(&[start(key, version), rest.to_vec()].concat());
             assert_eq!(
-                read,
+                parsed,
                 Ok((RequestFrameHeader { key, version, correlation_id: 9, client_id }, body))
             );
         };
@@ -139,7 +139,7 @@ mod tests {
         // A newer, unknown version of ApiVersions has request header 2, as in Kafka.
         check(18, 99, &[0, 1, b'c', 0, 7], Some("c"), 1);
         check(PEER_KEY_MIN, 0, &[0xff, 0xff, 7, 7], None, 2);
-        for (rest, why) in [
+        for (rest, reason) in [
             (&[][..], CloseReason::Header),
             (&[0, 5, b'c'], CloseReason::Header),
             (&[0xff, 0xfe], CloseReason::Header),
@@ -148,19 +148,23 @@ mod tests {
             (&[0, 0, 1, 1], CloseReason::Header),
             (&[0, 0, 0xff, 0xff, 0xff, 0xff, 0xff], CloseReason::Header),
         ] {
-            assert_eq!(head(&[start(3, 9), rest.to_vec()].concat()), Err(why), "{rest:?}");
+            assert_eq!(
+                parse_header(&[start(3, 9), rest.to_vec()].concat()),
+                Err(reason),
+                "{rest:?}"
+            );
         }
-        assert_eq!(head(&start(999, 0)), Err(CloseReason::UnknownApi));
-        assert_eq!(head(&start(-1, 0)), Err(CloseReason::UnknownApi));
-        assert_eq!(head(&[0, 3, 0]), Err(CloseReason::Header));
+        assert_eq!(parse_header(&start(999, 0)), Err(CloseReason::UnknownApi));
+        assert_eq!(parse_header(&start(-1, 0)), Err(CloseReason::UnknownApi));
+        assert_eq!(parse_header(&[0, 3, 0]), Err(CloseReason::Header));
     }
 
     #[test]
-    fn answers_have_the_header_of_their_version() {
+    fn response_header_depends_on_version() {
         let flexible = |api: ApiKey, version| {
-            let head =
+            let header =
                 RequestFrameHeader { key: api as i16, version, correlation_id: 0, client_id: None };
-            ResponseFrameHeader::request(&head, api).flexible
+            ResponseFrameHeader::request(&header, api).flexible
         };
         assert!(!flexible(ApiKey::ApiVersions, 4));
         assert!(flexible(ApiKey::Metadata, 9));

@@ -16,9 +16,9 @@ pub enum VarintError {
 #[inline]
 pub fn take(bytes: &mut impl Buf, bytes_max: u32) -> Result<u64, VarintError> {
     let mut value = 0;
-    for place in 0..bytes_max {
+    for index in 0..bytes_max {
         let byte = bytes.try_get_u8().map_err(|_| VarintError::CutShort)?;
-        value |= u64::from(byte & 0x7f) << (7 * place);
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte < 0x80 {
             return Ok(value);
         }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_takes_as_many_bytes_as_it_needs() {
+    fn varints_round_trip_with_minimal_length() {
         for (value, length) in
             [(0, 1), (0x7f, 1), (0x80, 2), (0x3fff, 2), (1 << 32, 5), (u64::MAX, 10)]
         {

@@ -1,12 +1,12 @@
 //! Access control entries in three orders: by id, as records need them; by resource, as requests need them
 //! (`AclControlManager.idToAcl` and `existingAcls`, 4.3.1); and by principal, for authorization.
 
-/// Implements equality and order of a type by its `place()`.
-macro_rules! in_order_of_places {
+/// Implements equality and order of a type by its `sort_key()`.
+macro_rules! order_by_sort_key {
     ($type:ty) => {
         impl Ord for $type {
             fn cmp(&self, other: &Self) -> Ordering {
-                self.place().cmp(&other.place())
+                self.sort_key().cmp(&other.sort_key())
             }
         }
         impl PartialOrd for $type {
@@ -48,9 +48,9 @@ pub const WILDCARD: &str = "*";
 pub(super) struct AclsImage {
     by_id: OrdMap<Uuid, Arc<Stamped<AccessControlEntryRecord>>>,
     by_content: OrdSet<AclByResource>,
-    about: AclsByPrincipal,
+    by_principal: AclsByPrincipal,
     /// Offset of the newest change.
-    pub(super) newest: Offset,
+    pub(super) last_change_offset: Offset,
 }
 
 /// An entry ordered by resource, then by principal, host and operation. The id is part of the order, because
@@ -60,11 +60,11 @@ struct AclByResource(Arc<Stamped<AccessControlEntryRecord>>);
 
 impl AclsImage {
     pub(super) fn get(&self, id: Uuid) -> Option<&Stamped<AccessControlEntryRecord>> {
-        self.by_id.get(&id).map(|it| &**it)
+        self.by_id.get(&id).map(|acl| &**acl)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> {
-        self.by_id.values().map(|it| &**it)
+        self.by_id.values().map(|acl| &**acl)
     }
 
     pub(super) fn by_resource_from(
@@ -78,49 +78,49 @@ impl AclsImage {
             pattern_type: i8::MIN,
             ..AccessControlEntryRecord::default()
         };
-        self.by_content.range(AclByResource::new(first, Stamp::default())..).map(|it| &*it.0)
+        self.by_content.range(AclByResource::new(first, Stamp::default())..).map(|acl| &*acl.0)
     }
 
-    pub(super) fn about<'a>(
+    pub(super) fn matching<'a>(
         &'a self,
         resource_type: i8,
         name: &'a str,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.about.on(resource_type, name, principal)
+        self.by_principal.matching(resource_type, name, principal)
     }
 
-    pub(super) fn all_about<'a>(
+    pub(super) fn all_for_principal<'a>(
         &'a self,
         resource_type: i8,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.about.all(resource_type, principal)
+        self.by_principal.all(resource_type, principal)
     }
 
     /// Whether any entry applies to a resource of this name, for any principal.
-    pub(super) fn any_on(&self, resource_type: i8, name: &str) -> bool {
-        let place = |name: &str, pattern_type| {
+    pub(super) fn any_matching(&self, resource_type: i8, name: &str) -> bool {
+        let search_key = |name: &str, pattern_type| {
             let resource_name = name.to_owned();
-            let rest = AccessControlEntryRecord::default();
-            let place =
-                AccessControlEntryRecord { resource_type, resource_name, pattern_type, ..rest };
-            AclByResource::new(place, Stamp::default())
+            let defaults = AccessControlEntryRecord::default();
+            let record =
+                AccessControlEntryRecord { resource_type, resource_name, pattern_type, ..defaults };
+            AclByResource::new(record, Stamp::default())
         };
-        let has = |name: &str, pattern_type| {
-            let next = self.by_content.get_next(&place(name, pattern_type));
-            next.is_some_and(|AclByResource(it)| {
-                (it.resource_type, &*it.resource_name, it.pattern_type)
+        let has_entry = |name: &str, pattern_type| {
+            let next = self.by_content.get_next(&search_key(name, pattern_type));
+            next.is_some_and(|AclByResource(acl)| {
+                (acl.resource_type, &*acl.resource_name, acl.pattern_type)
                     == (resource_type, name, pattern_type)
             })
         };
-        let last = |name: &str| {
-            let AclByResource(found) = self.by_content.get_prev(&place(name, i8::MAX))?;
-            (found.resource_type == resource_type).then_some(&*found.resource_name)
+        let floor_name = |name: &str| {
+            let AclByResource(entry) = self.by_content.get_prev(&search_key(name, i8::MAX))?;
+            (entry.resource_type == resource_type).then_some(&*entry.resource_name)
         };
-        has(name, LITERAL)
-            || has(WILDCARD, LITERAL)
-            || prefixes(name, last).any(|prefix| has(prefix, PREFIXED))
+        has_entry(name, LITERAL)
+            || has_entry(WILDCARD, LITERAL)
+            || prefixes(name, floor_name).any(|prefix| has_entry(prefix, PREFIXED))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -130,23 +130,23 @@ impl AclsImage {
     /// Whether there is an entry with the same content, whatever its id.
     pub(super) fn has_content(&self, entry: &AccessControlEntryRecord) -> bool {
         let first = AccessControlEntryRecord { id: Uuid::nil(), ..entry.clone() };
-        let found = self.by_content.range(AclByResource::new(first, Stamp::default())..).next();
-        found.is_some_and(|it| content_order(&it.0) == content_order(entry))
+        let candidate = self.by_content.range(AclByResource::new(first, Stamp::default())..).next();
+        candidate.is_some_and(|acl| content_order(&acl.0) == content_order(entry))
     }
 
     pub(super) fn put(&mut self, entry: AccessControlEntryRecord, stamp: Stamp) {
         self.remove(entry.id);
-        self.newest = self.newest.max(stamp.offset);
+        self.last_change_offset = self.last_change_offset.max(stamp.offset);
         let entry = AclByResource::new(entry, stamp);
         self.by_id.insert(entry.0.id, entry.0.clone());
-        self.about.insert(Arc::clone(&entry.0));
+        self.by_principal.insert(Arc::clone(&entry.0));
         self.by_content.insert(entry);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<Stamped<AccessControlEntryRecord>>> {
         let entry = self.by_id.remove(&id)?;
         self.by_content.remove(&AclByResource(entry.clone()));
-        self.about.remove(&entry);
+        self.by_principal.remove(&entry);
         Some(entry)
     }
 }
@@ -155,16 +155,16 @@ impl AclByResource {
     fn new(value: AccessControlEntryRecord, stamp: Stamp) -> Self {
         Self(Arc::new(Stamped { value, stamp }))
     }
-    fn place(&self) -> impl Ord + use<'_> {
+    fn sort_key(&self) -> impl Ord + use<'_> {
         (content_order(&self.0), self.0.id)
     }
 }
 
-in_order_of_places!(AclByResource);
+order_by_sort_key!(AclByResource);
 
 /// The whole content of an entry, its resource first.
-fn content_order(it: &AccessControlEntryRecord) -> impl Ord + use<'_> {
-    let resource = (it.resource_type, &it.resource_name, it.pattern_type);
-    let access = (&it.principal, &it.host, it.operation, it.permission_type);
+fn content_order(acl: &AccessControlEntryRecord) -> impl Ord + use<'_> {
+    let resource = (acl.resource_type, &acl.resource_name, acl.pattern_type);
+    let access = (&acl.principal, &acl.host, acl.operation, acl.permission_type);
     (resource, access)
 }

@@ -60,10 +60,10 @@ impl Image {
         }
         let stamp = Stamp { offset: self.end_offset - 1, time };
         for id in sessionless {
-            self.sessionless(*id, stamp)?;
+            self.mark_sessionless(*id, stamp)?;
         }
         if self.features.epoch() != features_before {
-            self.features.changed_in = Some(stamp.offset);
+            self.features.last_change_offset = Some(stamp.offset);
         }
         self.last_epoch = epoch;
         Ok(())
@@ -80,15 +80,15 @@ impl Image {
         self.expect_next(base_offset)?;
         for (offset, record) in (base_offset..).zip(records) {
             self.advance(Stamp { offset, time });
-            self.control(record);
+            self.apply_control_record(record);
         }
         match records {
             // Only the last batch before a migration to Kafka has two voter sets: the old voters, the leader
             // first, and the new ones.
             [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(_)] => {
-                self.features.handed_over_by = old_voters.first().map(|leader| leader.id);
+                self.features.migrated_to_kafka_by = old_voters.first().map(|leader| leader.id);
             }
-            [ControlRecord::LeaderChange { .. }, ..] => self.features.handed_over_by = None,
+            [ControlRecord::LeaderChange { .. }, ..] => self.features.migrated_to_kafka_by = None,
             _ => {}
         }
         self.last_epoch = epoch;
@@ -98,100 +98,115 @@ impl Image {
     /// Applies one record. After an error the image is inconsistent and must be dropped.
     pub fn apply(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         self.advance(stamp);
-        self.change(record, stamp)
+        self.apply_change(record, stamp)
     }
 
     /// Applies one record. Whatever is an error in Kafka's controller is one here; Kafka's metadata loader
     /// ignores some of them.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new record must say what it does")]
-    pub(super) fn change(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
+    pub(super) fn apply_change(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         match record {
-            Record::RegisterBroker(it) => {
-                let before = self.cluster.register(it, stamp)?;
-                let now = self.cluster.brokers.get(&it.broker_id).cloned();
-                now.iter().for_each(|now| self.side.registered(now, before.as_ref()));
+            Record::RegisterBroker(registration) => {
+                let before = self.cluster.register(registration, stamp)?;
+                let current = self.cluster.brokers.get(&registration.broker_id).cloned();
+                current
+                    .iter()
+                    .for_each(|current| self.extra_state.on_registered(current, before.as_ref()));
             }
-            Record::UnregisterBroker(it) => {
-                let broker = self.cluster.unregister(it)?;
-                self.side.closed(&broker, stamp);
+            Record::UnregisterBroker(record) => {
+                let broker = self.cluster.unregister(record)?;
+                self.extra_state.on_closed(&broker, stamp);
                 let (id, epoch, incarnation_id) = (broker.id, broker.epoch, broker.incarnation_id);
                 self.tombstones.push(stamp, DeletedObject::Broker { id, epoch, incarnation_id });
             }
-            Record::FenceBroker(it) => {
-                self.cluster.set_fenced(it.id, it.epoch, true, stamp)?;
-                self.broker_changed(it.id);
+            Record::FenceBroker(record) => {
+                self.cluster.set_fenced(record.id, record.epoch, true, stamp)?;
+                self.broker_changed(record.id);
             }
-            Record::UnfenceBroker(it) => {
-                self.cluster.set_fenced(it.id, it.epoch, false, stamp)?;
-                self.broker_changed(it.id);
+            Record::UnfenceBroker(record) => {
+                self.cluster.set_fenced(record.id, record.epoch, false, stamp)?;
+                self.broker_changed(record.id);
             }
-            Record::BrokerRegistrationChange(it) => {
-                self.cluster.change(it, stamp)?;
-                self.broker_changed(it.broker_id);
+            Record::BrokerRegistrationChange(record) => {
+                self.cluster.change(record, stamp)?;
+                self.broker_changed(record.broker_id);
             }
-            Record::RegisterController(it) => self.cluster.register_controller(it, stamp)?,
-            Record::UnregisterController(it) => {
-                self.cluster.unregister_controller(it)?;
-                self.tombstones.push(stamp, DeletedObject::Controller(it.controller_id));
+            Record::RegisterController(record) => {
+                self.cluster.register_controller(record, stamp)?
             }
-            Record::Topic(it) => self.topics.create(it, stamp.offset)?,
-            Record::Partition(it) => self.topics.set(it, stamp.offset)?,
-            Record::PartitionChange(it) => self.topics.change(it, stamp.offset)?,
-            Record::RemoveTopic(it) => {
-                let gone = self.topics.remove(it)?;
-                self.topic_gone(it.topic_id, gone, stamp);
+            Record::UnregisterController(record) => {
+                self.cluster.unregister_controller(record)?;
+                self.tombstones.push(stamp, DeletedObject::Controller(record.controller_id));
             }
-            Record::ClearElr(it) => self.topics.clear_elr(it, stamp.offset)?,
-            Record::Config(it) => {
-                let gone = self.configs.apply(it, stamp);
-                self.add_tombstone(stamp, gone.map(DeletedObject::Config));
+            Record::Topic(record) => self.topics.create(record, stamp.offset)?,
+            Record::Partition(record) => self.topics.set(record, stamp.offset)?,
+            Record::PartitionChange(record) => self.topics.change(record, stamp.offset)?,
+            Record::RemoveTopic(record) => {
+                let removed = self.topics.remove(record)?;
+                self.record_topic_removal(record.topic_id, removed, stamp);
             }
-            Record::ClientQuota(it) => {
-                let gone = stamped_map::apply_quota(&mut self.quotas, it, stamp);
-                self.add_tombstone(stamp, gone.map(DeletedObject::Quota));
+            Record::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
+            Record::Config(record) => {
+                let removed = self.configs.apply(record, stamp);
+                self.add_tombstone(stamp, removed.map(DeletedObject::Config));
             }
-            Record::ProducerIds(it) => self.producer_ids(it, stamp)?,
-            Record::AccessControlEntry(it) => self.acls.put(it.clone(), stamp),
-            Record::RemoveAccessControlEntry(it) => {
-                let gone = self.acls.remove(it.id).ok_or(ApplyError::UnknownAcl(it.id))?;
-                self.tombstones.push(stamp, DeletedObject::Acl(gone.value.clone()));
+            Record::ClientQuota(record) => {
+                let removed = stamped_map::apply_quota(&mut self.quotas, record, stamp);
+                self.add_tombstone(stamp, removed.map(DeletedObject::Quota));
             }
-            Record::UserScramCredential(it) => {
-                self.credentials.put((it.mechanism, it.name.clone()), it.clone(), stamp);
+            Record::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
+            Record::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
+            Record::RemoveAccessControlEntry(record) => {
+                let removed =
+                    self.acls.remove(record.id).ok_or(ApplyError::UnknownAcl(record.id))?;
+                self.tombstones.push(stamp, DeletedObject::Acl(removed.value.clone()));
             }
-            Record::RemoveUserScramCredential(it) => {
-                let gone = self.credentials.remove(&(it.mechanism, it.name.clone()));
-                let unknown = || ApplyError::UnknownCredential(it.name.clone(), it.mechanism);
-                let gone = gone.ok_or_else(unknown)?;
-                self.tombstones.push(stamp, DeletedObject::credential(gone.value.clone()));
-            }
-            Record::DelegationToken(it) => self.tokens.put(it.token_id.clone(), it.clone(), stamp),
-            Record::RemoveDelegationToken(it) => {
-                let gone = self.tokens.remove(&it.token_id);
-                self.add_tombstone(
+            Record::UserScramCredential(record) => {
+                self.credentials.put(
+                    (record.mechanism, record.name.clone()),
+                    record.clone(),
                     stamp,
-                    gone.map(|gone| DeletedObject::Token(gone.value.clone())),
                 );
             }
-            Record::FeatureLevel(it) => {
-                let was_there = self.features.get(&it.name).is_some();
-                self.features.set(it, stamp)?;
-                let gone = was_there && it.feature_level == 0;
-                self.add_tombstone(stamp, gone.then(|| DeletedObject::Feature(it.name.clone())));
+            Record::RemoveUserScramCredential(record) => {
+                let removed = self.credentials.remove(&(record.mechanism, record.name.clone()));
+                let unknown =
+                    || ApplyError::UnknownCredential(record.name.clone(), record.mechanism);
+                let removed = removed.ok_or_else(unknown)?;
+                self.tombstones.push(stamp, DeletedObject::credential(removed.value.clone()));
+            }
+            Record::DelegationToken(record) => {
+                self.tokens.put(record.token_id.clone(), record.clone(), stamp)
+            }
+            Record::RemoveDelegationToken(record) => {
+                let removed = self.tokens.remove(&record.token_id);
+                self.add_tombstone(
+                    stamp,
+                    removed.map(|removed| DeletedObject::Token(removed.value.clone())),
+                );
+            }
+            Record::FeatureLevel(record) => {
+                let existed = self.features.get(&record.name).is_some();
+                self.features.set(record, stamp)?;
+                let is_removed = existed && record.feature_level == 0;
+                self.add_tombstone(
+                    stamp,
+                    is_removed.then(|| DeletedObject::Feature(record.name.clone())),
+                );
             }
             Record::NoOp(_) | Record::ZkMigrationState(_) => {}
-            Record::BeginTransaction(it) => self.begin(it.name.clone())?,
+            Record::BeginTransaction(record) => self.begin_transaction(record.name.clone())?,
             Record::EndTransaction(_) => {
-                let open = self.transaction.take();
-                open.ok_or(ApplyError::TransactionOrder("EndTransactionRecord"))?;
+                let transaction = self.transaction.take();
+                transaction.ok_or(ApplyError::TransactionOrder("EndTransactionRecord"))?;
             }
-            Record::AbortTransaction(_) => self.abort()?,
+            Record::AbortTransaction(_) => self.abort_transaction()?,
         }
         Ok(())
     }
 
     /// Applies one control record.
-    pub(super) fn control(&mut self, record: &ControlRecord) {
+    pub(super) fn apply_control_record(&mut self, record: &ControlRecord) {
         match record {
             ControlRecord::KRaftVersion(level) => self.features.set_kraft_version(*level),
             ControlRecord::KRaftVoters(voters) => self.features.set_voters(voters.clone()),
@@ -201,62 +216,70 @@ impl Image {
         }
     }
 
-    fn sessionless(&mut self, id: BrokerId, stamp: Stamp) -> Result<(), ApplyError> {
+    fn mark_sessionless(&mut self, id: BrokerId, stamp: Stamp) -> Result<(), ApplyError> {
         let broker = self.cluster.brokers.get(&id).ok_or(ApplyError::UnknownBroker(id))?;
         let broker = Arc::new(BrokerRegistration { stamp, ..BrokerRegistration::clone(broker) });
-        self.side.sessionless(&broker);
+        self.extra_state.mark_sessionless(&broker);
         self.cluster.brokers.insert(id, broker);
         Ok(())
     }
 
-    fn expect_next(&self, found: Offset) -> Result<(), ApplyError> {
+    fn expect_next(&self, actual: Offset) -> Result<(), ApplyError> {
         let expected = self.end_offset;
-        if found == expected { Ok(()) } else { Err(ApplyError::NotNext { expected, found }) }
+        if actual == expected {
+            Ok(())
+        } else {
+            Err(ApplyError::NotNext { expected, found: actual })
+        }
     }
 
     fn advance(&mut self, stamp: Stamp) {
         self.end_offset = self.end_offset.max(stamp.offset + 1);
         self.last_time = self.last_time.max(stamp.time);
-        self.times.note(stamp.offset, stamp.time);
+        self.times.record(stamp.offset, stamp.time);
     }
 
     fn broker_changed(&mut self, id: BrokerId) {
         if let Some(broker) = self.cluster.brokers.get(&id) {
-            self.side.changed(broker);
+            self.extra_state.on_changed(broker);
         }
     }
 
-    fn topic_gone(&mut self, id: TopicId, gone: topics::RemovedTopic, stamp: Stamp) {
-        for partition in gone.partitions {
+    fn record_topic_removal(&mut self, id: TopicId, removed: topics::RemovedTopic, stamp: Stamp) {
+        for partition in removed.partitions {
             self.tombstones
-                .push(stamp, DeletedObject::Partition { topic: gone.name.clone(), partition });
+                .push(stamp, DeletedObject::Partition { topic: removed.name.clone(), partition });
         }
-        let config = self.configs.remove_topic(&gone.name);
+        let config = self.configs.remove_topic(&removed.name);
         self.add_tombstone(stamp, config.map(DeletedObject::Config));
-        self.tombstones.push(stamp, DeletedObject::Topic { id, name: gone.name });
+        self.tombstones.push(stamp, DeletedObject::Topic { id, name: removed.name });
     }
 
-    fn add_tombstone(&mut self, stamp: Stamp, gone: Option<DeletedObject>) {
-        if let Some(gone) = gone {
-            self.tombstones.push(stamp, gone);
+    fn add_tombstone(&mut self, stamp: Stamp, deleted: Option<DeletedObject>) {
+        if let Some(deleted) = deleted {
+            self.tombstones.push(stamp, deleted);
         }
     }
 
-    fn producer_ids(&mut self, it: &ProducerIdsRecord, stamp: Stamp) -> Result<(), ApplyError> {
+    fn apply_producer_ids(
+        &mut self,
+        record: &ProducerIdsRecord,
+        stamp: Stamp,
+    ) -> Result<(), ApplyError> {
         let before = self.next_producer_id();
         if let Some(before) = before
-            && it.next_producer_id <= before
+            && record.next_producer_id <= before
         {
-            let found = it.next_producer_id;
+            let found = record.next_producer_id;
             return Err(ApplyError::ProducerIdNotRising { expected_above: before, found });
         }
-        let incarnation = self.broker(it.broker_id).map(|broker| broker.incarnation_id);
-        self.side.block_given(it, incarnation, before, stamp);
-        self.next_producer_id = Some(Stamped { value: it.next_producer_id, stamp });
+        let incarnation = self.broker(record.broker_id).map(|broker| broker.incarnation_id);
+        self.extra_state.on_block_allocated(record, incarnation, before, stamp);
+        self.next_producer_id = Some(Stamped { value: record.next_producer_id, stamp });
         Ok(())
     }
 
-    fn begin(&mut self, name: Option<String>) -> Result<(), ApplyError> {
+    fn begin_transaction(&mut self, name: Option<String>) -> Result<(), ApplyError> {
         if self.transaction.is_some() {
             return Err(ApplyError::TransactionOrder("BeginTransactionRecord"));
         }
@@ -265,13 +288,14 @@ impl Image {
     }
 
     /// Discards all changes since the transaction began; the offsets stay used.
-    fn abort(&mut self) -> Result<(), ApplyError> {
-        let open = self.transaction.take();
-        let open = open.ok_or(ApplyError::TransactionOrder("AbortTransactionRecord"))?;
-        let now = std::mem::replace(self, open.before.clone());
-        self.end_offset = now.end_offset;
-        self.last_time = now.last_time;
-        self.times = now.times;
+    fn abort_transaction(&mut self) -> Result<(), ApplyError> {
+        let transaction = self.transaction.take();
+        let transaction =
+            transaction.ok_or(ApplyError::TransactionOrder("AbortTransactionRecord"))?;
+        let current = std::mem::replace(self, transaction.before.clone());
+        self.end_offset = current.end_offset;
+        self.last_time = current.last_time;
+        self.times = current.times;
         Ok(())
     }
 }

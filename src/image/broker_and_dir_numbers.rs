@@ -17,12 +17,12 @@ impl BrokerNumber {
 /// Broker ids and their directories by number. Numbers are never reassigned.
 #[derive(Clone, Default)]
 pub(super) struct Interner {
-    brokers: Vec<Numbered>,
+    brokers: Vec<InternedBroker>,
     numbers: HashMap<i32, u16, FxBuildHasher>,
 }
 
 #[derive(Clone)]
-struct Numbered {
+struct InternedBroker {
     id: BrokerId,
     directories: Vec<Uuid>,
 }
@@ -41,8 +41,11 @@ impl Interner {
         if let Some(number) = RESERVED.iter().position(|reserved| *reserved == id) {
             return Some(number as u8);
         }
-        let known = &self.brokers[usize::from(broker.0)].directories;
-        known.iter().position(|other| *other == id).map(|at| (at + RESERVED.len()) as u8)
+        let directories = &self.brokers[usize::from(broker.0)].directories;
+        directories
+            .iter()
+            .position(|other| *other == id)
+            .map(|index| (index + RESERVED.len()) as u8)
     }
 
     /// Whether all numbers are used. Until then, every broker in a partition has one.
@@ -56,16 +59,16 @@ impl Interner {
             return None;
         }
         let number = self.brokers.len() as u16;
-        self.brokers.push(Numbered { id, directories: Vec::new() });
+        self.brokers.push(InternedBroker { id, directories: Vec::new() });
         self.numbers.insert(id.0, number);
         Some(BrokerNumber(number))
     }
 
     /// Assigns a number to a directory of the broker; `None` if all are used.
     pub(super) fn add_directory(&mut self, broker: BrokerNumber, id: Uuid) -> Option<u8> {
-        let known = &mut self.brokers[usize::from(broker.0)].directories;
-        let number = u8::try_from(known.len() + RESERVED.len()).ok()?;
-        known.push(id);
+        let directories = &mut self.brokers[usize::from(broker.0)].directories;
+        let number = u8::try_from(directories.len() + RESERVED.len()).ok()?;
+        directories.push(id);
         Some(number)
     }
 

@@ -148,35 +148,37 @@ impl std::ops::BitOr for ObjectKinds {
 
 impl DeletedObject {
     /// The tombstone of a credential, without its secrets.
-    pub fn credential(it: UserScramCredentialRecord) -> Self {
-        let none = Secret::default;
+    pub fn credential(record: UserScramCredentialRecord) -> Self {
+        let empty_secret = Secret::default;
         Self::Credential(UserScramCredentialRecord {
-            salt: none(),
-            stored_key: none(),
-            server_key: none(),
-            ..it
+            salt: empty_secret(),
+            stored_key: empty_secret(),
+            server_key: empty_secret(),
+            ..record
         })
     }
 
     /// The size of its strings.
     fn bytes(&self) -> usize {
-        let all = |texts: &[&str]| texts.iter().map(|text| text.len()).sum::<usize>();
+        let total_len = |texts: &[&str]| texts.iter().map(|text| text.len()).sum::<usize>();
         match self {
             Self::Feature(name) | Self::Topic { name, .. } => name.len(),
             Self::Broker { .. } | Self::Controller(_) => 0,
             Self::Partition { topic, .. } => topic.len(),
-            Self::Config(it) => it.name.len(),
+            Self::Config(resource) => resource.name.len(),
             Self::Quota(QuotaEntity(parts)) => {
                 let part = |(kind, name): &(String, Option<String>)| {
-                    all(&[kind, name.as_deref().unwrap_or_default()])
+                    total_len(&[kind, name.as_deref().unwrap_or_default()])
                 };
                 parts.iter().map(part).sum()
             }
-            Self::Acl(it) => all(&[&it.resource_name, &it.principal, &it.host]),
-            Self::Credential(it) => it.name.len(),
-            Self::Token(it) => {
-                let renewers: usize = it.renewers.iter().map(String::len).sum();
-                renewers + all(&[&it.owner, &it.requester, &it.token_id])
+            Self::Acl(record) => {
+                total_len(&[&record.resource_name, &record.principal, &record.host])
+            }
+            Self::Credential(record) => record.name.len(),
+            Self::Token(record) => {
+                let renewers: usize = record.renewers.iter().map(String::len).sum();
+                renewers + total_len(&[&record.owner, &record.requester, &record.token_id])
             }
         }
     }
@@ -209,15 +211,15 @@ pub(super) struct Tombstones {
 }
 
 impl Tombstones {
-    pub(super) fn push(&mut self, stamp: Stamp, gone: DeletedObject) {
-        self.bytes += gone.bytes();
-        self.log.push_back(Arc::new((stamp, gone)));
+    pub(super) fn push(&mut self, stamp: Stamp, deleted: DeletedObject) {
+        self.bytes += deleted.bytes();
+        self.log.push_back(Arc::new((stamp, deleted)));
         while self.log.len() > TOMBSTONES_MAX || self.bytes > TOMBSTONES_BYTES_MAX {
-            let Some(forgotten) = self.log.pop_front() else {
+            let Some(evicted) = self.log.pop_front() else {
                 return;
             };
-            self.bytes -= forgotten.1.bytes();
-            self.complete_since = self.complete_since.max(Some(forgotten.0.offset));
+            self.bytes -= evicted.1.bytes();
+            self.complete_since = self.complete_since.max(Some(evicted.0.offset));
         }
     }
 
@@ -226,18 +228,18 @@ impl Tombstones {
         let (mut low, mut high) = (0, self.log.len());
         while low < high {
             let middle = low + (high - low) / 2;
-            if self.log.get(middle).is_some_and(|it| it.0.offset <= after) {
+            if self.log.get(middle).is_some_and(|tombstone| tombstone.0.offset <= after) {
                 low = middle + 1;
             } else {
                 high = middle;
             }
         }
         let newer = self.log.focus().narrow(low..);
-        newer.into_iter().map(|it| &**it)
+        newer.into_iter().map(|tombstone| &**tombstone)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
-        self.log.iter().map(|it| &**it)
+        self.log.iter().map(|tombstone| &**tombstone)
     }
 }
 
@@ -246,7 +248,7 @@ impl Image {
     /// [`deleted_since`](Self::deleted_since) are complete: older tombstones were removed. -1 if none was
     /// removed.
     pub fn complete_since(&self) -> Offset {
-        self.tombstones.complete_since.max(self.side.forgotten).unwrap_or(-1)
+        self.tombstones.complete_since.max(self.extra_state.last_evicted_offset).unwrap_or(-1)
     }
 
     /// Existing objects of these kinds that changed after this offset, in no defined order. With -1, all of
@@ -258,51 +260,72 @@ impl Image {
     ) -> impl Iterator<Item = ObjectChange<'_>> {
         let change = |stamp, what| ObjectChange { stamp, what };
         let features = self.features.iter();
-        let features =
-            features.map(move |(name, level, at)| change(at, ChangedObject::Feature(name, level)));
-        let brokers = self.brokers().map(move |it| {
-            change(it.stamp, ChangedObject::Broker(it, self.incarnation(it.incarnation_id)))
+        let features = features
+            .map(move |(name, level, stamp)| change(stamp, ChangedObject::Feature(name, level)));
+        let brokers = self.brokers().map(move |broker| {
+            change(
+                broker.stamp,
+                ChangedObject::Broker(broker, self.incarnation(broker.incarnation_id)),
+            )
         });
         let closed = self.closed_brokers();
-        let closed =
-            closed.map(move |(life, it)| change(life.stamp(), ChangedObject::Closed(life, it)));
-        let controllers =
-            self.controllers().map(move |it| change(it.stamp, ChangedObject::Controller(it)));
+        let closed = closed.map(move |(incarnation, broker)| {
+            change(incarnation.stamp(), ChangedObject::Closed(incarnation, broker))
+        });
+        let controllers = self
+            .controllers()
+            .map(move |controller| change(controller.stamp, ChangedObject::Controller(controller)));
         let topics = self.topics.since(after);
-        let topics = topics.filter_map(|slot| TopicView::at(self, slot));
-        let topics = topics.map(move |it| change(it.stamp(), ChangedObject::Topic(it)));
+        let topics = topics.filter_map(|slot| TopicView::from_slot(self, slot));
+        let topics = topics.map(move |topic| change(topic.stamp(), ChangedObject::Topic(topic)));
         let partitions = self.topics.partitions.since(after);
-        let partitions = partitions.filter_map(|slot| PartitionView::at(self, slot));
-        let partitions = partitions.map(move |it| change(it.stamp(), ChangedObject::Partition(it)));
+        let partitions = partitions.filter_map(|slot| PartitionView::from_slot(self, slot));
+        let partitions = partitions
+            .map(move |partition| change(partition.stamp(), ChangedObject::Partition(partition)));
         let configs = self.configs();
-        let configs =
-            configs.map(move |(of, it)| change(it.stamp(), ChangedObject::Config(of, it)));
+        let configs = configs.map(move |(resource, config)| {
+            change(config.stamp(), ChangedObject::Config(resource, config))
+        });
         let quotas = self.quotas();
-        let quotas = quotas.map(move |(of, it)| change(it.stamp, ChangedObject::Quota(of, it)));
+        let quotas = quotas
+            .map(move |(entity, quota)| change(quota.stamp, ChangedObject::Quota(entity, quota)));
         let blocks = self.producer_blocks();
-        let blocks = blocks.map(move |it| change(it.stamp, ChangedObject::ProducerBlock(it)));
-        let acls = self.acls().map(move |it| change(it.stamp, ChangedObject::Acl(it)));
+        let blocks =
+            blocks.map(move |block| change(block.stamp, ChangedObject::ProducerBlock(block)));
+        let acls = self.acls().map(move |acl| change(acl.stamp, ChangedObject::Acl(acl)));
         let credentials = self.scram_credentials();
-        let credentials =
-            credentials.map(move |it| change(it.stamp, ChangedObject::Credential(it)));
+        let credentials = credentials
+            .map(move |credential| change(credential.stamp, ChangedObject::Credential(credential)));
         let tokens = self.delegation_tokens();
-        let tokens = tokens.map(move |it| change(it.stamp, ChangedObject::Token(it)));
+        let tokens = tokens.map(move |token| change(token.stamp, ChangedObject::Token(token)));
 
-        only(kinds.has(ObjectKinds::FEATURE), features)
-            .chain(only(kinds.has(ObjectKinds::BROKER), brokers.chain(closed)))
-            .chain(only(kinds.has(ObjectKinds::CONTROLLER), controllers))
-            .chain(only(kinds.has(ObjectKinds::TOPIC), topics))
-            .chain(only(kinds.has(ObjectKinds::PARTITION), partitions))
-            .chain(only(kinds.has(ObjectKinds::CONFIG) && self.configs.newest > after, configs))
-            .chain(only(kinds.has(ObjectKinds::QUOTA) && self.quotas.newest > after, quotas))
-            .chain(only(kinds.has(ObjectKinds::PRODUCER_IDS), blocks))
-            .chain(only(kinds.has(ObjectKinds::ACL) && self.acls.newest > after, acls))
-            .chain(only(
-                kinds.has(ObjectKinds::CREDENTIAL) && self.credentials.newest > after,
+        include_if(kinds.has(ObjectKinds::FEATURE), features)
+            .chain(include_if(kinds.has(ObjectKinds::BROKER), brokers.chain(closed)))
+            .chain(include_if(kinds.has(ObjectKinds::CONTROLLER), controllers))
+            .chain(include_if(kinds.has(ObjectKinds::TOPIC), topics))
+            .chain(include_if(kinds.has(ObjectKinds::PARTITION), partitions))
+            .chain(include_if(
+                kinds.has(ObjectKinds::CONFIG) && self.configs.last_change_offset > after,
+                configs,
+            ))
+            .chain(include_if(
+                kinds.has(ObjectKinds::QUOTA) && self.quotas.last_change_offset > after,
+                quotas,
+            ))
+            .chain(include_if(kinds.has(ObjectKinds::PRODUCER_IDS), blocks))
+            .chain(include_if(
+                kinds.has(ObjectKinds::ACL) && self.acls.last_change_offset > after,
+                acls,
+            ))
+            .chain(include_if(
+                kinds.has(ObjectKinds::CREDENTIAL) && self.credentials.last_change_offset > after,
                 credentials,
             ))
-            .chain(only(kinds.has(ObjectKinds::TOKEN) && self.tokens.newest > after, tokens))
-            .filter(move |it| it.stamp.offset > after)
+            .chain(include_if(
+                kinds.has(ObjectKinds::TOKEN) && self.tokens.last_change_offset > after,
+                tokens,
+            ))
+            .filter(move |object| object.stamp.offset > after)
     }
 
     /// Objects of these kinds that were deleted after this offset, in the order of deletion. Complete only
@@ -312,15 +335,18 @@ impl Image {
         after: Offset,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        let newer = self.tombstones.since(after).filter(move |(_, gone)| kinds.has(gone.kind()));
-        newer
-            .map(|(stamp, gone)| ObjectChange { stamp: *stamp, what: ChangedObject::Deleted(gone) })
+        let newer =
+            self.tombstones.since(after).filter(move |(_, deleted)| kinds.has(deleted.kind()));
+        newer.map(|(stamp, deleted)| ObjectChange {
+            stamp: *stamp,
+            what: ChangedObject::Deleted(deleted),
+        })
     }
 }
 
-/// The items if `wanted`, otherwise none.
-fn only<I: Iterator>(wanted: bool, items: I) -> impl Iterator<Item = I::Item> {
-    wanted.then_some(items).into_iter().flatten()
+/// The items if `condition`, otherwise none.
+fn include_if<I: Iterator>(condition: bool, items: I) -> impl Iterator<Item = I::Item> {
+    condition.then_some(items).into_iter().flatten()
 }
 
 /// Changes in the order of offsets. Those with the same offset keep their order.

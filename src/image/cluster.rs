@@ -51,12 +51,12 @@ impl BrokerRegistration {
     }
     /// Its listener of this name.
     pub fn end_point(&self, listener: &str) -> Option<&BrokerEndpoint> {
-        self.end_points.iter().find(|it| it.name == listener)
+        self.end_points.iter().find(|endpoint| endpoint.name == listener)
     }
     /// The lowest and highest level of this feature that it supports.
     pub fn supports(&self, feature: &str) -> Option<(i16, i16)> {
-        let found = self.features.iter().find(|it| it.name == feature)?;
-        Some((found.min_supported_version, found.max_supported_version))
+        let supported = self.features.iter().find(|supported| supported.name == feature)?;
+        Some((supported.min_supported_version, supported.max_supported_version))
     }
     /// The record that creates exactly this registration.
     pub fn to_record(&self) -> RegisterBrokerRecord {
@@ -96,8 +96,8 @@ pub struct ControllerRegistration {
 impl ControllerRegistration {
     /// The lowest and highest level of this feature that it supports.
     pub fn supports(&self, feature: &str) -> Option<(i16, i16)> {
-        let found = self.features.iter().find(|it| it.name == feature)?;
-        Some((found.min_supported_version, found.max_supported_version))
+        let supported = self.features.iter().find(|supported| supported.name == feature)?;
+        Some((supported.min_supported_version, supported.max_supported_version))
     }
     /// The record that creates exactly this registration.
     pub fn to_record(&self) -> RegisterControllerRecord {
@@ -125,7 +125,7 @@ impl ClusterImage {
         record: &RegisterBrokerRecord,
         stamp: Stamp,
     ) -> Result<Option<Arc<BrokerRegistration>>, ApplyError> {
-        if record.end_points.iter().any(|it| it.name.is_empty()) {
+        if record.end_points.iter().any(|endpoint| endpoint.name.is_empty()) {
             return Err(ApplyError::BadListener(record.broker_id));
         }
         let broker = BrokerRegistration {
@@ -151,7 +151,7 @@ impl ClusterImage {
         &mut self,
         record: &UnregisterBrokerRecord,
     ) -> Result<Arc<BrokerRegistration>, ApplyError> {
-        let broker = self.expect(record.broker_id, record.broker_epoch)?;
+        let broker = self.registration_with_epoch(record.broker_id, record.broker_epoch)?;
         self.brokers.remove(&record.broker_id);
         Ok(broker)
     }
@@ -164,7 +164,7 @@ impl ClusterImage {
         fenced: bool,
         stamp: Stamp,
     ) -> Result<(), ApplyError> {
-        let broker = self.expect(id, epoch)?;
+        let broker = self.registration_with_epoch(id, epoch)?;
         self.brokers.insert(
             id,
             Arc::new(BrokerRegistration { fenced, stamp, ..BrokerRegistration::clone(&broker) }),
@@ -178,7 +178,7 @@ impl ClusterImage {
         record: &BrokerRegistrationChangeRecord,
         stamp: Stamp,
     ) -> Result<(), ApplyError> {
-        let broker = self.expect(record.broker_id, record.broker_epoch)?;
+        let broker = self.registration_with_epoch(record.broker_id, record.broker_epoch)?;
         let mut broker = BrokerRegistration { stamp, ..BrokerRegistration::clone(&broker) };
         match record.fenced {
             -1 => broker.fenced = false,
@@ -209,10 +209,10 @@ impl ClusterImage {
         record: &RegisterControllerRecord,
         stamp: Stamp,
     ) -> Result<(), ApplyError> {
-        let bad = |it: &ControllerEndpoint| {
-            it.name.is_empty() || security_protocol(it.security_protocol).is_none()
+        let is_invalid = |endpoint: &ControllerEndpoint| {
+            endpoint.name.is_empty() || security_protocol(endpoint.security_protocol).is_none()
         };
-        if record.end_points.iter().any(bad) {
+        if record.end_points.iter().any(is_invalid) {
             return Err(ApplyError::BadListener(record.controller_id));
         }
         let controller = ControllerRegistration {
@@ -244,7 +244,7 @@ impl ClusterImage {
         }
     }
 
-    fn expect(
+    fn registration_with_epoch(
         &self,
         id: BrokerId,
         epoch: BrokerEpoch,

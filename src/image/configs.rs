@@ -15,7 +15,7 @@ use crate::records::ConfigRecord;
 pub(super) struct ConfigurationsImage {
     resources: OrdMap<ConfigResource, ConfigurationImage>,
     /// Offset of the newest change of any of them.
-    pub(super) newest: Offset,
+    pub(super) last_change_offset: Offset,
 }
 
 /// The keys set on one resource, in order; at least one. `Debug` shows no values, because some are secrets,
@@ -35,8 +35,8 @@ impl fmt::Debug for ConfigurationImage {
 impl ConfigurationImage {
     /// The value of this key, if it is set.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let at = self.place(key).ok()?;
-        Some(&self.entries[at].1)
+        let index = self.search(key).ok()?;
+        Some(&self.entries[index].1)
     }
     /// Keys and values, ordered by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -44,11 +44,11 @@ impl ConfigurationImage {
     }
     /// The keys that begin with this prefix, and their values, ordered by key.
     pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        self.entries[self.prefixed(prefix)].iter().map(|(key, value)| (&**key, &**value))
+        self.entries[self.prefix_range(prefix)].iter().map(|(key, value)| (&**key, &**value))
     }
     /// The other keys, and their values, ordered by key.
     pub fn without_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        let Range { start, end } = self.prefixed(prefix);
+        let Range { start, end } = self.prefix_range(prefix);
         let others = self.entries[..start].iter().chain(&self.entries[end..]);
         others.map(|(key, value)| (&**key, &**value))
     }
@@ -64,11 +64,11 @@ impl ConfigurationImage {
     pub fn stamp(&self) -> Stamp {
         self.stamp
     }
-    fn prefixed(&self, prefix: &str) -> Range<usize> {
+    fn prefix_range(&self, prefix: &str) -> Range<usize> {
         let start = self.entries.partition_point(|(key, _)| **key < *prefix);
         start..start + self.entries[start..].partition_point(|(key, _)| key.starts_with(prefix))
     }
-    fn place(&self, key: &str) -> Result<usize, usize> {
+    fn search(&self, key: &str) -> Result<usize, usize> {
         self.entries.binary_search_by(|(other, _)| (**other).cmp(key))
     }
 }
@@ -87,26 +87,26 @@ impl ConfigurationsImage {
     pub(super) fn apply(&mut self, record: &ConfigRecord, stamp: Stamp) -> Option<ConfigResource> {
         let kind = ConfigKind::from_code(record.resource_type)?;
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
-        self.newest = self.newest.max(stamp.offset);
+        self.last_change_offset = self.last_change_offset.max(stamp.offset);
         match &record.value {
             Some(value) => {
                 let empty = || ConfigurationImage { entries: Arc::default(), stamp };
                 let config = self.resources.entry(resource).or_insert_with(empty);
                 config.stamp = config.stamp.max(stamp);
                 let value = value.as_str().into();
-                let place = config.place(&record.name);
+                let position = config.search(&record.name);
                 let entries = Arc::make_mut(&mut config.entries);
-                match place {
-                    Ok(at) => entries[at].1 = value,
-                    Err(at) => entries.insert(at, (record.name.as_str().into(), value)),
+                match position {
+                    Ok(index) => entries[index].1 = value,
+                    Err(index) => entries.insert(index, (record.name.as_str().into(), value)),
                 }
                 None
             }
             None => {
                 let config = self.resources.get_mut(&resource)?;
-                let at = config.place(&record.name).ok()?;
+                let index = config.search(&record.name).ok()?;
                 config.stamp = stamp;
-                Arc::make_mut(&mut config.entries).remove(at);
+                Arc::make_mut(&mut config.entries).remove(index);
                 config.is_empty().then(|| {
                     self.resources.remove(&resource);
                     resource

@@ -88,76 +88,80 @@ pub(super) struct ExtraState {
     /// Ended incarnations, the oldest first.
     pub(super) closed: Vector<Uuid>,
     /// The newest end of an incarnation that is no longer kept.
-    pub(super) forgotten: Option<Offset>,
+    pub(super) last_evicted_offset: Option<Offset>,
     pub(super) blocks: OrdMap<BrokerId, Arc<ProducerBlock>>,
 }
 
 impl ExtraState {
     /// A broker registered. `before` is its previous registration, which ends if its incarnation differs.
-    pub(super) fn registered(
+    pub(super) fn on_registered(
         &mut self,
         broker: &BrokerRegistration,
         before: Option<&Arc<BrokerRegistration>>,
     ) {
-        if let Some(before) = before.filter(|it| it.incarnation_id != broker.incarnation_id) {
-            self.closed(before, broker.stamp);
+        if let Some(before) =
+            before.filter(|previous| previous.incarnation_id != broker.incarnation_id)
+        {
+            self.on_closed(before, broker.stamp);
         }
         let id = broker.incarnation_id;
-        let was = self.incarnations.get(&id).cloned();
-        if was.as_ref().is_some_and(|was| was.closed.is_some()) {
+        let previous = self.incarnations.get(&id).cloned();
+        if previous.as_ref().is_some_and(|previous| previous.closed.is_some()) {
             self.closed.retain(|other| *other != id);
         }
-        let registered = was.as_ref().map_or(broker.stamp, |was| was.registered);
-        let now = Incarnation {
+        let registered = previous.as_ref().map_or(broker.stamp, |previous| previous.registered);
+        let incarnation = Incarnation {
             id,
             broker_id: broker.id,
             sessionless: false,
-            changes: was.as_ref().map_or(0, |was| was.changes + 1),
+            changes: previous.as_ref().map_or(0, |previous| previous.changes + 1),
             registered,
-            changed: was.as_ref().map(|_| broker.stamp),
-            was_unfenced: !broker.fenced || was.is_some_and(|was| was.was_unfenced),
+            changed: previous.as_ref().map(|_| broker.stamp),
+            was_unfenced: !broker.fenced || previous.is_some_and(|previous| previous.was_unfenced),
             closed: None,
         };
-        self.incarnations.insert(id, Arc::new(now));
+        self.incarnations.insert(id, Arc::new(incarnation));
     }
 
     /// The registration of a broker changed.
-    pub(super) fn changed(&mut self, broker: &BrokerRegistration) {
-        self.edit(broker.incarnation_id, |life| {
-            life.changes += 1;
-            life.changed = Some(broker.stamp);
-            life.was_unfenced |= !broker.fenced;
+    pub(super) fn on_changed(&mut self, broker: &BrokerRegistration) {
+        self.edit(broker.incarnation_id, |incarnation| {
+            incarnation.changes += 1;
+            incarnation.changed = Some(broker.stamp);
+            incarnation.was_unfenced |= !broker.fenced;
         });
     }
 
     /// An incarnation of a broker ended.
-    pub(super) fn closed(&mut self, broker: &Arc<BrokerRegistration>, stamp: Stamp) {
-        self.edit(broker.incarnation_id, |life| {
-            life.changes += 1;
-            life.changed = Some(stamp);
-            life.closed = Some(broker.clone());
+    pub(super) fn on_closed(&mut self, broker: &Arc<BrokerRegistration>, stamp: Stamp) {
+        self.edit(broker.incarnation_id, |incarnation| {
+            incarnation.changes += 1;
+            incarnation.changed = Some(stamp);
+            incarnation.closed = Some(broker.clone());
         });
         self.closed.push_back(broker.incarnation_id);
         while self.closed.len() > CLOSED_MAX {
             if let Some(oldest) = self.closed.pop_front() {
-                let ended = self.incarnations.remove(&oldest);
-                self.forgotten = self.forgotten.max(ended.map(|life| life.stamp().offset));
+                let evicted = self.incarnations.remove(&oldest);
+                self.last_evicted_offset = self
+                    .last_evicted_offset
+                    .max(evicted.map(|incarnation| incarnation.stamp().offset));
             }
         }
     }
 
     /// Marks this broker as sessionless.
-    pub(super) fn sessionless(&mut self, broker: &BrokerRegistration) {
-        self.edit(broker.incarnation_id, |life| {
-            life.sessionless = true;
-            if broker.stamp > life.stamp() {
-                life.changed = Some(broker.stamp);
+    pub(super) fn mark_sessionless(&mut self, broker: &BrokerRegistration) {
+        self.edit(broker.incarnation_id, |incarnation| {
+            incarnation.sessionless = true;
+            if broker.stamp > incarnation.stamp() {
+                incarnation.changed = Some(broker.stamp);
             }
         });
     }
 
     /// A block of producer ids was allocated; `before` is the previous next id.
-    pub(super) fn block_given(
+    pub(super) fn on_block_allocated(
         &mut self,
         record: &ProducerIdsRecord,
         incarnation_id: Option<Uuid>,
@@ -187,10 +191,10 @@ impl ExtraState {
     }
 
     fn edit(&mut self, id: Uuid, change: impl FnOnce(&mut Incarnation)) {
-        if let Some(life) = self.incarnations.get(&id) {
-            let mut life = Incarnation::clone(life);
-            change(&mut life);
-            self.incarnations.insert(id, Arc::new(life));
+        if let Some(incarnation) = self.incarnations.get(&id) {
+            let mut incarnation = Incarnation::clone(incarnation);
+            change(&mut incarnation);
+            self.incarnations.insert(id, Arc::new(incarnation));
         }
     }
 }

@@ -30,17 +30,17 @@ use super::stamped_map::QuotaEntity;
 const VERSION: u8 = 1;
 /// The format after a migration to Kafka. It has its own version, because releases that do not support
 /// migrations must not lead such a quorum.
-const VERSION_GIVEN: u8 = 2;
+const VERSION_MIGRATED_TO_KAFKA: u8 = 2;
 
 impl Image {
     /// The image's part of the file beside its snapshot, for
     /// [`SnapshotLoader::new`](super::snapshot_records::SnapshotLoader::new).
     pub fn side_bytes(&self) -> Vec<u8> {
         let mut out = ExtraStateWriter(Vec::new());
-        match self.features.handed_over_by {
+        match self.features.migrated_to_kafka_by {
             None => out.0.push(VERSION),
             Some(BrokerId(leader)) => {
-                out.0.push(VERSION_GIVEN);
+                out.0.push(VERSION_MIGRATED_TO_KAFKA);
                 out.signed(i64::from(leader));
             }
         }
@@ -50,13 +50,15 @@ impl Image {
         out.signed(self.features.epoch().unwrap_or(-1));
         out.signed(self.complete_since());
         out.list(self.times.iter(), |out, (offset, time)| out.stamp(Stamp { offset, time }));
-        out.list(self.tombstones.iter(), |out, (stamp, gone)| {
+        out.list(self.tombstones.iter(), |out, (stamp, deleted)| {
             out.stamp(*stamp);
-            out.gone(gone);
+            out.deleted_object(deleted);
         });
-        out.list(self.side.incarnations.values(), |out, life| out.life(life));
-        out.list(self.side.closed.iter(), |out, id| out.uuid(*id));
-        out.list(self.side.blocks.values(), |out, block| out.block(block));
+        out.list(self.extra_state.incarnations.values(), |out, incarnation| {
+            out.incarnation(incarnation)
+        });
+        out.list(self.extra_state.closed.iter(), |out, id| out.uuid(*id));
+        out.list(self.extra_state.blocks.values(), |out, block| out.block(block));
         for item in self.items() {
             self.write_stamp(&mut out, &item);
         }
@@ -78,36 +80,36 @@ impl Image {
 /// Decodes everything except the stamps into `image`, and returns the stamps.
 pub(super) fn read(bytes: Bytes, image: &mut Image) -> Result<Stamps, ApplyError> {
     let mut input = ExtraStateReader::new(bytes);
-    image.features.handed_over_by = match input.byte()? {
+    image.features.migrated_to_kafka_by = match input.byte()? {
         VERSION => None,
-        VERSION_GIVEN => Some(input.broker_id()?),
+        VERSION_MIGRATED_TO_KAFKA => Some(input.broker_id()?),
         _ => return Err(invalid_file("it has another version")),
     };
     image.end_offset = input.signed()?;
     image.last_epoch = input.number()?;
     image.last_time = input.signed()?;
     let feature_epoch = input.signed()?;
-    image.features.changed_in = (feature_epoch >= 0).then_some(feature_epoch);
+    image.features.last_change_offset = (feature_epoch >= 0).then_some(feature_epoch);
     let complete_since = input.signed()?;
     image.tombstones.complete_since = (complete_since >= 0).then_some(complete_since);
     for _ in 0..input.count()? {
         let Stamp { offset, time } = input.stamp()?;
-        image.times.note(offset, time);
+        image.times.record(offset, time);
     }
     for _ in 0..input.count()? {
         let stamp = input.stamp()?;
-        image.tombstones.push(stamp, input.gone()?);
+        image.tombstones.push(stamp, input.deleted_object()?);
     }
     for _ in 0..input.count()? {
-        let life = input.life()?;
-        image.side.incarnations.insert(life.id, Arc::new(life));
+        let incarnation = input.incarnation()?;
+        image.extra_state.incarnations.insert(incarnation.id, Arc::new(incarnation));
     }
     for _ in 0..input.count()? {
-        image.side.closed.push_back(input.uuid()?);
+        image.extra_state.closed.push_back(input.uuid()?);
     }
     for _ in 0..input.count()? {
         let block = input.block()?;
-        image.side.blocks.insert(block.broker_id, Arc::new(block));
+        image.extra_state.blocks.insert(block.broker_id, Arc::new(block));
     }
     Ok(Stamps { input, end_offset: image.end_offset, last_time: image.last_time })
 }
@@ -142,15 +144,15 @@ impl Stamps {
 }
 
 impl ExtraStateWriter {
-    fn life(&mut self, life: &Incarnation) {
-        self.uuid(life.id);
-        self.signed(i64::from(life.broker_id.0));
-        self.flag(life.sessionless);
-        self.unsigned(u64::from(life.changes));
-        self.stamp(life.registered);
-        self.option(life.changed, Self::stamp);
-        self.flag(life.was_unfenced);
-        self.option(life.closed.as_ref(), |out, broker| {
+    fn incarnation(&mut self, incarnation: &Incarnation) {
+        self.uuid(incarnation.id);
+        self.signed(i64::from(incarnation.broker_id.0));
+        self.flag(incarnation.sessionless);
+        self.unsigned(u64::from(incarnation.changes));
+        self.stamp(incarnation.registered);
+        self.option(incarnation.changed, Self::stamp);
+        self.flag(incarnation.was_unfenced);
+        self.option(incarnation.closed.as_ref(), |out, broker| {
             out.record(broker.to_record());
             out.signed(broker.registered_at);
             out.stamp(broker.stamp);
@@ -164,8 +166,8 @@ impl ExtraStateWriter {
         self.signed(block.next);
         self.stamp(block.stamp);
     }
-    fn gone(&mut self, gone: &DeletedObject) {
-        match gone {
+    fn deleted_object(&mut self, deleted_object: &DeletedObject) {
+        match deleted_object {
             DeletedObject::Feature(name) => {
                 self.0.push(0);
                 self.bytes(name.as_bytes());
@@ -221,7 +223,7 @@ impl ExtraStateWriter {
 }
 
 impl ExtraStateReader {
-    fn life(&mut self) -> Result<Incarnation, ApplyError> {
+    fn incarnation(&mut self) -> Result<Incarnation, ApplyError> {
         Ok(Incarnation {
             id: self.uuid()?,
             broker_id: self.broker_id()?,
@@ -231,19 +233,19 @@ impl ExtraStateReader {
             registered: self.stamp()?,
             changed: self.option(Self::stamp)?,
             was_unfenced: self.flag()?,
-            closed: self.option(Self::closed)?,
+            closed: self.option(Self::closed_registration)?,
         })
     }
-    fn closed(&mut self) -> Result<Arc<BrokerRegistration>, ApplyError> {
+    fn closed_registration(&mut self) -> Result<Arc<BrokerRegistration>, ApplyError> {
         let Record::RegisterBroker(record) = self.record()? else {
             return Err(invalid_file("a registration is something else"));
         };
         let registered_at = self.signed()?;
         let stamp = self.stamp()?;
-        let mut alone = ClusterImage::default();
-        alone.register(&record, stamp)?;
-        alone.set_registered_at(record.broker_id, registered_at);
-        let broker = alone.brokers.get(&record.broker_id).cloned();
+        let mut cluster = ClusterImage::default();
+        cluster.register(&record, stamp)?;
+        cluster.set_registered_at(record.broker_id, registered_at);
+        let broker = cluster.brokers.get(&record.broker_id).cloned();
         broker.ok_or(ApplyError::UnknownBroker(record.broker_id))
     }
     fn block(&mut self) -> Result<ProducerBlock, ApplyError> {
@@ -256,7 +258,7 @@ impl ExtraStateReader {
             stamp: self.stamp()?,
         })
     }
-    fn gone(&mut self) -> Result<DeletedObject, ApplyError> {
+    fn deleted_object(&mut self) -> Result<DeletedObject, ApplyError> {
         Ok(match self.byte()? {
             0 => DeletedObject::Feature(self.text()?),
             1 => DeletedObject::Broker {
@@ -268,9 +270,10 @@ impl ExtraStateReader {
             3 => {
                 let topic = self.text()?;
                 match self.record()? {
-                    Record::Partition(it) => {
-                        DeletedObject::Partition { topic, partition: Partition::from_record(&it)? }
-                    }
+                    Record::Partition(record) => DeletedObject::Partition {
+                        topic,
+                        partition: Partition::from_record(&record)?,
+                    },
                     _ => return Err(invalid_file("a partition is something else")),
                 }
             }
@@ -287,9 +290,9 @@ impl ExtraStateReader {
                 DeletedObject::Quota(QuotaEntity(parts))
             }
             6..=8 => match self.record()? {
-                Record::AccessControlEntry(it) => DeletedObject::Acl(it),
-                Record::UserScramCredential(it) => DeletedObject::credential(it),
-                Record::DelegationToken(it) => DeletedObject::Token(it),
+                Record::AccessControlEntry(record) => DeletedObject::Acl(record),
+                Record::UserScramCredential(record) => DeletedObject::credential(record),
+                Record::DelegationToken(record) => DeletedObject::Token(record),
                 _ => return Err(invalid_file("a tombstone is something else")),
             },
             9 => DeletedObject::Controller(self.broker_id()?),

@@ -68,7 +68,7 @@ impl ExtraStateReader {
         self.0.try_get_u8().map_err(|_| invalid_file("it is cut short"))
     }
     pub(super) fn unsigned(&mut self) -> Result<u64, ApplyError> {
-        varint::take(&mut self.0, 10).map_err(|why| match why {
+        varint::take(&mut self.0, 10).map_err(|reason| match reason {
             VarintError::CutShort => invalid_file("it is cut short"),
             VarintError::TooLong => invalid_file("a number is too long"),
         })
@@ -115,6 +115,6 @@ impl ExtraStateReader {
     }
 }
 
-pub(super) fn invalid_file(why: &str) -> ApplyError {
-    ApplyError::Unreadable(format!("the file beside the snapshot: {why}"))
+pub(super) fn invalid_file(reason: &str) -> ApplyError {
+    ApplyError::Unreadable(format!("the file beside the snapshot: {reason}"))
 }

@@ -16,8 +16,8 @@ pub struct FeaturesImage {
     levels: OrdMap<String, FinalizedLevel>,
     kraft_version: i16,
     voters: Arc<Vec<Voter>>,
-    pub(super) handed_over_by: Option<BrokerId>,
-    pub(super) changed_in: Option<Offset>,
+    pub(super) migrated_to_kafka_by: Option<BrokerId>,
+    pub(super) last_change_offset: Option<Offset>,
 }
 
 #[derive(Clone, Debug)]
@@ -29,13 +29,13 @@ struct FinalizedLevel {
 impl FeaturesImage {
     /// The level of `metadata.version`; `None` before the bootstrap records.
     pub fn metadata_version(&self) -> Option<i16> {
-        self.levels.get(METADATA_VERSION).map(|it| it.level)
+        self.levels.get(METADATA_VERSION).map(|finalized| finalized.level)
     }
     /// The finalized level of this feature; 0 if it has none.
     pub fn level(&self, name: &str) -> i16 {
         match name {
             KRAFT_VERSION => self.kraft_version,
-            name => self.levels.get(name).map_or(0, |it| it.level),
+            name => self.levels.get(name).map_or(0, |finalized| finalized.level),
         }
     }
     /// Whether partitions keep eligible leader replicas.
@@ -45,11 +45,13 @@ impl FeaturesImage {
     /// Name, level and last change of each feature, ordered by name; with `metadata.version`, without
     /// `kraft.version`.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i16, Stamp)> {
-        self.levels.iter().map(|(name, it)| (name.as_str(), it.level, it.stamp))
+        self.levels
+            .iter()
+            .map(|(name, finalized)| (name.as_str(), finalized.level, finalized.stamp))
     }
     /// The last offset of the newest batch that changed a feature: Kafka's `FinalizedFeaturesEpoch`.
     pub fn epoch(&self) -> Option<Offset> {
-        self.changed_in
+        self.last_change_offset
     }
     /// The level of `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
@@ -62,11 +64,11 @@ impl FeaturesImage {
     /// The last leader of this quorum if it migrated to Kafka's controllers, which are the voters now. Only
     /// they write this log from then on.
     pub fn handed_over_by(&self) -> Option<BrokerId> {
-        self.handed_over_by
+        self.migrated_to_kafka_by
     }
 
     pub(super) fn get(&self, name: &str) -> Option<(i16, Stamp)> {
-        self.levels.get(name).map(|it| (it.level, it.stamp))
+        self.levels.get(name).map(|finalized| (finalized.level, finalized.stamp))
     }
 
     /// FeatureLevelRecord: sets a level; level 0 removes the feature.
@@ -78,11 +80,11 @@ impl FeaturesImage {
         if record.name == KRAFT_VERSION {
             return Ok(());
         }
-        let fits = match features::find(&record.name) {
+        let is_supported = match features::find(&record.name) {
             Some(feature) => feature.supports(record.feature_level),
             None => record.feature_level == 0,
         };
-        if !fits {
+        if !is_supported {
             return Err(ApplyError::BadFeatureLevel(record.name.clone(), record.feature_level));
         }
         if record.feature_level == 0 {
@@ -91,7 +93,7 @@ impl FeaturesImage {
             self.levels
                 .insert(record.name.clone(), FinalizedLevel { level: record.feature_level, stamp });
         }
-        self.changed_in = self.changed_in.max(Some(stamp.offset));
+        self.last_change_offset = self.last_change_offset.max(Some(stamp.offset));
         Ok(())
     }
 

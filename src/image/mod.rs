@@ -93,7 +93,7 @@ pub struct Image {
     credentials: StampedMap<(i8, String), UserScramCredentialRecord>,
     tokens: StampedMap<String, DelegationTokenRecord>,
     transaction: Option<Arc<Transaction>>,
-    side: ExtraState,
+    extra_state: ExtraState,
     tombstones: Tombstones,
     times: OffsetTimes,
 }

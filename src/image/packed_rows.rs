@@ -68,25 +68,25 @@ impl PartitionRow {
         value: &PartitionRef<'_>,
         stamp: Offset,
     ) -> Option<Self> {
-        let ordinary = value.replicas.len() <= PACKED_MAX
+        let is_packable = value.replicas.len() <= PACKED_MAX
             && value.adding.is_empty()
             && value.removing.is_empty();
-        if !ordinary {
+        if !is_packable {
             return None;
         }
         let mut row = Self::without_lists(topic, value, stamp);
         row.flags &= !WIDE;
-        for (at, id) in value.replicas.iter().enumerate() {
+        for (index, id) in value.replicas.iter().enumerate() {
             let number = interner.find(*id)?;
-            row.replicas[at] = number;
-            row.directories[at] = interner.find_directory(number, value.directory(at))?;
+            row.replicas[index] = number;
+            row.directories[index] = interner.find_directory(number, value.directory(index))?;
         }
         if let Some(id) = value.leader {
             row.leader = interner.find(id)?;
         }
-        row.isr = ReplicaPositions::of(value.isr, value.replicas)?;
-        row.elr = ReplicaPositions::of(value.elr, value.replicas)?;
-        row.last_known_elr = ReplicaPositions::of(value.last_known_elr, value.replicas)?;
+        row.isr = ReplicaPositions::from_replicas(value.isr, value.replicas)?;
+        row.elr = ReplicaPositions::from_replicas(value.elr, value.replicas)?;
+        row.last_known_elr = ReplicaPositions::from_replicas(value.last_known_elr, value.replicas)?;
         Some(row)
     }
 
@@ -114,13 +114,14 @@ impl PartitionRow {
     }
 
     /// Whether the preferred leader leads.
-    pub(super) fn is_led_by_first(&self) -> bool {
+    pub(super) fn has_preferred_leader(&self) -> bool {
         self.leader != BrokerNumber::NONE && self.leader == self.replicas[0]
     }
 
     /// The numbers of the replicas, in order. Empty if the row is wide.
     pub(super) fn replica_numbers(&self) -> &[BrokerNumber] {
-        let count = self.replicas.iter().take_while(|it| **it != BrokerNumber::NONE).count();
+        let count =
+            self.replicas.iter().take_while(|replica| **replica != BrokerNumber::NONE).count();
         &self.replicas[..count]
     }
 
@@ -131,19 +132,22 @@ impl PartitionRow {
 
     /// The position of this broker in the replicas.
     pub(super) fn position(&self, broker: BrokerNumber) -> Option<u8> {
-        self.replica_numbers().iter().position(|it| *it == broker).map(|at| at as u8)
+        self.replica_numbers()
+            .iter()
+            .position(|replica| *replica == broker)
+            .map(|index| index as u8)
     }
 }
 
 /// Assigns a number to every broker and directory of this partition that has none yet, while numbers are
 /// left. This includes brokers that are not replicas: if one got its number later, the index would lack this
 /// partition.
-pub(super) fn number(interner: &mut Interner, value: &PartitionRef<'_>) {
+pub(super) fn assign_numbers(interner: &mut Interner, value: &PartitionRef<'_>) {
     for id in value.members() {
         let _ = interner.find(id).or_else(|| interner.add(id));
     }
-    for (at, id) in value.replicas.iter().enumerate() {
-        let directory = value.directory(at);
+    for (index, id) in value.replicas.iter().enumerate() {
+        let directory = value.directory(index);
         if let Some(broker) = interner.find(*id)
             && interner.find_directory(broker, directory).is_none()
         {
@@ -161,30 +165,36 @@ impl ReplicaPositions {
     pub(super) const EMPTY: Self = Self(u16::MAX);
 
     /// The list as positions, if it is short enough and contains only `replicas`.
-    pub(super) fn of(list: &[BrokerId], replicas: &[BrokerId]) -> Option<Self> {
-        let position = |id| replicas.iter().position(|replica| *replica == id).map(|at| at as u8);
-        Self::by(list, position)
+    pub(super) fn from_replicas(list: &[BrokerId], replicas: &[BrokerId]) -> Option<Self> {
+        let position =
+            |id| replicas.iter().position(|replica| *replica == id).map(|index| index as u8);
+        Self::from_lookup(list, position)
     }
 
     /// The same; `position` returns the position of a broker in the replicas.
-    pub(super) fn by(list: &[BrokerId], position: impl Fn(BrokerId) -> Option<u8>) -> Option<Self> {
+    pub(super) fn from_lookup(
+        list: &[BrokerId],
+        position: impl Fn(BrokerId) -> Option<u8>,
+    ) -> Option<Self> {
         if list.len() > PACKED_MAX {
             return None;
         }
         let mut bits = Self::EMPTY.0;
-        for (at, id) in list.iter().enumerate() {
-            bits &= !(0xf << (4 * at)) | u16::from(position(*id)?) << (4 * at);
+        for (index, id) in list.iter().enumerate() {
+            bits &= !(0xf << (4 * index)) | u16::from(position(*id)?) << (4 * index);
         }
         Some(Self(bits))
     }
 
     /// The positions, in order.
     pub(super) fn iter(self) -> impl Iterator<Item = u8> {
-        (0..PACKED_MAX).map(move |at| (self.0 >> (4 * at) & 0xf) as u8).take_while(|it| *it != 0xf)
+        (0..PACKED_MAX)
+            .map(move |index| (self.0 >> (4 * index) & 0xf) as u8)
+            .take_while(|nibble| *nibble != 0xf)
     }
 
     pub(super) fn contains(self, position: u8) -> bool {
-        self.iter().any(|it| it == position)
+        self.iter().any(|other| other == position)
     }
 }
 
@@ -202,9 +212,10 @@ pub(super) struct TopicRow {
 impl TopicRow {
     /// `first` of a topic whose partitions are not consecutive from index 0 on: it has runs.
     pub(super) const SPLIT: u32 = u32::MAX;
-    const GONE: u32 = u32::MAX - 1;
+    const REMOVED: u32 = u32::MAX - 1;
 
-    pub(super) const VACANT: Self = Self { id: Uuid::nil(), stamp: 0, first: Self::GONE, count: 0 };
+    pub(super) const VACANT: Self =
+        Self { id: Uuid::nil(), stamp: 0, first: Self::REMOVED, count: 0 };
 }
 
 impl TopicRow {
@@ -218,7 +229,7 @@ impl VectorRow for TopicRow {
         self.stamp
     }
     fn is_vacant(&self) -> bool {
-        self.first == Self::GONE
+        self.first == Self::REMOVED
     }
 }
 
@@ -243,19 +254,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_as_small_as_promised() {
+    fn rows_have_documented_sizes() {
         assert_eq!(size_of::<PartitionRow>(), 48);
         assert_eq!(size_of::<TopicRow>(), 32);
     }
 
     #[test]
-    fn positions_keep_order_and_refuse_strangers() {
+    fn positions_keep_order_and_reject_non_replicas() {
         let ids = |list: &[i32]| list.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
         let replicas = ids(&[5, 6, 7, 8]);
-        let check = |list: &[i32], expect: Option<&[u8]>| {
-            let positions = ReplicaPositions::of(&ids(list), &replicas);
-            let found = positions.map(|it| it.iter().collect::<Vec<_>>());
-            assert_eq!(found.as_deref(), expect, "{list:?}");
+        let check = |list: &[i32], expected: Option<&[u8]>| {
+            let positions = ReplicaPositions::from_replicas(&ids(list), &replicas);
+            let actual = positions.map(|positions| positions.iter().collect::<Vec<_>>());
+            assert_eq!(actual.as_deref(), expected, "{list:?}");
         };
         check(&[], Some(&[]));
         check(&[8, 5], Some(&[3, 0]));

@@ -71,7 +71,7 @@ impl Partition {
             partition_epoch: self.partition_epoch + 1,
             recovering: match record.leader_recovery_state {
                 -1 => self.recovering,
-                state => recovering(state)?,
+                state => parse_recovery_state(state)?,
             },
         };
         if partition.directories.len() != partition.replicas.len() {
@@ -112,8 +112,8 @@ impl Partition {
 
     /// The log directory of this broker's replica; `None` if it has no replica.
     pub fn directory(&self, broker: BrokerId) -> Option<Uuid> {
-        let at = self.replicas.iter().position(|replica| *replica == broker)?;
-        self.directories.get(at).copied()
+        let position = self.replicas.iter().position(|replica| *replica == broker)?;
+        self.directories.get(position).copied()
     }
 
     /// The same, borrowed.
@@ -160,8 +160,9 @@ impl<'a> PartitionRef<'a> {
     pub(super) fn from_record(record: &'a PartitionRecord) -> Result<Self, ApplyError> {
         let directories =
             if is_migrating(&record.directories) { &[] } else { &*record.directories };
-        let fits = directories.is_empty() || directories.len() == record.replicas.len();
-        if record.partition_id < 0 || !fits {
+        let has_valid_directories =
+            directories.is_empty() || directories.len() == record.replicas.len();
+        if record.partition_id < 0 || !has_valid_directories {
             return Err(ApplyError::BadPartition(record.topic_id, record.partition_id));
         }
         Ok(Self {
@@ -177,23 +178,23 @@ impl<'a> PartitionRef<'a> {
             leader: leader(record.leader),
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
-            recovering: recovering(record.leader_recovery_state)?,
+            recovering: parse_recovery_state(record.leader_recovery_state)?,
         })
     }
 
     /// The directory of the replica at this position.
-    pub(super) fn directory(&self, at: usize) -> Uuid {
-        self.directories.get(at).copied().unwrap_or(directory::MIGRATING)
+    pub(super) fn directory(&self, position: usize) -> Uuid {
+        self.directories.get(position).copied().unwrap_or(directory::MIGRATING)
     }
 
     /// All brokers in any of the lists, without duplicates, ordered by id.
     pub(super) fn members(&self) -> Vec<BrokerId> {
         let lists = [self.replicas, self.isr, self.elr, self.last_known_elr];
-        let mut all: Vec<BrokerId> = lists.concat();
-        all.extend(self.leader);
-        all.sort_unstable();
-        all.dedup();
-        all
+        let mut members: Vec<BrokerId> = lists.concat();
+        members.extend(self.leader);
+        members.sort_unstable();
+        members.dedup();
+        members
     }
 
     /// The same with owned lists.
@@ -225,7 +226,7 @@ fn is_migrating(ids: &[Uuid]) -> bool {
     ids.iter().all(|id| *id == directory::MIGRATING)
 }
 
-pub(super) fn recovering(state: i8) -> Result<bool, ApplyError> {
+pub(super) fn parse_recovery_state(state: i8) -> Result<bool, ApplyError> {
     match state {
         0 => Ok(false),
         1 => Ok(true),
@@ -245,7 +246,7 @@ mod tests {
         list.iter().map(|id| BrokerId(*id)).collect()
     }
 
-    fn before() -> Partition {
+    fn base_partition() -> Partition {
         Partition {
             topic_id: Uuid::from_u128(7),
             index: 3,
@@ -264,7 +265,7 @@ mod tests {
     }
 
     /// A change that only increases the partition epoch.
-    fn nothing() -> PartitionChangeRecord {
+    fn empty_change() -> PartitionChangeRecord {
         PartitionChangeRecord {
             partition_id: 3,
             topic_id: Uuid::from_u128(7),
@@ -282,61 +283,99 @@ mod tests {
 
     #[track_caller]
     fn check(change: impl FnOnce(&mut PartitionChangeRecord), expect: impl FnOnce(&mut Partition)) {
-        let mut record = nothing();
+        let mut record = empty_change();
         change(&mut record);
-        let mut expected = Partition { partition_epoch: 10, ..before() };
+        let mut expected = Partition { partition_epoch: 10, ..base_partition() };
         expect(&mut expected);
-        assert_eq!(before().merge(&record), Ok(expected));
+        assert_eq!(base_partition().merge(&record), Ok(expected));
     }
 
     #[test]
-    fn a_change_replaces_what_it_names_and_keeps_the_rest() {
+    fn change_replaces_only_present_fields() {
         check(|_| {}, |_| {});
-        check(|c| c.isr = Some(ids(&[1])), |p| p.isr = ids(&[1]));
-        check(|c| c.isr = Some(ids(&[])), |p| p.isr = ids(&[]));
-        check(|c| c.eligible_leader_replicas = Some(ids(&[])), |p| p.elr = ids(&[]));
-        check(|c| c.last_known_elr = Some(ids(&[2])), |p| p.last_known_elr = ids(&[2]));
-        check(|c| c.adding_replicas = Some(ids(&[4])), |p| p.adding = ids(&[4]));
-        check(|c| c.removing_replicas = Some(ids(&[1])), |p| p.removing = ids(&[1]));
-        check(|c| c.replicas = Some(ids(&[3, 2, 1])), |p| p.replicas = ids(&[3, 2, 1]));
-        check(|c| c.leader_recovery_state = 1, |p| p.recovering = true);
-        check(|c| c.leader_recovery_state = 0, |p| p.recovering = false);
+        check(|change| change.isr = Some(ids(&[1])), |partition| partition.isr = ids(&[1]));
+        check(|change| change.isr = Some(ids(&[])), |partition| partition.isr = ids(&[]));
+        check(
+            |change| change.eligible_leader_replicas = Some(ids(&[])),
+            |partition| partition.elr = ids(&[]),
+        );
+        check(
+            |change| change.last_known_elr = Some(ids(&[2])),
+            |partition| partition.last_known_elr = ids(&[2]),
+        );
+        check(
+            |change| change.adding_replicas = Some(ids(&[4])),
+            |partition| partition.adding = ids(&[4]),
+        );
+        check(
+            |change| change.removing_replicas = Some(ids(&[1])),
+            |partition| partition.removing = ids(&[1]),
+        );
+        check(
+            |change| change.replicas = Some(ids(&[3, 2, 1])),
+            |partition| partition.replicas = ids(&[3, 2, 1]),
+        );
+        check(|change| change.leader_recovery_state = 1, |partition| partition.recovering = true);
+        check(|change| change.leader_recovery_state = 0, |partition| partition.recovering = false);
     }
 
     #[test]
-    fn a_named_leader_raises_the_leader_epoch_even_if_it_is_the_same() {
-        for (named, leader) in [(2, Some(BrokerId(2))), (1, Some(BrokerId(1))), (-1, None)] {
-            check(|c| c.leader = named, |p| (p.leader, p.leader_epoch) = (leader, 5));
+    fn leader_field_always_bumps_leader_epoch() {
+        for (leader_id, leader) in [(2, Some(BrokerId(2))), (1, Some(BrokerId(1))), (-1, None)] {
+            check(
+                |change| change.leader = leader_id,
+                |partition| (partition.leader, partition.leader_epoch) = (leader, 5),
+            );
         }
     }
 
     #[test]
-    fn directories_follow_the_replicas_or_the_record_is_refused() {
+    fn directory_count_must_match_replica_count() {
         let new = [201, 202, 203].map(Uuid::from_u128).to_vec();
-        check(|c| c.directories = Some(new.clone()), |p| p.directories = new.clone());
-        check(|c| c.directories = Some(vec![]), |p| p.directories = vec![directory::MIGRATING; 3]);
         check(
-            |c| (c.replicas, c.directories) = (Some(ids(&[1, 2])), Some(new[..2].to_vec())),
-            |p| (p.replicas, p.directories) = (ids(&[1, 2]), new[..2].to_vec()),
+            |change| change.directories = Some(new.clone()),
+            |partition| partition.directories = new.clone(),
         );
-        let refused = Err(ApplyError::BadPartition(Uuid::from_u128(7), 3));
-        let fewer = PartitionChangeRecord { replicas: Some(ids(&[1, 2])), ..nothing() };
-        assert_eq!(before().merge(&fewer), refused);
-        let short = PartitionChangeRecord { directories: Some(new[..2].to_vec()), ..nothing() };
-        assert_eq!(before().merge(&short), refused);
-        let migrating = Partition { directories: vec![directory::MIGRATING; 3], ..before() };
-        assert_eq!(migrating.merge(&fewer).unwrap().directories, [directory::MIGRATING; 2]);
+        check(
+            |change| change.directories = Some(vec![]),
+            |partition| partition.directories = vec![directory::MIGRATING; 3],
+        );
+        check(
+            |change| {
+                (change.replicas, change.directories) =
+                    (Some(ids(&[1, 2])), Some(new[..2].to_vec()))
+            },
+            |partition| {
+                (partition.replicas, partition.directories) = (ids(&[1, 2]), new[..2].to_vec())
+            },
+        );
+        let error = Err(ApplyError::BadPartition(Uuid::from_u128(7), 3));
+        let fewer_replicas =
+            PartitionChangeRecord { replicas: Some(ids(&[1, 2])), ..empty_change() };
+        assert_eq!(base_partition().merge(&fewer_replicas), error);
+        let fewer_directories =
+            PartitionChangeRecord { directories: Some(new[..2].to_vec()), ..empty_change() };
+        assert_eq!(base_partition().merge(&fewer_directories), error);
+        let migrating =
+            Partition { directories: vec![directory::MIGRATING; 3], ..base_partition() };
+        assert_eq!(
+            migrating.merge(&fewer_replicas).unwrap().directories,
+            [directory::MIGRATING; 2]
+        );
     }
 
     #[test]
-    fn an_unknown_recovery_state_is_refused() {
-        let record = PartitionChangeRecord { leader_recovery_state: 2, ..nothing() };
-        assert_eq!(before().merge(&record), Err(ApplyError::BadField("leaderRecoveryState", 2)));
+    fn unknown_recovery_state_is_rejected() {
+        let record = PartitionChangeRecord { leader_recovery_state: 2, ..empty_change() };
+        assert_eq!(
+            base_partition().merge(&record),
+            Err(ApplyError::BadField("leaderRecoveryState", 2))
+        );
     }
 
     #[test]
-    fn the_record_of_a_partition_sets_it_again() {
-        let partition = before();
+    fn partition_round_trips_through_record() {
+        let partition = base_partition();
         assert_eq!(Partition::from_record(&partition.to_record()), Ok(partition));
     }
 }

@@ -11,7 +11,7 @@ use super::broker_and_dir_numbers::{BrokerNumber, Interner};
 use super::error::ApplyError;
 use super::packed_rows;
 use super::packed_rows::{PartitionRow, RECOVERING, ReplicaPositions};
-use super::partition::{NO_LEADER_CHANGE, Partition, PartitionRef, leader, recovering};
+use super::partition::{NO_LEADER_CHANGE, Partition, PartitionRef, leader, parse_recovery_state};
 use super::partitions_by_broker::{BrokerPartitions, PartitionsByBroker};
 use super::persistent_vector::PersistentVector;
 
@@ -38,10 +38,10 @@ struct PartitionHealth {
 
 impl PartitionHealth {
     /// For a partition that is not wide.
-    fn of(row: &PartitionRow) -> Self {
+    fn from_row(row: &PartitionRow) -> Self {
         Self {
             has_leader: row.leader != BrokerNumber::NONE,
-            is_preferred: row.is_led_by_first(),
+            is_preferred: row.has_preferred_leader(),
             is_under_replicated: row.isr.iter().count() < row.replica_numbers().len(),
         }
     }
@@ -57,7 +57,7 @@ impl PartitionTable {
             self.wide.insert(slot, Arc::new(value.to_partition()));
         }
         self.count += 1;
-        self.account(slot, 1);
+        self.update_counts(slot, 1);
         slot
     }
 
@@ -67,14 +67,14 @@ impl PartitionTable {
             return;
         };
         let row = self.row(topic, value, stamp);
-        self.account(slot, -1);
+        self.update_counts(slot, -1);
         if row.is_wide() {
             self.wide.insert(slot, Arc::new(value.to_partition()));
         } else {
             self.wide.remove(&slot);
         }
         self.write(slot, row);
-        self.account(slot, 1);
+        self.update_counts(slot, 1);
     }
 
     /// Applies a change to a partition: see [`Partition::merge`].
@@ -115,7 +115,7 @@ impl PartitionTable {
     /// Removes a partition and returns its last state.
     pub(super) fn remove(&mut self, slot: u32, topic_id: TopicId) -> Option<Partition> {
         let partition = self.unpack(slot, topic_id)?;
-        self.account(slot, -1);
+        self.update_counts(slot, -1);
         self.count -= 1;
         self.wide.remove(&slot);
         self.rows.vacate(slot, PartitionRow::VACANT);
@@ -131,8 +131,8 @@ impl PartitionTable {
     }
 
     /// Positions of all partitions, from `from` on.
-    pub(super) fn from(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
-        self.rows.from(from).map(|(slot, _)| slot)
+    pub(super) fn slots_from(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
+        self.rows.iter_from(from).map(|(slot, _)| slot)
     }
 
     /// Positions of all partitions that changed after this offset; all positions for the lowest offset.
@@ -147,7 +147,7 @@ impl PartitionTable {
 
     /// Positions of the partitions with a reassignment in progress.
     pub(super) fn reassigning(&self) -> impl Iterator<Item = u32> + use<'_> {
-        let wide = self.wide.iter().filter(|(_, it)| it.is_reassigning());
+        let wide = self.wide.iter().filter(|(_, partition)| partition.is_reassigning());
         wide.map(|(slot, _)| *slot)
     }
 
@@ -159,33 +159,35 @@ impl PartitionTable {
     }
 
     /// [`unpack`](Self::unpack) into an existing value, so that a loop over many partitions allocates only
-    /// once. If it returns `None`, `into` is unchanged.
+    /// once. If it returns `None`, `target` is unchanged.
     pub(super) fn unpack_into(
         &self,
-        into: &mut Partition,
+        target: &mut Partition,
         slot: u32,
         topic_id: TopicId,
     ) -> Option<()> {
         let row = self.rows.get(slot)?;
         if row.is_wide() {
-            into.clone_from(self.wide(slot)?);
+            target.clone_from(self.wide(slot)?);
             return Some(());
         }
-        refill(&mut into.replicas, self.replicas(row));
-        refill(&mut into.directories, self.directories(row));
-        let replicas = &into.replicas;
-        let list = |at: ReplicaPositions| at.iter().map(|at| replicas[usize::from(at)]);
-        refill(&mut into.isr, list(row.isr));
-        refill(&mut into.elr, list(row.elr));
-        refill(&mut into.last_known_elr, list(row.last_known_elr));
-        into.adding.clear();
-        into.removing.clear();
-        into.topic_id = topic_id;
-        into.index = row.index;
-        into.leader = self.leader(row);
-        into.leader_epoch = row.leader_epoch;
-        into.partition_epoch = row.partition_epoch;
-        into.recovering = row.flags & RECOVERING != 0;
+        refill(&mut target.replicas, self.replicas(row));
+        refill(&mut target.directories, self.directories(row));
+        let replicas = &target.replicas;
+        let list = |positions: ReplicaPositions| {
+            positions.iter().map(|positions| replicas[usize::from(positions)])
+        };
+        refill(&mut target.isr, list(row.isr));
+        refill(&mut target.elr, list(row.elr));
+        refill(&mut target.last_known_elr, list(row.last_known_elr));
+        target.adding.clear();
+        target.removing.clear();
+        target.topic_id = topic_id;
+        target.index = row.index;
+        target.leader = self.leader(row);
+        target.leader_epoch = row.leader_epoch;
+        target.partition_epoch = row.partition_epoch;
+        target.recovering = row.flags & RECOVERING != 0;
         Some(())
     }
 
@@ -218,22 +220,25 @@ impl PartitionTable {
 
     /// Number of replicas on this broker, and number of partitions that it leads.
     pub(super) fn on_broker(&self, broker: BrokerId) -> (usize, usize) {
-        let on = self.indexed(broker);
-        on.map_or((0, 0), |on| (on.replicas as usize, on.leaders as usize))
+        let partitions = self.broker_partitions(broker);
+        partitions.map_or((0, 0), |partitions| {
+            (partitions.replicas as usize, partitions.leaders as usize)
+        })
     }
 
     /// Positions of the partitions that contain this broker in any list, from `from` on.
-    pub(super) fn naming(
+    pub(super) fn slots_with_broker(
         &self,
         broker: BrokerId,
         from: u32,
     ) -> impl Iterator<Item = u32> + use<'_> {
-        let indexed = self.indexed(broker);
+        let indexed = self.broker_partitions(broker);
         let unnumbered = self.may_lack_number(broker).then(|| self.wide.range(from..));
-        let named =
-            move |(_, it): &(&u32, &Arc<Partition>)| it.borrow().members().contains(&broker);
-        let unnumbered = unnumbered.into_iter().flatten().filter(named);
-        let indexed = indexed.into_iter().flat_map(move |on| on.slots(from));
+        let has_broker = move |(_, partition): &(&u32, &Arc<Partition>)| {
+            partition.borrow().members().contains(&broker)
+        };
+        let unnumbered = unnumbered.into_iter().flatten().filter(has_broker);
+        let indexed = indexed.into_iter().flat_map(move |partitions| partitions.slots(from));
         indexed.chain(unnumbered.map(|(slot, _)| *slot))
     }
 
@@ -243,7 +248,7 @@ impl PartitionTable {
         self.interner.is_full() && self.number(broker).is_none()
     }
 
-    fn indexed(&self, broker: BrokerId) -> Option<&BrokerPartitions> {
+    fn broker_partitions(&self, broker: BrokerId) -> Option<&BrokerPartitions> {
         self.by_broker.get(self.number(broker)?)
     }
 }
@@ -255,14 +260,14 @@ impl PartitionTable {
         if let Some(row) = PartitionRow::pack(&self.interner, topic, value, stamp) {
             return row;
         }
-        packed_rows::number(Arc::make_mut(&mut self.interner), value);
+        packed_rows::assign_numbers(Arc::make_mut(&mut self.interner), value);
         PartitionRow::pack(&self.interner, topic, value, stamp)
             .unwrap_or_else(|| PartitionRow::without_lists(topic, value, stamp))
     }
 
     fn write(&mut self, slot: u32, row: PartitionRow) {
-        if let Some(place) = self.rows.edit(slot, row.stamp) {
-            *place = row;
+        if let Some(target) = self.rows.edit(slot, row.stamp) {
+            *target = row;
         }
     }
 
@@ -274,19 +279,20 @@ impl PartitionTable {
         record: &PartitionChangeRecord,
         stamp: Offset,
     ) -> Result<Option<(PartitionRow, PartitionRow)>, ApplyError> {
-        let none = |list: &Option<Vec<BrokerId>>| list.as_ref().is_none_or(Vec::is_empty);
-        let simple = record.replicas.is_none()
+        let is_empty = |list: &Option<Vec<BrokerId>>| list.as_ref().is_none_or(Vec::is_empty);
+        let keeps_replicas = record.replicas.is_none()
             && record.directories.is_none()
-            && none(&record.adding_replicas)
-            && none(&record.removing_replicas);
-        let Some(before) = self.rows.get(slot).filter(|row| simple && !row.is_wide()) else {
+            && is_empty(&record.adding_replicas)
+            && is_empty(&record.removing_replicas);
+        let Some(before) = self.rows.get(slot).filter(|row| keeps_replicas && !row.is_wide())
+        else {
             return Ok(None);
         };
         let mut after = *before;
         after.stamp = stamp;
         after.partition_epoch += 1;
         if record.leader_recovery_state != -1 {
-            after.set_recovering(recovering(record.leader_recovery_state)?);
+            after.set_recovering(parse_recovery_state(record.leader_recovery_state)?);
         }
         if record.leader != NO_LEADER_CHANGE {
             let number = leader(BrokerId(record.leader)).map(|id| self.number(id));
@@ -297,76 +303,76 @@ impl PartitionTable {
             after.leader_epoch += 1;
         }
         let position = |id| before.position(self.number(id)?);
-        for (list, place) in [
+        for (list, target) in [
             (&record.isr, &mut after.isr),
             (&record.eligible_leader_replicas, &mut after.elr),
             (&record.last_known_elr, &mut after.last_known_elr),
         ] {
             if let Some(list) = list {
-                let Some(positions) = ReplicaPositions::by(list, position) else {
+                let Some(positions) = ReplicaPositions::from_lookup(list, position) else {
                     return Ok(None);
                 };
-                *place = positions;
+                *target = positions;
             }
         }
-        let ordinary = before.is_leader_a_replica() && after.is_leader_a_replica();
-        Ok(ordinary.then_some((*before, after)))
+        let leaders_are_replicas = before.is_leader_a_replica() && after.is_leader_a_replica();
+        Ok(leaders_are_replicas.then_some((*before, after)))
     }
 
     /// Updates the counters after a change of leader or ISR with the same replicas.
     fn move_leader(&mut self, before: &PartitionRow, after: &PartitionRow) {
-        for (row, step) in [(before, -1), (after, 1)] {
+        for (row, delta) in [(before, -1), (after, 1)] {
             if row.leader != BrokerNumber::NONE && before.leader != after.leader {
-                add(&mut self.by_broker.edit(row.leader).leaders, step);
+                add(&mut self.by_broker.edit(row.leader).leaders, delta);
             }
-            self.tally(&PartitionHealth::of(row), step);
+            self.update_health_counts(&PartitionHealth::from_row(row), delta);
         }
     }
 
     /// Adds (1) or removes (-1) the partition at this position in the counters and indexes of all its
     /// brokers.
-    fn account(&mut self, slot: u32, step: i32) {
+    fn update_counts(&mut self, slot: u32, delta: i32) {
         let Some(row) = self.rows.get(slot) else {
             return;
         };
         let by_broker = &mut self.by_broker;
-        let mut role = |number: BrokerNumber, is_replica: bool, leads: bool| {
-            let on = by_broker.edit(number);
-            add(&mut on.replicas, step * i32::from(is_replica));
-            add(&mut on.leaders, step * i32::from(leads));
-            if step > 0 { on.insert(slot) } else { on.remove(slot) }
+        let mut update_broker = |number: BrokerNumber, is_replica: bool, is_leader: bool| {
+            let partitions = by_broker.edit(number);
+            add(&mut partitions.replicas, delta * i32::from(is_replica));
+            add(&mut partitions.leaders, delta * i32::from(is_leader));
+            if delta > 0 { partitions.insert(slot) } else { partitions.remove(slot) }
         };
         if let Some(wide) = self.wide.get(&slot) {
             let numbered = |id: BrokerId| Some((id, self.interner.find(id)?));
             for (id, number) in wide.borrow().members().into_iter().filter_map(numbered) {
-                role(number, wide.replicas.contains(&id), wide.leader == Some(id));
+                update_broker(number, wide.replicas.contains(&id), wide.leader == Some(id));
             }
             // Replicas that are being added need not be in sync yet (`Partition.isUnderReplicated`, 4.3.1).
-            let wanted = wide.replicas.len().saturating_sub(wide.adding.len());
+            let expected_isr = wide.replicas.len().saturating_sub(wide.adding.len());
             let health = PartitionHealth {
                 has_leader: wide.leader.is_some(),
                 is_preferred: wide.leader.is_some() && wide.leader == wide.preferred_leader(),
-                is_under_replicated: wide.isr.len() < wanted,
+                is_under_replicated: wide.isr.len() < expected_isr,
             };
-            return self.tally(&health, step);
+            return self.update_health_counts(&health, delta);
         }
         let row = *row;
-        for (at, number) in row.replica_numbers().iter().enumerate() {
+        for (index, number) in row.replica_numbers().iter().enumerate() {
             // Counts each broker once, even if a record lists a replica twice.
-            if row.position(*number) == Some(at as u8) {
-                role(*number, true, row.leader == *number);
+            if row.position(*number) == Some(index as u8) {
+                update_broker(*number, true, row.leader == *number);
             }
         }
         if !row.is_leader_a_replica() {
-            role(row.leader, false, true);
+            update_broker(row.leader, false, true);
         }
-        self.tally(&PartitionHealth::of(&row), step);
+        self.update_health_counts(&PartitionHealth::from_row(&row), delta);
     }
 
-    fn tally(&mut self, health: &PartitionHealth, step: i32) {
-        add(&mut self.leaderless, step * i32::from(!health.has_leader));
-        add(&mut self.not_preferred, step * i32::from(!health.is_preferred));
-        add(&mut self.under_replicated, step * i32::from(health.is_under_replicated));
+    fn update_health_counts(&mut self, health: &PartitionHealth, delta: i32) {
+        add(&mut self.leaderless, delta * i32::from(!health.has_leader));
+        add(&mut self.not_preferred, delta * i32::from(!health.is_preferred));
+        add(&mut self.under_replicated, delta * i32::from(health.is_under_replicated));
     }
 }
 
@@ -376,8 +382,8 @@ fn refill<T>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
 }
 
 /// Changes a counter, which never becomes negative.
-fn add(count: &mut u32, step: i32) {
-    *count = count.wrapping_add_signed(step);
+fn add(count: &mut u32, delta: i32) {
+    *count = count.wrapping_add_signed(delta);
 }
 
 #[cfg(test)]
@@ -385,15 +391,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_brokers_beyond_the_last_number_are_looked_for_one_by_one() {
+    fn unnumbered_brokers_are_found_by_scan() {
         let mut partitions = PartitionTable::default();
-        let (late, unregistered) = (BrokerId(70_000), BrokerId(70_001));
-        assert!(!partitions.may_lack_number(late), "there are numbers left");
+        let (unnumbered, unregistered) = (BrokerId(70_000), BrokerId(70_001));
+        assert!(!partitions.may_lack_number(unnumbered), "there are numbers left");
         let interner = Arc::make_mut(&mut partitions.interner);
         (0..).map(BrokerId).take_while(|id| interner.add(*id).is_some()).for_each(drop);
-        let value = Partition { replicas: vec![late], leader: Some(late), ..Partition::default() };
+        let value = Partition {
+            replicas: vec![unnumbered],
+            leader: Some(unnumbered),
+            ..Partition::default()
+        };
         let slot = partitions.push(0, &value.borrow(), 1);
-        assert!(partitions.naming(late, 0).eq([slot]));
-        assert_eq!(partitions.naming(unregistered, 0).count(), 0);
+        assert!(partitions.slots_with_broker(unnumbered, 0).eq([slot]));
+        assert_eq!(partitions.slots_with_broker(unregistered, 0).count(), 0);
     }
 }

@@ -52,11 +52,11 @@ impl PartitionsByBroker {
 
     /// The partitions of this broker, for changes.
     pub(super) fn edit(&mut self, broker: BrokerNumber) -> &mut BrokerPartitions {
-        let at = u32::from(broker.0);
-        while self.0.len() <= at {
+        let index = u32::from(broker.0);
+        while self.0.len() <= index {
             self.0.push(BrokerPartitions::default());
         }
-        self.0.edit(at, Offset::MIN).expect("it was just made")
+        self.0.edit(index, Offset::MIN).expect("it was just made")
     }
 }
 
@@ -67,8 +67,8 @@ impl BrokerPartitions {
         let start = self.pages.partition_point(|(page, _)| *page < first);
         self.pages[start..].iter().flat_map(move |(page, slots)| {
             let base = u32::from(*page) << 16;
-            let least = if *page == first { low } else { 0 };
-            slots.from(least).map(move |low| base | u32::from(low))
+            let start_low = if *page == first { low } else { 0 };
+            slots.iter_from(start_low).map(move |low| base | u32::from(low))
         })
     }
 
@@ -77,8 +77,8 @@ impl BrokerPartitions {
         let (high, low) = ((slot >> 16) as u16, slot as u16);
         let pages = Arc::make_mut(&mut self.pages);
         match pages.binary_search_by_key(&high, |(page, _)| *page) {
-            Ok(at) => Arc::make_mut(&mut pages[at].1).insert(low),
-            Err(at) => pages.insert(at, (high, Arc::new(PositionPage::List(vec![low])))),
+            Ok(index) => Arc::make_mut(&mut pages[index].1).insert(low),
+            Err(index) => pages.insert(index, (high, Arc::new(PositionPage::List(vec![low])))),
         }
     }
 
@@ -86,11 +86,11 @@ impl BrokerPartitions {
     pub(super) fn remove(&mut self, slot: u32) {
         let (high, low) = ((slot >> 16) as u16, slot as u16);
         let pages = Arc::make_mut(&mut self.pages);
-        if let Ok(at) = pages.binary_search_by_key(&high, |(page, _)| *page) {
-            let page = Arc::make_mut(&mut pages[at].1);
+        if let Ok(index) = pages.binary_search_by_key(&high, |(page, _)| *page) {
+            let page = Arc::make_mut(&mut pages[index].1);
             page.remove(low);
             if page.is_empty() {
-                pages.remove(at);
+                pages.remove(index);
             }
         }
     }
@@ -103,8 +103,8 @@ impl PositionPage {
                 // Positions are assigned in increasing order, so most are appended.
                 if list.last().is_some_and(|last| *last < low) {
                     list.push(low);
-                } else if let Err(at) = list.binary_search(&low) {
-                    list.insert(at, low);
+                } else if let Err(index) = list.binary_search(&low) {
+                    list.insert(index, low);
                 }
                 if list.len() > LIST_MAX {
                     let mut bits = Box::new([0; WORDS]);
@@ -119,8 +119,8 @@ impl PositionPage {
     fn remove(&mut self, low: u16) {
         match self {
             Self::List(list) => {
-                if let Ok(at) = list.binary_search(&low) {
-                    list.remove(at);
+                if let Ok(index) = list.binary_search(&low) {
+                    list.remove(index);
                 }
             }
             Self::Bits(bits) => bits[usize::from(low >> 6)] &= !(1 << (low & 63)),
@@ -134,19 +134,19 @@ impl PositionPage {
         }
     }
 
-    /// Positions from `least` on, without reading earlier ones: long iterations are done in slices.
-    fn from(&self, least: u16) -> impl Iterator<Item = u16> + use<'_> {
+    /// Positions from `start` on, without reading earlier ones: long iterations are done in slices.
+    fn iter_from(&self, start: u16) -> impl Iterator<Item = u16> + use<'_> {
         let (list, bits) = match self {
-            Self::List(list) => (&list[list.partition_point(|low| *low < least)..], None),
+            Self::List(list) => (&list[list.partition_point(|low| *low < start)..], None),
             Self::Bits(bits) => (&[][..], Some(bits)),
         };
-        let first = usize::from(least >> 6);
+        let first = usize::from(start >> 6);
         let words = bits.into_iter().flat_map(move |bits| bits.iter().enumerate().skip(first));
         let set = words.flat_map(move |(n, word)| {
-            let mut left = if n == first { *word & u64::MAX << (least & 63) } else { *word };
+            let mut remaining = if n == first { *word & u64::MAX << (start & 63) } else { *word };
             std::iter::from_fn(move || {
-                let bit = (left != 0).then(|| left.trailing_zeros() as usize)?;
-                left &= left - 1;
+                let bit = (remaining != 0).then(|| remaining.trailing_zeros() as usize)?;
+                remaining &= remaining - 1;
                 Some((n * 64 + bit) as u16)
             })
         });
@@ -160,32 +160,32 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_set_is_a_set_as_list_and_as_bitmap() {
-        let mut on = BrokerPartitions::default();
+    fn list_and_bitmap_pages_behave_as_set() {
+        let mut partitions = BrokerPartitions::default();
         let mut expected = BTreeSet::new();
         // A fixed stride visits several pages, upwards and downwards, sparse and dense.
         for step in 0..30_000_u32 {
             let slot = step.wrapping_mul(7919) % 200_000;
-            on.insert(slot);
+            partitions.insert(slot);
             expected.insert(slot);
         }
         for slot in (0..200_000).step_by(3) {
-            on.remove(slot);
+            partitions.remove(slot);
             expected.remove(&slot);
         }
-        assert!(on.slots(0).eq(expected.iter().copied()));
-        assert!(on.slots(70_001).eq(expected.range(70_001..).copied()));
-        (0..200_000).for_each(|slot| on.remove(slot));
-        assert!(on.pages.is_empty());
+        assert!(partitions.slots(0).eq(expected.iter().copied()));
+        assert!(partitions.slots(70_001).eq(expected.range(70_001..).copied()));
+        (0..200_000).for_each(|slot| partitions.remove(slot));
+        assert!(partitions.pages.is_empty());
     }
 
     #[test]
-    fn a_full_page_becomes_a_bitmap() {
-        let mut on = BrokerPartitions::default();
-        (0..10_000).for_each(|slot| on.insert(slot));
-        assert!(matches!(*on.pages[0].1, PositionPage::Bits(_)));
+    fn full_page_becomes_bitmap() {
+        let mut partitions = BrokerPartitions::default();
+        (0..10_000).for_each(|slot| partitions.insert(slot));
+        assert!(matches!(*partitions.pages[0].1, PositionPage::Bits(_)));
         for from in [0, 63, 64, 65, 9_990, 10_000] {
-            assert!(on.slots(from).eq(from..10_000));
+            assert!(partitions.slots(from).eq(from..10_000));
         }
     }
 }

@@ -14,10 +14,10 @@ use triomphe::Arc;
 
 use crate::ids::Offset;
 
-const LEAF: usize = 26;
-const FAN: usize = 32;
-const PER_NODE: usize = LEAF * FAN;
-const PER_ROOT: usize = PER_NODE * FAN;
+const ROWS_PER_LEAF: usize = 26;
+const FANOUT: usize = 32;
+const PER_NODE: usize = ROWS_PER_LEAF * FANOUT;
+const PER_ROOT: usize = PER_NODE * FANOUT;
 /// Most rows that can be added, removed ones included.
 const POSITIONS_MAX: u32 = u32::MAX;
 
@@ -31,14 +31,14 @@ pub(super) trait VectorRow: Clone {
 
 #[derive(Clone)]
 struct Branch<C> {
-    newest: Offset,
-    children: ArrayVec<Option<Arc<C>>, FAN>,
+    max_stamp: Offset,
+    children: ArrayVec<Option<Arc<C>>, FANOUT>,
 }
 
 #[derive(Clone)]
 struct Leaf<T> {
-    newest: Offset,
-    rows: ArrayVec<T, LEAF>,
+    max_stamp: Offset,
+    rows: ArrayVec<T, ROWS_PER_LEAF>,
 }
 
 type VectorNode<T> = Branch<Leaf<T>>;
@@ -65,24 +65,24 @@ impl<T: VectorRow> PersistentVector<T> {
 
     /// The row at this position, unless it is vacant.
     pub(super) fn get(&self, slot: u32) -> Option<&T> {
-        let at = slot as usize;
-        let root = self.root.get(at / PER_ROOT)?.as_ref()?;
-        let node = root.children.get(at % PER_ROOT / PER_NODE)?.as_ref()?;
-        let leaf = node.children.get(at % PER_NODE / LEAF)?.as_ref()?;
-        leaf.rows.get(at % LEAF).filter(|row| !row.is_vacant())
+        let index = slot as usize;
+        let root = self.root.get(index / PER_ROOT)?.as_ref()?;
+        let node = root.children.get(index % PER_ROOT / PER_NODE)?.as_ref()?;
+        let leaf = node.children.get(index % PER_NODE / ROWS_PER_LEAF)?.as_ref()?;
+        leaf.rows.get(index % ROWS_PER_LEAF).filter(|row| !row.is_vacant())
     }
 
     /// The row at this position for a change with this stamp; `None` if it is vacant or not assigned.
     pub(super) fn edit(&mut self, slot: u32, stamp: Offset) -> Option<&mut T> {
         self.get(slot)?;
-        let at = slot as usize;
-        let root = Arc::make_mut(Arc::make_mut(&mut self.root)[at / PER_ROOT].as_mut()?);
-        root.newest = root.newest.max(stamp);
-        let node = Arc::make_mut(root.children[at % PER_ROOT / PER_NODE].as_mut()?);
-        node.newest = node.newest.max(stamp);
-        let leaf = Arc::make_mut(node.children[at % PER_NODE / LEAF].as_mut()?);
-        leaf.newest = leaf.newest.max(stamp);
-        Some(&mut leaf.rows[at % LEAF])
+        let index = slot as usize;
+        let root = Arc::make_mut(Arc::make_mut(&mut self.root)[index / PER_ROOT].as_mut()?);
+        root.max_stamp = root.max_stamp.max(stamp);
+        let node = Arc::make_mut(root.children[index % PER_ROOT / PER_NODE].as_mut()?);
+        node.max_stamp = node.max_stamp.max(stamp);
+        let leaf = Arc::make_mut(node.children[index % PER_NODE / ROWS_PER_LEAF].as_mut()?);
+        leaf.max_stamp = leaf.max_stamp.max(stamp);
+        Some(&mut leaf.rows[index % ROWS_PER_LEAF])
     }
 
     /// Adds a row and returns its position.
@@ -93,24 +93,24 @@ impl<T: VectorRow> PersistentVector<T> {
             slot < POSITIONS_MAX,
             "{POSITIONS_MAX} rows were added since this node started: restart it"
         );
-        let at = slot as usize;
+        let index = slot as usize;
         let stamp = row.stamp();
         let roots = Arc::make_mut(&mut self.root);
-        if roots.len() == at / PER_ROOT {
+        if roots.len() == index / PER_ROOT {
             roots.push(Some(Arc::new(Branch::new())));
         }
-        let root = last(roots.last_mut());
-        root.newest = root.newest.max(stamp);
-        if root.children.len() == at % PER_ROOT / PER_NODE {
+        let root = child_mut(roots.last_mut());
+        root.max_stamp = root.max_stamp.max(stamp);
+        if root.children.len() == index % PER_ROOT / PER_NODE {
             root.children.push(Some(Arc::new(Branch::new())));
         }
-        let node = last(root.children.last_mut());
-        node.newest = node.newest.max(stamp);
-        if node.children.len() == at % PER_NODE / LEAF {
-            node.children.push(Some(Arc::new(Leaf { newest: stamp, rows: ArrayVec::new() })));
+        let node = child_mut(root.children.last_mut());
+        node.max_stamp = node.max_stamp.max(stamp);
+        if node.children.len() == index % PER_NODE / ROWS_PER_LEAF {
+            node.children.push(Some(Arc::new(Leaf { max_stamp: stamp, rows: ArrayVec::new() })));
         }
-        let leaf = last(node.children.last_mut());
-        leaf.newest = leaf.newest.max(stamp);
+        let leaf = child_mut(node.children.last_mut());
+        leaf.max_stamp = leaf.max_stamp.max(stamp);
         leaf.rows.push(row);
         self.len += 1;
         slot
@@ -122,32 +122,32 @@ impl<T: VectorRow> PersistentVector<T> {
             return;
         };
         *row = vacant;
-        let at = slot as usize;
+        let index = slot as usize;
         let roots = Arc::make_mut(&mut self.root);
-        let root = last(roots.get_mut(at / PER_ROOT));
-        let node = last(root.children.get_mut(at % PER_ROOT / PER_NODE));
-        let leaf = &mut node.children[at % PER_NODE / LEAF];
+        let root = child_mut(roots.get_mut(index / PER_ROOT));
+        let node = child_mut(root.children.get_mut(index % PER_ROOT / PER_NODE));
+        let leaf = &mut node.children[index % PER_NODE / ROWS_PER_LEAF];
         if leaf
             .as_ref()
             .is_some_and(|leaf| leaf.rows.is_full() && leaf.rows.iter().all(T::is_vacant))
         {
             *leaf = None;
         }
-        if node.is_spent() {
-            root.children[at % PER_ROOT / PER_NODE] = None;
+        if node.is_exhausted() {
+            root.children[index % PER_ROOT / PER_NODE] = None;
         }
-        if root.is_spent() {
-            roots[at / PER_ROOT] = None;
+        if root.is_exhausted() {
+            roots[index / PER_ROOT] = None;
         }
     }
 
     /// All rows that are not vacant, with their positions, in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        self.from(0)
+        self.iter_from(0)
     }
 
     /// The same from this position on, without reading earlier rows: long iterations are done in slices.
-    pub(super) fn from(&self, slot: u32) -> impl Iterator<Item = (u32, &T)> {
+    pub(super) fn iter_from(&self, slot: u32) -> impl Iterator<Item = (u32, &T)> {
         self.walk(slot, Offset::MIN)
     }
 
@@ -158,27 +158,35 @@ impl<T: VectorRow> PersistentVector<T> {
 
     fn walk(&self, from: u32, after: Offset) -> impl Iterator<Item = (u32, &T)> {
         let from = from as usize;
-        let newer = move |newest: Offset| newest > after || after == Offset::MIN;
+        let is_newer = move |max_stamp: Offset| max_stamp > after || after == Offset::MIN;
         let roots = self.root.iter().enumerate().skip(from / PER_ROOT);
         roots
             .filter_map(move |(i, root)| {
-                Some((i * PER_ROOT, root.as_ref().filter(|it| newer(it.newest))?))
+                Some((i * PER_ROOT, root.as_ref().filter(|branch| is_newer(branch.max_stamp))?))
             })
             .flat_map(move |(base, root)| {
                 let nodes = root.children.iter().enumerate();
                 nodes.skip(from.saturating_sub(base) / PER_NODE).filter_map(move |(j, node)| {
-                    Some((base + j * PER_NODE, node.as_ref().filter(|it| newer(it.newest))?))
+                    Some((
+                        base + j * PER_NODE,
+                        node.as_ref().filter(|branch| is_newer(branch.max_stamp))?,
+                    ))
                 })
             })
             .flat_map(move |(base, node)| {
                 let leaves = node.children.iter().enumerate();
-                leaves.skip(from.saturating_sub(base) / LEAF).filter_map(move |(k, leaf)| {
-                    Some((base + k * LEAF, leaf.as_ref().filter(|it| newer(it.newest))?))
-                })
+                leaves.skip(from.saturating_sub(base) / ROWS_PER_LEAF).filter_map(
+                    move |(k, leaf)| {
+                        Some((
+                            base + k * ROWS_PER_LEAF,
+                            leaf.as_ref().filter(|leaf| is_newer(leaf.max_stamp))?,
+                        ))
+                    },
+                )
             })
             .flat_map(move |(base, leaf)| {
                 let rows = leaf.rows.iter().enumerate().skip(from.saturating_sub(base));
-                rows.filter(move |(_, row)| !row.is_vacant() && newer(row.stamp()))
+                rows.filter(move |(_, row)| !row.is_vacant() && is_newer(row.stamp()))
                     .map(move |(n, row)| ((base + n) as u32, row))
             })
     }
@@ -186,16 +194,16 @@ impl<T: VectorRow> PersistentVector<T> {
 
 impl<C> Branch<C> {
     fn new() -> Self {
-        Self { newest: Offset::MIN, children: ArrayVec::new() }
+        Self { max_stamp: Offset::MIN, children: ArrayVec::new() }
     }
     /// Whether every position was assigned and every child freed.
-    fn is_spent(&self) -> bool {
+    fn is_exhausted(&self) -> bool {
         self.children.is_full() && self.children.iter().all(Option::is_none)
     }
 }
 
 /// The node on the right edge. It always exists: only full nodes are freed, and the next push adds a new one.
-fn last<C: Clone>(child: Option<&mut Option<Arc<C>>>) -> &mut C {
+fn child_mut<C: Clone>(child: Option<&mut Option<Arc<C>>>) -> &mut C {
     let child = child.and_then(Option::as_mut);
     Arc::make_mut(child.expect("a node with room left, or just edited, is never given back"))
 }
@@ -227,8 +235,8 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_where_they_were_put_across_every_level() {
-        let n = (PER_ROOT * 2 + PER_NODE + LEAF + 3) as u32;
+    fn rows_keep_positions_across_tree_levels() {
+        let n = (PER_ROOT * 2 + PER_NODE + ROWS_PER_LEAF + 3) as u32;
         let rows = filled(n);
         for slot in [0, 25, 26, 831, 832, 26_623, 26_624, n - 1] {
             assert_eq!(rows.get(slot), Some(&Cell(i64::from(slot), slot)));
@@ -236,7 +244,7 @@ mod tests {
         assert_eq!(rows.get(n), None);
         assert!(rows.iter().map(|(slot, _)| slot).eq(0..n));
         for from in [1, 26, 832, 26_623, 26_624, 53_250, n - 1, n, u32::MAX] {
-            assert!(rows.from(from).map(|(slot, _)| slot).eq(from..n), "from {from}");
+            assert!(rows.iter_from(from).map(|(slot, _)| slot).eq(from..n), "from {from}");
         }
     }
 
@@ -247,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clone_keeps_what_it_saw() {
+    fn clone_is_unaffected_by_later_changes() {
         let mut rows = filled(1000);
         let before = rows.clone();
         rows.edit(500, 5000).unwrap().1 = 7;
@@ -272,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn emptied_nodes_are_given_back_and_new_rows_go_behind_them() {
+    fn empty_nodes_are_freed_without_reusing_positions() {
         let n = (PER_ROOT + 5) as u32;
         let mut rows = filled(n);
         for slot in 0..n {

@@ -35,21 +35,21 @@ impl Image {
     /// The name of the open metadata transaction (empty if it has none). Such an image must be neither
     /// published nor written as a snapshot; [`visible`](Self::visible) may be published.
     pub fn open_transaction(&self) -> Option<&str> {
-        self.transaction.as_ref().map(|open| open.name.as_deref().unwrap_or_default())
+        self.transaction.as_ref().map(|transaction| transaction.name.as_deref().unwrap_or_default())
     }
     /// The image for readers: without the changes of an open transaction.
     pub fn visible(&self) -> &Self {
-        self.transaction.as_ref().map_or(self, |open| &open.before)
+        self.transaction.as_ref().map_or(self, |transaction| &transaction.before)
     }
     /// An offset for [`changed_since`](Self::changed_since) that misses no change with a log time of at least
     /// `time`. -1 if `time` is older than the known log times.
     pub fn offset_before(&self, time: Millis) -> Offset {
-        self.times.before(time, self.end_offset).unwrap_or(-1)
+        self.times.offset_before(time, self.end_offset).unwrap_or(-1)
     }
     /// The stamp with this offset. Its log time is exact for the newest offsets, and may be too old for
     /// others.
     pub(super) fn stamp_at(&self, offset: Offset) -> Stamp {
-        Stamp { offset, time: self.times.at(offset) }
+        Stamp { offset, time: self.times.time_at(offset) }
     }
 }
 
@@ -61,19 +61,19 @@ impl Image {
     }
     /// The broker registered under this id.
     pub fn broker(&self, id: BrokerId) -> Option<&BrokerRegistration> {
-        self.cluster.brokers.get(&id).map(|it| &**it)
+        self.cluster.brokers.get(&id).map(|broker| &**broker)
     }
     /// All registered brokers, in the order of ids.
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = &BrokerRegistration> {
-        self.cluster.brokers.values().map(|it| &**it)
+        self.cluster.brokers.values().map(|broker| &**broker)
     }
     /// The controller registered under this id.
     pub fn controller(&self, id: BrokerId) -> Option<&ControllerRegistration> {
-        self.cluster.controllers.get(&id).map(|it| &**it)
+        self.cluster.controllers.get(&id).map(|controller| &**controller)
     }
     /// All registered controllers, in the order of ids.
     pub fn controllers(&self) -> impl Iterator<Item = &ControllerRegistration> {
-        self.cluster.controllers.values().map(|it| &**it)
+        self.cluster.controllers.values().map(|controller| &**controller)
     }
 }
 
@@ -81,11 +81,11 @@ impl Image {
 impl Image {
     /// The topic with this id.
     pub fn topic(&self, id: TopicId) -> Option<TopicView<'_>> {
-        TopicView::at(self, self.topics.find(id)?)
+        TopicView::from_slot(self, self.topics.find(id)?)
     }
     /// The topic with this name.
     pub fn topic_by_name(&self, name: &str) -> Option<TopicView<'_>> {
-        TopicView::at(self, self.topics.find_name(name)?)
+        TopicView::from_slot(self, self.topics.find_name(name)?)
     }
     /// All topics, in the order of names.
     pub fn topics(&self) -> impl Iterator<Item = TopicView<'_>> {
@@ -93,11 +93,11 @@ impl Image {
     }
     /// The topics named `name` or later, in the order of names.
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = TopicView<'_>> + use<'_> {
-        self.topics.named_from(name).filter_map(|slot| TopicView::at(self, slot))
+        self.topics.slots_from_name(name).filter_map(|slot| TopicView::from_slot(self, slot))
     }
     /// The partition with this index of the topic with this id.
     pub fn partition(&self, topic: TopicId, index: PartitionIndex) -> Option<PartitionView<'_>> {
-        PartitionView::at(self, self.topics.slot(self.topics.find(topic)?, index)?)
+        PartitionView::from_slot(self, self.topics.slot(self.topics.find(topic)?, index)?)
     }
     /// All partitions, in no defined order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionView<'_>> {
@@ -109,12 +109,15 @@ impl Image {
         &self,
         from: PartitionCursor,
     ) -> impl Iterator<Item = PartitionView<'_>> {
-        self.topics.partitions.from(from.0).filter_map(|slot| PartitionView::at(self, slot))
+        self.topics
+            .partitions
+            .slots_from(from.0)
+            .filter_map(|slot| PartitionView::from_slot(self, slot))
     }
     /// The partitions with a reassignment in progress, in no defined order.
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionView<'_>> {
         let slots = self.topics.partitions.reassigning();
-        slots.filter_map(|slot| PartitionView::at(self, slot))
+        slots.filter_map(|slot| PartitionView::from_slot(self, slot))
     }
     /// Number of topics and partitions, and of partitions without a leader.
     pub fn counts(&self) -> TopicCounts {
@@ -129,8 +132,8 @@ impl Image {
     ) -> impl Iterator<Item = PartitionView<'_>> + use<'_> {
         self.topics
             .partitions
-            .naming(broker, from.0)
-            .filter_map(|slot| PartitionView::at(self, slot))
+            .slots_with_broker(broker, from.0)
+            .filter_map(|slot| PartitionView::from_slot(self, slot))
     }
     /// Number of replicas on this broker. O(1).
     pub fn replica_count(&self, broker: BrokerId) -> usize {
@@ -193,7 +196,7 @@ impl Image {
         name: &'a str,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.acls.about(resource_type, name, principal)
+        self.acls.matching(resource_type, name, principal)
     }
     /// All entries of this principal for this resource type.
     pub fn all_acls_about<'a>(
@@ -201,11 +204,11 @@ impl Image {
         resource_type: i8,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.acls.all_about(resource_type, principal)
+        self.acls.all_for_principal(resource_type, principal)
     }
     /// Whether any entry applies to a resource of this type and name, for any principal.
     pub fn has_acl_on(&self, resource_type: i8, name: &str) -> bool {
-        self.acls.any_on(resource_type, name)
+        self.acls.any_matching(resource_type, name)
     }
     /// Whether there is an entry with the same content, whatever its id. O(log n).
     pub fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
@@ -225,7 +228,7 @@ impl Image {
     }
     /// All SCRAM credentials, in the order of mechanisms, then users.
     pub fn scram_credentials(&self) -> impl Iterator<Item = &Stamped<UserScramCredentialRecord>> {
-        self.credentials.iter().map(|(_, it)| it)
+        self.credentials.iter().map(|(_, credential)| credential)
     }
     /// The delegation token with this id.
     pub fn delegation_token(&self, id: &str) -> Option<&Stamped<DelegationTokenRecord>> {
@@ -233,7 +236,7 @@ impl Image {
     }
     /// All delegation tokens, in the order of ids.
     pub fn delegation_tokens(&self) -> impl Iterator<Item = &Stamped<DelegationTokenRecord>> {
-        self.tokens.iter().map(|(_, it)| it)
+        self.tokens.iter().map(|(_, token)| token)
     }
 }
 
@@ -241,48 +244,49 @@ impl Image {
 impl Image {
     /// The incarnation of a broker with this id; ended ones are kept for a while.
     pub fn incarnation(&self, id: Uuid) -> Option<&Incarnation> {
-        self.side.incarnations.get(&id).map(|it| &**it)
+        self.extra_state.incarnations.get(&id).map(|incarnation| &**incarnation)
     }
     /// All known incarnations of brokers, ordered by incarnation id.
     pub fn incarnations(&self) -> impl Iterator<Item = &Incarnation> {
-        self.side.incarnations.values().map(|it| &**it)
+        self.extra_state.incarnations.values().map(|incarnation| &**incarnation)
     }
     /// The ended incarnations, each with its last registration, oldest first.
     pub fn closed_brokers(&self) -> impl Iterator<Item = (&Incarnation, &BrokerRegistration)> {
-        let lives = self.side.closed.iter().filter_map(|id| self.incarnation(*id));
-        lives.filter_map(|life| Some((life, &**life.closed.as_ref()?)))
+        let incarnations = self.extra_state.closed.iter().filter_map(|id| self.incarnation(*id));
+        incarnations.filter_map(|incarnation| Some((incarnation, &**incarnation.closed.as_ref()?)))
     }
     /// The current registration of this incarnation, or its last one.
-    pub fn broker_of(&self, life: &Incarnation) -> Option<&BrokerRegistration> {
-        match self.incarnation(life.id)?.closed.as_ref() {
+    pub fn broker_of(&self, incarnation: &Incarnation) -> Option<&BrokerRegistration> {
+        match self.incarnation(incarnation.id)?.closed.as_ref() {
             Some(broker) => Some(broker),
-            None => self.broker(life.broker_id),
+            None => self.broker(incarnation.broker_id),
         }
     }
     /// The status of this incarnation in the HTTP API.
-    pub fn status(&self, life: &Incarnation) -> BrokerStatus {
-        match self.broker(life.broker_id).filter(|_| life.closed.is_none()) {
+    pub fn status(&self, incarnation: &Incarnation) -> BrokerStatus {
+        match self.broker(incarnation.broker_id).filter(|_| incarnation.closed.is_none()) {
             None => BrokerStatus::Closed,
             Some(broker) if !broker.fenced => BrokerStatus::Alive,
-            Some(_) if life.sessionless || life.was_unfenced => BrokerStatus::Fenced,
+            Some(_) if incarnation.sessionless || incarnation.was_unfenced => BrokerStatus::Fenced,
             Some(_) => BrokerStatus::Init,
         }
     }
     /// Whether this broker was registered over HTTP and sends no heartbeats.
     pub fn is_sessionless(&self, broker: BrokerId) -> bool {
-        let life = self.broker(broker).and_then(|it| self.incarnation(it.incarnation_id));
-        life.is_some_and(|life| life.sessionless)
+        let incarnation =
+            self.broker(broker).and_then(|broker| self.incarnation(broker.incarnation_id));
+        incarnation.is_some_and(|incarnation| incarnation.sessionless)
     }
     /// The current state of [`Self::brokers`] and [`Self::is_sessionless`], for a later comparison.
     pub fn registrations(&self) -> Registrations {
         Registrations {
             brokers: self.cluster.brokers.clone(),
-            incarnations: self.side.incarnations.clone(),
+            incarnations: self.extra_state.incarnations.clone(),
         }
     }
     /// The newest block of producer ids of each broker, in the order of broker ids.
     pub fn producer_blocks(&self) -> impl Iterator<Item = &ProducerBlock> {
-        self.side.blocks.values().map(|it| &**it)
+        self.extra_state.blocks.values().map(|block| &**block)
     }
 }
 

@@ -89,12 +89,12 @@ impl SnapshotItem<'_> {
             Self::Feature(name, feature_level, _) => {
                 FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
             }
-            Self::Broker(broker) => registration(broker, metadata_version).into(),
+            Self::Broker(broker) => registration_record(broker, metadata_version).into(),
             Self::Controller(controller) => controller.to_record().into(),
             Self::Topic(topic) => {
                 TopicRecord { name: topic.name().to_owned(), topic_id: topic.id() }.into()
             }
-            Self::Partition(partition) => state(partition, metadata_version).into(),
+            Self::Partition(partition) => partition_record(partition, metadata_version).into(),
             Self::Config(resource, key, value, _) => ConfigRecord {
                 resource_type: resource.kind as i8,
                 resource_name: resource.name.clone(),
@@ -140,7 +140,7 @@ impl SnapshotItem<'_> {
 }
 
 /// The registration without fields that this metadata.version lacks.
-fn registration(broker: &BrokerRegistration, metadata_version: i16) -> RegisterBrokerRecord {
+fn registration_record(broker: &BrokerRegistration, metadata_version: i16) -> RegisterBrokerRecord {
     let mut record = broker.to_record();
     if metadata_version < gate::ZOOKEEPER_MIGRATION {
         record.is_migrating_zk_broker = false;
@@ -155,7 +155,7 @@ fn registration(broker: &BrokerRegistration, metadata_version: i16) -> RegisterB
 }
 
 /// The partition without fields that this metadata.version lacks.
-fn state(partition: PartitionView<'_>, metadata_version: i16) -> PartitionRecord {
+fn partition_record(partition: PartitionView<'_>, metadata_version: i16) -> PartitionRecord {
     let mut record = partition.to_owned().to_record();
     if metadata_version < gate::DIRECTORIES {
         record.directories.clear();
@@ -172,22 +172,27 @@ pub struct SnapshotLoader {
     image: Image,
     stamps: Option<Stamps>,
     /// The stamp of all objects if there is no file beside the snapshot.
-    at_end: Stamp,
+    end_stamp: Stamp,
 }
 
 impl SnapshotLoader {
     /// Begins an image with this end offset and epoch. With the bytes of [`Image::side_bytes`] the result is
     /// identical to the original image. Without them, as for a snapshot of Apache's, all objects get a stamp
     /// at the end offset.
-    pub fn new(end_offset: Offset, epoch: Epoch, side: Option<Bytes>) -> Result<Self, ApplyError> {
+    pub fn new(
+        end_offset: Offset,
+        epoch: Epoch,
+        extra_state: Option<Bytes>,
+    ) -> Result<Self, ApplyError> {
         let mut image = Image { end_offset, last_epoch: epoch, ..Image::default() };
-        let at_end = Stamp { offset: end_offset - 1, time: 0 };
-        image.tombstones.complete_since = Some(at_end.offset);
-        let stamps = side.map(|bytes| extra_state_file::read(bytes, &mut image)).transpose()?;
+        let end_stamp = Stamp { offset: end_offset - 1, time: 0 };
+        image.tombstones.complete_since = Some(end_stamp.offset);
+        let stamps =
+            extra_state.map(|bytes| extra_state_file::read(bytes, &mut image)).transpose()?;
         if image.end_offset != end_offset {
             return Err(ApplyError::NotNext { expected: end_offset, found: image.end_offset });
         }
-        Ok(Self { image, stamps, at_end })
+        Ok(Self { image, stamps, end_stamp })
     }
 
     /// Applies the next batch of the snapshot, control batches included.
@@ -205,18 +210,18 @@ impl SnapshotLoader {
             return Err(ApplyError::NotInSnapshots(record.name()));
         }
         let Some(stamps) = &mut self.stamps else {
-            return self.image.change(record, self.at_end);
+            return self.image.apply_change(record, self.end_stamp);
         };
         let stamp = stamps.next(record)?;
         match record {
             // The extra state was read from the file.
-            Record::RegisterBroker(it) => {
-                self.image.cluster.register(it, stamp)?;
+            Record::RegisterBroker(registration) => {
+                self.image.cluster.register(registration, stamp)?;
                 let registered_at = stamps.registered_at()?;
-                self.image.cluster.set_registered_at(it.broker_id, registered_at);
+                self.image.cluster.set_registered_at(registration.broker_id, registered_at);
                 Ok(())
             }
-            record => self.image.change(record, stamp),
+            record => self.image.apply_change(record, stamp),
         }
     }
 
@@ -225,11 +230,11 @@ impl SnapshotLoader {
         if let ControlRecord::SnapshotHeader { last_contained_log_time } = record
             && self.stamps.is_none()
         {
-            self.at_end.time = *last_contained_log_time;
+            self.end_stamp.time = *last_contained_log_time;
             self.image.last_time = *last_contained_log_time;
-            self.image.times.note(self.at_end.offset, *last_contained_log_time);
+            self.image.times.record(self.end_stamp.offset, *last_contained_log_time);
         }
-        self.image.control(record);
+        self.image.apply_control_record(record);
     }
 
     /// The image after all records were applied.

@@ -31,12 +31,12 @@ impl<T> Deref for Stamped<T> {
 pub(super) struct StampedMap<K, V> {
     map: OrdMap<K, Arc<Stamped<V>>>,
     /// Offset of the newest change.
-    pub(super) newest: Offset,
+    pub(super) last_change_offset: Offset,
 }
 
 impl<K, V> Default for StampedMap<K, V> {
     fn default() -> Self {
-        Self { map: OrdMap::new(), newest: 0 }
+        Self { map: OrdMap::new(), last_change_offset: 0 }
     }
 }
 
@@ -48,7 +48,7 @@ impl<K: Ord + Clone, V> StampedMap<K, V> {
         self.map.iter().map(|(key, value)| (key, &**value))
     }
     pub(super) fn put(&mut self, key: K, value: V, stamp: Stamp) {
-        self.newest = self.newest.max(stamp.offset);
+        self.last_change_offset = self.last_change_offset.max(stamp.offset);
         self.map.insert(key, Arc::new(Stamped { value, stamp }));
     }
     pub(super) fn remove(&mut self, key: &K) -> Option<Arc<Stamped<V>>> {
@@ -70,7 +70,7 @@ impl QuotaEntity {
 
     /// The entity in a record or request, with parts in any order.
     pub fn new(parts: &[EntityData]) -> Self {
-        let part = |it: &EntityData| (it.entity_type.clone(), it.entity_name.clone());
+        let part = |data: &EntityData| (data.entity_type.clone(), data.entity_name.clone());
         let mut parts: Vec<_> = parts.iter().map(part).collect();
         parts.sort();
         Self(parts)

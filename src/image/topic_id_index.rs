@@ -38,17 +38,17 @@ impl VectorRow for Shard {
 }
 
 impl TopicIdIndex {
-    /// Among the positions whose ids have this id's hash, the one for which `is_it` is true.
-    pub(super) fn find(&self, id: TopicId, is_it: impl Fn(u32) -> bool) -> Option<u32> {
-        let (shard, hash) = place(id);
+    /// Among the positions whose ids have this id's hash, the one for which `is_match` is true.
+    pub(super) fn find(&self, id: TopicId, is_match: impl Fn(u32) -> bool) -> Option<u32> {
+        let (shard, hash) = shard_and_hash(id);
         let table = &self.0.get(shard)?.0;
-        let mut at = table.probe(hash);
-        while table.entries.get(at).is_some_and(|entry| *entry != EMPTY) {
-            let (other, slot) = parts(table.entries[at]);
-            if other == hash && is_it(slot) {
+        let mut index = table.probe(hash);
+        while table.entries.get(index).is_some_and(|entry| *entry != EMPTY) {
+            let (other, slot) = split_entry(table.entries[index]);
+            if other == hash && is_match(slot) {
                 return Some(slot);
             }
-            at = table.probe(at as u32 + 1);
+            index = table.probe(index as u32 + 1);
         }
         None
     }
@@ -58,14 +58,14 @@ impl TopicIdIndex {
         while self.0.len() < SHARDS {
             self.0.push(Shard::default());
         }
-        let (shard, hash) = place(id);
+        let (shard, hash) = shard_and_hash(id);
         self.edit(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
     }
 
     /// Removes an id.
     pub(super) fn remove(&mut self, id: TopicId, slot: u32) {
         if self.find(id, |other| other == slot).is_some() {
-            let (shard, hash) = place(id);
+            let (shard, hash) = shard_and_hash(id);
             self.edit(shard).remove(u64::from(hash) << 32 | u64::from(slot + 1));
         }
     }
@@ -94,39 +94,39 @@ impl Table {
     }
 
     fn set(&mut self, entry: u64) {
-        let mut at = self.probe(parts(entry).0);
-        while self.entries[at] != EMPTY {
-            at = self.probe(at as u32 + 1);
+        let mut index = self.probe(split_entry(entry).0);
+        while self.entries[index] != EMPTY {
+            index = self.probe(index as u32 + 1);
         }
-        self.entries[at] = entry;
+        self.entries[index] = entry;
     }
 
     /// Removes an existing entry.
     fn remove(&mut self, entry: u64) {
-        let mut at = self.probe(parts(entry).0);
-        while self.entries[at] != entry {
-            at = self.probe(at as u32 + 1);
+        let mut index = self.probe(split_entry(entry).0);
+        while self.entries[index] != entry {
+            index = self.probe(index as u32 + 1);
         }
-        self.entries[at] = EMPTY;
+        self.entries[index] = EMPTY;
         self.count -= 1;
         // Later entries may have been displaced by the removed one, so they are inserted again.
         loop {
-            at = self.probe(at as u32 + 1);
-            match std::mem::replace(&mut self.entries[at], EMPTY) {
+            index = self.probe(index as u32 + 1);
+            match std::mem::replace(&mut self.entries[index], EMPTY) {
                 EMPTY => return,
-                pushed => self.set(pushed),
+                displaced => self.set(displaced),
             }
         }
     }
 }
 
 /// Hash and position of an entry.
-fn parts(entry: u64) -> (u32, u32) {
+fn split_entry(entry: u64) -> (u32, u32) {
     ((entry >> 32) as u32, (entry as u32).wrapping_sub(1))
 }
 
 /// The shard of an id, and 32 bits of hash that are independent of the shard.
-fn place(id: TopicId) -> (u32, u32) {
+fn shard_and_hash(id: TopicId) -> (u32, u32) {
     let (high, low) = id.as_u64_pair();
     let mixed = (high ^ low.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mixed = mixed ^ mixed >> 29;
@@ -158,17 +158,17 @@ mod tests {
     }
 
     #[test]
-    fn ids_of_one_hash_stay_apart() {
+    fn colliding_ids_stay_distinct() {
         let mut table = Table::default();
         let entry = |slot: u64| 6 << 32 | slot;
         (1..=5).for_each(|slot| table.insert(entry(slot)));
         table.insert(7 << 32 | 9);
         table.remove(entry(2));
         table.remove(entry(1));
-        let mut left = table.entries.clone();
-        left.retain(|entry| *entry != EMPTY);
-        left.sort();
-        assert_eq!((left, table.count), (vec![entry(3), entry(4), entry(5), 7 << 32 | 9], 4));
+        let mut remaining = table.entries.clone();
+        remaining.retain(|entry| *entry != EMPTY);
+        remaining.sort();
+        assert_eq!((remaining, table.count), (vec![entry(3), entry(4), entry(5), 7 << 32 | 9], 4));
         assert_eq!(table.entries[table.probe(6)], entry(3), "nothing stands behind a gap");
     }
 }

@@ -17,7 +17,7 @@ use super::persistent_vector::{PersistentVector, VectorRow};
 pub(super) const NAME_BYTES_MAX: usize = 4_000;
 
 const PER_BLOCK: usize = 16;
-const PER_PIECE: usize = 64;
+const PER_CHUNK: usize = 64;
 
 /// The names of all topics. Clone is O(1).
 #[derive(Clone, Default)]
@@ -35,9 +35,9 @@ struct TopicNameBlock {
     /// Where each name ends.
     ends: [u16; PER_BLOCK],
     /// How many of the positions got a name so far.
-    named: u8,
+    assigned: u8,
     /// Which of them still have one, one bit each.
-    live: u16,
+    occupied: u16,
 }
 
 impl VectorRow for TopicNameBlock {
@@ -45,26 +45,26 @@ impl VectorRow for TopicNameBlock {
         Offset::MIN
     }
     fn is_vacant(&self) -> bool {
-        self.live == 0 && usize::from(self.named) == PER_BLOCK
+        self.occupied == 0 && usize::from(self.assigned) == PER_BLOCK
     }
 }
 
 impl TopicNameBlock {
-    fn new(named: u8) -> Self {
-        Self { text: "".into(), ends: [0; PER_BLOCK], named, live: 0 }
+    fn new(assigned: u8) -> Self {
+        Self { text: "".into(), ends: [0; PER_BLOCK], assigned, occupied: 0 }
     }
 
-    fn name(&self, at: usize) -> &str {
-        let start = at.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.text[usize::from(start)..usize::from(self.ends[at])]
+    fn name(&self, index: usize) -> &str {
+        let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
+        &self.text[usize::from(start)..usize::from(self.ends[index])]
     }
 
     fn push(&mut self, name: &str) {
-        let at = usize::from(self.named);
+        let index = usize::from(self.assigned);
         self.text = [&*self.text, name].concat().into();
-        self.ends[at] = self.text.len() as u16;
-        self.live |= 1 << at;
-        self.named += 1;
+        self.ends[index] = self.text.len() as u16;
+        self.occupied |= 1 << index;
+        self.assigned += 1;
     }
 }
 
@@ -77,18 +77,18 @@ impl TopicNameIndex {
 
     /// The position of the topic with this name.
     pub(super) fn find(&self, name: &str) -> Option<u32> {
-        let (_, piece) = self.order.get_prev(name)?;
-        Some(piece[self.place(piece, name).ok()?])
+        let (_, chunk) = self.order.get_prev(name)?;
+        Some(chunk[self.search(chunk, name).ok()?])
     }
 
     /// Positions in the order of their names, from the first name that is not less than `from`.
-    pub(super) fn from(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
-        let first = self.order.get_prev(from).map(|(_, piece)| {
-            let at = self.place(piece, from).unwrap_or_else(|at| at);
-            piece[at..].iter()
+    pub(super) fn slots_from(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
+        let first = self.order.get_prev(from).map(|(_, chunk)| {
+            let index = self.search(chunk, from).unwrap_or_else(|index| index);
+            chunk[index..].iter()
         });
         let rest = self.order.range::<_, str>((Bound::Excluded(from), Bound::Unbounded));
-        first.into_iter().flatten().chain(rest.flat_map(|(_, piece)| piece.iter())).copied()
+        first.into_iter().flatten().chain(rest.flat_map(|(_, chunk)| chunk.iter())).copied()
     }
 
     /// Adds the name of the next position. Returns `false` and changes nothing if the name exists. The name
@@ -114,11 +114,11 @@ impl TopicNameIndex {
         let Some(block) = self.blocks.edit(number, Offset::MIN) else {
             return;
         };
-        let live = block.live & !(1 << (slot as usize % PER_BLOCK));
-        if live == 0 && usize::from(block.named) == PER_BLOCK {
+        let occupied = block.occupied & !(1 << (slot as usize % PER_BLOCK));
+        if occupied == 0 && usize::from(block.assigned) == PER_BLOCK {
             self.blocks.vacate(number, TopicNameBlock::new(PER_BLOCK as u8));
         } else {
-            block.live = live;
+            block.occupied = occupied;
         }
     }
 
@@ -126,27 +126,27 @@ impl TopicNameIndex {
         if self.order.is_empty() {
             self.order.insert("".into(), Arc::default());
         }
-        let Some((bound, piece)) = self.order.get_prev(name) else {
+        let Some((bound, chunk)) = self.order.get_prev(name) else {
             return false;
         };
-        let Err(at) = self.place(piece, name) else {
+        let Err(index) = self.search(chunk, name) else {
             return false;
         };
-        let is_last = at == piece.len();
+        let is_last = index == chunk.len();
         let bound = bound.clone();
-        let Some(piece) = self.order.get_mut(&bound).map(Arc::make_mut) else {
+        let Some(chunk) = self.order.get_mut(&bound).map(Arc::make_mut) else {
             return false;
         };
-        if piece.len() < PER_PIECE {
-            piece.insert(at, slot);
+        if chunk.len() < PER_CHUNK {
+            chunk.insert(index, slot);
         } else if is_last {
             // Names that are added in order leave full pieces behind, so a new piece is started.
             self.order.insert(name.into(), Arc::new(vec![slot]));
         } else {
-            let mut upper = piece.split_off(PER_PIECE / 2);
-            match at.checked_sub(PER_PIECE / 2) {
-                Some(at) if at > 0 => upper.insert(at, slot),
-                _ => piece.insert(at, slot),
+            let mut upper = chunk.split_off(PER_CHUNK / 2);
+            match index.checked_sub(PER_CHUNK / 2) {
+                Some(index) if index > 0 => upper.insert(index, slot),
+                _ => chunk.insert(index, slot),
             }
             let bound = self.name(upper[0]).into();
             self.order.insert(bound, Arc::new(upper));
@@ -155,27 +155,27 @@ impl TopicNameIndex {
     }
 
     fn remove_ordered(&mut self, name: &str) {
-        let Some((bound, piece)) = self.order.get_prev(name) else {
+        let Some((bound, chunk)) = self.order.get_prev(name) else {
             return;
         };
-        let Ok(at) = self.place(piece, name) else {
+        let Ok(index) = self.search(chunk, name) else {
             return;
         };
         let bound = bound.clone();
-        let Some(piece) = self.order.get_mut(&bound).map(Arc::make_mut) else {
+        let Some(chunk) = self.order.get_mut(&bound).map(Arc::make_mut) else {
             return;
         };
-        piece.remove(at);
-        if piece.is_empty() && !bound.is_empty() {
+        chunk.remove(index);
+        if chunk.is_empty() && !bound.is_empty() {
             self.order.remove(&bound);
         }
     }
 
-    fn place(&self, piece: &[u32], name: &str) -> Result<usize, usize> {
-        match piece.last() {
+    fn search(&self, chunk: &[u32], name: &str) -> Result<usize, usize> {
+        match chunk.last() {
             // Fast path for names that are added in order.
-            Some(last) if self.name(*last) < name => Err(piece.len()),
-            _ => piece.binary_search_by(|slot| self.name(*slot).cmp(name)),
+            Some(last) if self.name(*last) < name => Err(chunk.len()),
+            _ => chunk.binary_search_by(|slot| self.name(*slot).cmp(name)),
         }
     }
 }
@@ -186,10 +186,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn names_are_found_in_order_while_they_come_and_go() {
+    fn names_stay_ordered_across_inserts_and_removals() {
         let mut names = TopicNameIndex::default();
         let mut expected = BTreeMap::new();
-        assert_eq!((names.find("a"), names.from("").count()), (None, 0));
+        assert_eq!((names.find("a"), names.slots_from("").count()), (None, 0));
         let name = |n: u32| format!("{:x}", n.wrapping_mul(0x9e37_79b9) % 50_000);
         for slot in 0..5_000 {
             // Every other name is added in order, the others in random order.
@@ -210,10 +210,10 @@ mod tests {
             }
         }
         for (names, expected) in [(&before, &all), (&names, &expected)] {
-            assert!(names.from("").eq(expected.values().copied()));
+            assert!(names.slots_from("").eq(expected.values().copied()));
             for from in ["0", "7a", "x", "x00100", "y", "zz"] {
                 let rest = expected.range(from.to_owned()..).map(|(_, slot)| *slot);
-                assert!(names.from(from).eq(rest), "{from}");
+                assert!(names.slots_from(from).eq(rest), "{from}");
             }
             for (name, slot) in expected {
                 assert_eq!((names.find(name), names.name(*slot)), (Some(*slot), name.as_str()));

@@ -28,7 +28,7 @@ pub(super) struct TopicsImage {
     pub(super) partitions: PartitionTable,
     count: usize,
     /// The topic of the last record, which is tried first.
-    recent: u32,
+    last_topic: u32,
 }
 
 /// Numbers of topics and partitions.
@@ -66,7 +66,7 @@ impl TopicsImage {
         self.rows.push(TopicRow { id, stamp, first: 0, count: 0 });
         self.by_id.insert(id, slot);
         self.count += 1;
-        self.recent = slot;
+        self.last_topic = slot;
         Ok(())
     }
 
@@ -79,8 +79,8 @@ impl TopicsImage {
         let topic = self.find(id).ok_or(ApplyError::UnknownTopic(id))?;
         let name = self.name(topic).to_owned();
         let slots: Vec<u32> = self.slots(topic).collect();
-        let gone = slots.iter().filter_map(|slot| self.partitions.remove(*slot, id));
-        let partitions = gone.collect();
+        let removed = slots.iter().filter_map(|slot| self.partitions.remove(*slot, id));
+        let partitions = removed.collect();
         self.split.remove(&topic);
         self.by_id.remove(id, topic);
         self.rows.vacate(topic, TopicRow::VACANT);
@@ -97,13 +97,13 @@ impl TopicsImage {
     ) -> Result<(), ApplyError> {
         let unknown = ApplyError::UnknownTopic(record.topic_id);
         let topic = self.find(record.topic_id).ok_or(unknown)?;
-        self.recent = topic;
+        self.last_topic = topic;
         let value = PartitionRef::from_record(record)?;
         match self.slot(topic, value.index) {
             Some(slot) => self.partitions.put(slot, &value, stamp),
             None => {
                 let slot = self.partitions.push(topic, &value, stamp);
-                self.grow(topic, value.index, slot);
+                self.add_partition_slot(topic, value.index, slot);
             }
         }
         Ok(())
@@ -117,7 +117,7 @@ impl TopicsImage {
     ) -> Result<(), ApplyError> {
         let id = record.topic_id;
         let topic = self.find(id).ok_or(ApplyError::UnknownTopic(id))?;
-        self.recent = topic;
+        self.last_topic = topic;
         let unknown = ApplyError::UnknownPartition(id, record.partition_id);
         let slot = self.slot(topic, record.partition_id).ok_or(unknown)?;
         self.partitions.change(slot, id, record, stamp)
@@ -161,9 +161,11 @@ impl TopicsImage {
 
     /// Position of the topic with this id.
     pub(super) fn find(&self, id: TopicId) -> Option<u32> {
-        let is_it = |topic| self.rows.get(topic).is_some_and(|row| row.id == id);
+        let is_match = |topic| self.rows.get(topic).is_some_and(|row| row.id == id);
         // Consecutive records about partitions are mostly about the same topic.
-        Some(self.recent).filter(|topic| is_it(*topic)).or_else(|| self.by_id.find(id, is_it))
+        Some(self.last_topic)
+            .filter(|topic| is_match(*topic))
+            .or_else(|| self.by_id.find(id, is_match))
     }
 
     /// Position of the topic with this name.
@@ -177,8 +179,8 @@ impl TopicsImage {
     }
 
     /// Positions of the topics named `from` or later, in the order of names.
-    pub(super) fn named_from(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
-        self.names.from(from)
+    pub(super) fn slots_from_name(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
+        self.names.slots_from(from)
     }
 
     pub(super) fn counts(&self) -> TopicCounts {
@@ -195,22 +197,22 @@ impl TopicsImage {
     pub(super) fn slot(&self, topic: u32, index: PartitionIndex) -> Option<u32> {
         let row = self.rows.get(topic)?;
         if !row.is_split() {
-            let at = u32::try_from(index).ok().filter(|at| *at < row.count)?;
-            return Some(row.first + at);
+            let position = u32::try_from(index).ok().filter(|position| *position < row.count)?;
+            return Some(row.first + position);
         }
         let runs = self.split.get(&topic)?;
-        let behind = runs.partition_point(|run| run.index <= index);
-        let run = &runs[behind.checked_sub(1)?];
-        let at = (index - run.index) as u32;
-        (at < run.count).then_some(run.slot + at)
+        let next_run = runs.partition_point(|run| run.index <= index);
+        let run = &runs[next_run.checked_sub(1)?];
+        let position = (index - run.index) as u32;
+        (position < run.count).then_some(run.slot + position)
     }
 
     /// Positions of the topic's partitions, in the order of their indexes.
     pub(super) fn slots(&self, topic: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let whole = self.rows.get(topic).filter(|row| !row.is_split());
-        let whole = whole.map_or(0..0, |row| row.first..row.first + row.count);
+        let contiguous = self.rows.get(topic).filter(|row| !row.is_split());
+        let contiguous = contiguous.map_or(0..0, |row| row.first..row.first + row.count);
         let runs = self.split.get(&topic).into_iter().flat_map(|runs| runs.iter());
-        whole.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
+        contiguous.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
     }
 
     /// The highest partition index plus one, at most `i32::MAX`.
@@ -222,17 +224,17 @@ impl TopicsImage {
     }
 
     /// Adds the position of a new partition.
-    fn grow(&mut self, topic: u32, index: PartitionIndex, slot: u32) {
+    fn add_partition_slot(&mut self, topic: u32, index: PartitionIndex, slot: u32) {
         // The stamp of the topic stays: partitions have their own.
         let Some(row) = self.rows.edit(topic, Offset::MIN) else {
             return;
         };
         let before = *row;
         row.count += 1;
-        let goes_on = !before.is_split()
+        let is_contiguous = !before.is_split()
             && index as u32 == before.count
             && (before.count == 0 || before.first + before.count == slot);
-        if goes_on {
+        if is_contiguous {
             row.first = slot - before.count;
             return;
         }
@@ -241,10 +243,10 @@ impl TopicsImage {
         if !before.is_split() && before.count > 0 {
             runs.push(Run { index: 0, slot: before.first, count: before.count });
         }
-        let at = runs.partition_point(|run| run.index < index);
-        match at.checked_sub(1).map(|at| &mut runs[at]) {
+        let position = runs.partition_point(|run| run.index < index);
+        match position.checked_sub(1).map(|position| &mut runs[position]) {
             Some(run) if run.is_continued_by(index, slot) => run.count += 1,
-            _ => runs.insert(at, Run { index, slot, count: 1 }),
+            _ => runs.insert(position, Run { index, slot, count: 1 }),
         }
     }
 }

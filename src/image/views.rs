@@ -20,7 +20,7 @@ pub struct TopicView<'a> {
 }
 
 impl<'a> TopicView<'a> {
-    pub(super) fn at(image: &'a Image, slot: u32) -> Option<Self> {
+    pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         Some(Self { image, slot, row: image.topics.get(slot)? })
     }
     /// Its id.
@@ -48,12 +48,12 @@ impl<'a> TopicView<'a> {
     }
     /// The partition with this index.
     pub fn partition(self, index: PartitionIndex) -> Option<PartitionView<'a>> {
-        PartitionView::at(self.image, self.image.topics.slot(self.slot, index)?)
+        PartitionView::from_slot(self.image, self.image.topics.slot(self.slot, index)?)
     }
     /// All partitions, in the order of their indexes.
     pub fn partitions(self) -> impl Iterator<Item = PartitionView<'a>> + use<'a> {
         let image = self.image;
-        image.topics.slots(self.slot).filter_map(move |slot| PartitionView::at(image, slot))
+        image.topics.slots(self.slot).filter_map(move |slot| PartitionView::from_slot(image, slot))
     }
 }
 
@@ -72,7 +72,7 @@ pub struct PartitionView<'a> {
 }
 
 impl<'a> PartitionView<'a> {
-    pub(super) fn at(image: &'a Image, slot: u32) -> Option<Self> {
+    pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         let row = image.topics.partitions.get(slot)?;
         let wide = if row.is_wide() { image.topics.partitions.wide(slot) } else { None };
         Some(Self { image, slot, row, wide })
@@ -83,7 +83,8 @@ impl<'a> PartitionView<'a> {
     }
     /// Its topic.
     pub fn topic(self) -> TopicView<'a> {
-        TopicView::at(self.image, self.row.topic).expect("a partition goes together with its topic")
+        TopicView::from_slot(self.image, self.row.topic)
+            .expect("a partition goes together with its topic")
     }
     /// Id of its topic.
     pub fn topic_id(self) -> TopicId {
@@ -112,14 +113,14 @@ impl<'a> PartitionView<'a> {
     pub fn replicas(self) -> Brokers<'a> {
         match self.wide {
             Some(wide) => IdList::Wide(&wide.replicas),
-            None => IdList::packed(self.store().replicas(self.row)),
+            None => IdList::packed(self.table().replicas(self.row)),
         }
     }
     /// The log directory of each replica, in the order of the replicas.
     pub fn directories(self) -> Directories<'a> {
         match self.wide {
             Some(wide) => IdList::Wide(&wide.directories),
-            None => IdList::packed(self.store().directories(self.row)),
+            None => IdList::packed(self.table().directories(self.row)),
         }
     }
     /// The in-sync replicas.
@@ -130,7 +131,7 @@ impl<'a> PartitionView<'a> {
     pub fn is_in_sync(self, broker: BrokerId) -> bool {
         match self.wide {
             Some(wide) => wide.isr.contains(&broker),
-            None => self.position(broker).is_some_and(|at| self.row.isr.contains(at)),
+            None => self.position(broker).is_some_and(|position| self.row.isr.contains(position)),
         }
     }
     /// The eligible leader replicas: outside the ISR, but may be elected without data loss.
@@ -169,7 +170,7 @@ impl<'a> PartitionView<'a> {
     pub fn leader(self) -> Option<BrokerId> {
         match self.wide {
             Some(wide) => wide.leader,
-            None => self.store().leader(self.row),
+            None => self.table().leader(self.row),
         }
     }
     /// The replica that should lead: the first one.
@@ -190,22 +191,22 @@ impl<'a> PartitionView<'a> {
     }
     /// The partition as a plain struct.
     pub fn to_owned(self) -> Partition {
-        self.store()
+        self.table()
             .unpack(self.slot, self.topic_id())
             .expect("the view was made from a row that is there")
     }
 
     /// [`to_owned`](Self::to_owned) into an existing value, whose lists keep their memory.
-    pub fn copy_to(self, into: &mut Partition) {
-        let copied = self.store().unpack_into(into, self.slot, self.topic_id());
+    pub fn copy_to(self, target: &mut Partition) {
+        let copied = self.table().unpack_into(target, self.slot, self.topic_id());
         copied.expect("the view was made from a row that is there");
     }
 
     fn position(self, broker: BrokerId) -> Option<u8> {
-        self.row.position(self.store().number(broker)?)
+        self.row.position(self.table().number(broker)?)
     }
 
-    fn store(self) -> &'a PartitionTable {
+    fn table(self) -> &'a PartitionTable {
         &self.image.topics.partitions
     }
 
@@ -218,7 +219,7 @@ impl<'a> PartitionView<'a> {
             Some(partition) => IdList::Wide(wide(partition)),
             None => {
                 let replicas = self.replicas();
-                IdList::packed(packed.iter().map(|at| replicas[usize::from(at)]))
+                IdList::packed(packed.iter().map(|position| replicas[usize::from(position)]))
             }
         }
     }
@@ -254,8 +255,8 @@ impl<T: Copy + Default> IdList<'_, T> {
     fn packed(items: impl Iterator<Item = T>) -> Self {
         let mut list = [T::default(); PACKED_MAX];
         let mut count = 0;
-        for (place, item) in list.iter_mut().zip(items) {
-            *place = item;
+        for (element, item) in list.iter_mut().zip(items) {
+            *element = item;
             count += 1;
         }
         IdList::Packed(list, count)

@@ -44,11 +44,11 @@ pub fn parse_addresses(text: &str) -> Result<Vec<TypedAddress>, String> {
 fn parse_address(entry: &str) -> Option<TypedAddress> {
     let (scheme, (host, port)) = if let Some((name, rest)) = entry.split_once("://") {
         let authority = rest.split('/').next()?;
-        let or_port =
+        let with_default_port =
             |port: u16| host_port(authority).or_else(|| host_port(&format!("{authority}:{port}")));
         match &*name.to_ascii_lowercase() {
-            "http" => (AddressScheme::Http, or_port(80)?),
-            "https" => (AddressScheme::Https, or_port(443)?),
+            "http" => (AddressScheme::Http, with_default_port(80)?),
+            "https" => (AddressScheme::Https, with_default_port(443)?),
             _ => (AddressScheme::Kafka, host_port(authority)?),
         }
     } else if let Some((id, rest)) = entry.split_once('@') {
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_in_all_forms() {
+    fn all_address_forms_are_parsed() {
         for (text, scheme, host, port) in [
             ("c1:9093", Unspecified, "c1", 9093),
             ("[::1]:9093\r\n", Unspecified, "::1", 9093),
@@ -80,7 +80,7 @@ mod tests {
             let expected = TypedAddress { scheme, host: host.to_owned(), port };
             assert_eq!(parse_addresses(text), Ok(vec![expected]), "{text}");
         }
-        assert_eq!(parse_addresses("1@a:1, 2@b:2").map(|it| it.len()), Ok(2));
+        assert_eq!(parse_addresses("1@a:1, 2@b:2").map(|addresses| addresses.len()), Ok(2));
         for text in
             ["", ",", "c1", "c1:0", "c1:x", "me@c1:1", "http://c1:x", "CONTROLLER://c1", "a:1,b"]
         {

@@ -24,7 +24,7 @@ pub(super) fn read_duration(mut rest: &str) -> Result<Option<Millis>, String> {
     let mut sum = None;
     while !rest.is_empty() {
         let Some((count, after)) = split_number(rest)? else { return Ok(None) };
-        let end = after.find(|it: char| !it.is_alphabetic()).unwrap_or(after.len());
+        let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
         let (unit, after) = after.split_at(end);
         if unit == "M" {
             return Err("M is ambiguous: write m for minutes, or 30d for a month".to_owned());
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_people_type_them() {
+    fn common_duration_formats_are_parsed() {
         for (text, ms) in [
             ("0s", 0),
             ("7d", 604_800_000),

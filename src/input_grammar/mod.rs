@@ -15,7 +15,7 @@ pub use times::{TypedTime, parse_time, parse_zone};
 
 /// Splits off the number at the beginning: `1.5`, or `50,000,000` with commas between thousands.
 fn split_number(text: &str) -> Result<Option<(f64, &str)>, String> {
-    let end = text.find(|it: char| !it.is_ascii_digit() && !".,".contains(it));
+    let end = text.find(|c: char| !c.is_ascii_digit() && !".,".contains(c));
     let (digits, rest) = text.split_at(end.unwrap_or(text.len()));
     let Ok(number) = digits.replace(',', "").parse() else { return Ok(None) };
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));

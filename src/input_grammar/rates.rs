@@ -21,17 +21,17 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
         Some(rest) => (1024_f64, rest),
         None => (1000_f64, rest),
     };
-    let capital = prefix.to_ascii_uppercase();
+    let upper_prefix = prefix.to_ascii_uppercase();
     let bits = match (rest, &*rest.to_ascii_lowercase()) {
         // `Mi`, as in Kubernetes, has only one meaning.
         ("", _) if power > 0 && base < 1024.0 => {
             return Err(format!(
-                "{unit} is ambiguous: write {capital}B, {capital}iB or {capital}bit"
+                "{unit} is ambiguous: write {upper_prefix}B, {upper_prefix}iB or {upper_prefix}bit"
             ));
         }
-        ("b", _) if power > 0 && prefix == capital => {
+        ("b", _) if power > 0 && prefix == upper_prefix => {
             return Err(format!(
-                "{unit} is ambiguous: write {capital}B for bytes, or {capital}bit for bits"
+                "{unit} is ambiguous: write {upper_prefix}B for bytes, or {upper_prefix}bit for bits"
             ));
         }
         ("Bps", _) | (_, "" | "b" | "byte" | "bytes") => 8.0,
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_read_as_people_type_them() {
+    fn common_rate_formats_are_parsed() {
         for (texts, bytes) in [
             (&["50MB", "50MB/s", "50.0 MB/s", "50mb", "50MBps", "50,000,000"][..], 50_000_000),
             (&["50 MiB", "50MiB/s", "50Mi", "51,200 KiB/s"], 52_428_800),

@@ -71,21 +71,22 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
     let text = trim(text).split_whitespace().collect::<Vec<_>>().join(" ");
     let lowercase = text.to_ascii_lowercase();
     let absolute = |time| TypedTime { time, is_relative: false, uses_default_zone: false };
-    let ago =
+    let relative =
         |ms: Millis| TypedTime { is_relative: true, ..absolute(now.saturating_sub(ms).max(0)) };
     if lowercase == "now" {
-        return Ok(ago(0));
+        return Ok(relative(0));
     }
     if let Some(time) = unix_time(&text) {
         return time.map(absolute);
     }
-    let begin = ["now-", "-"].into_iter().find(|it| lowercase.starts_with(it)).map_or(0, str::len);
+    let begin =
+        ["now-", "-"].into_iter().find(|prefix| lowercase.starts_with(prefix)).map_or(0, str::len);
     let end = lowercase.strip_suffix(" ago").map_or(text.len(), str::len).max(begin);
     if let Some(ms) = read_duration(text[begin..end].trim())? {
-        return Ok(ago(ms));
+        return Ok(relative(ms));
     }
-    if let Ok(at) = OffsetDateTime::parse(&text, &Rfc3339) {
-        return Ok(absolute(at.unix_timestamp_nanos().div_euclid(1_000_000) as Millis));
+    if let Ok(datetime) = OffsetDateTime::parse(&text, &Rfc3339) {
+        return Ok(absolute(datetime.unix_timestamp_nanos().div_euclid(1_000_000) as Millis));
     }
     let extended = COMPACT.replace(&lowercase, "$1-$2-$3 $4:$5:$6");
     calendar_time(&LOST_PLUS.replace(&extended, "${1}${3}+${2}${4}"), now, zone_minutes)
@@ -94,7 +95,8 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
 /// Parses a zone such as `Z`, `UTC`, `+01:00` or `UTC-5`, and returns its minutes east of UTC.
 pub fn parse_zone(text: &str) -> Option<i32> {
     let text = text.to_ascii_lowercase();
-    let offset = ["utc", "gmt", "z"].iter().find_map(|it| text.strip_prefix(it)).unwrap_or(&text);
+    let offset =
+        ["utc", "gmt", "z"].iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(&text);
     if offset.is_empty() {
         return Some(0);
     }
@@ -109,14 +111,14 @@ pub fn parse_zone(text: &str) -> Option<i32> {
     (hours < 24 && minutes < 60).then(|| sign * (i32::from(hours) * 60 + i32::from(minutes)))
 }
 
-fn invalid() -> String {
+fn invalid_time_error() -> String {
     "it must be a time such as -10m, 2h ago, yesterday, 06:14 or 2026-12-26 06:14".to_owned()
 }
 
 /// Seconds or milliseconds since 1970; `None`: the text is not a number.
 fn unix_time(text: &str) -> Option<Result<Millis, String>> {
     let digits = text.strip_prefix('@').unwrap_or(text);
-    if digits.is_empty() || !digits.bytes().all(|it| it.is_ascii_digit()) {
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     Some(match digits.parse().unwrap_or(i64::MAX) {
@@ -130,43 +132,47 @@ fn unix_time(text: &str) -> Option<Result<Millis, String>> {
 /// A date, a time of day, or both, in lowercase.
 fn calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime, String> {
     let (day, clock_ms, zone) = match CLOCK.captures(text) {
-        Some(found) => {
-            let before = found["before"].trim_end_matches('t');
-            let zone = found.name("zone").map(|it| parse_zone(it.as_str()).ok_or_else(invalid));
-            let clock_ms = time_of_day(&found).ok_or_else(invalid)?;
-            (format!("{before}{}", &found["after"]), clock_ms, zone.transpose()?)
+        Some(captures) => {
+            let before = captures["before"].trim_end_matches('t');
+            let zone = captures
+                .name("zone")
+                .map(|capture| parse_zone(capture.as_str()).ok_or_else(invalid_time_error));
+            let clock_ms = time_of_day(&captures).ok_or_else(invalid_time_error)?;
+            (format!("{before}{}", &captures["after"]), clock_ms, zone.transpose()?)
         }
-        None if text.is_empty() => return Err(invalid()),
+        None if text.is_empty() => return Err(invalid_time_error()),
         None => (text.to_owned(), 0, None),
     };
     let zone_ms = Millis::from(zone.unwrap_or(default_zone)) * MINUTE_MS;
     let today = OffsetDateTime::from_unix_timestamp((now + zone_ms).div_euclid(1_000));
-    let today = today.map_err(|_| invalid())?.date();
-    let on =
+    let today = today.map_err(|_| invalid_time_error())?.date();
+    let timestamp_on =
         |date: Date| date.midnight().assume_utc().unix_timestamp() * 1_000 + clock_ms - zone_ms;
-    let words =
-        day.split([' ', ',']).filter(|it| !it.is_empty() && position(&WEEKDAYS, it).is_none());
+    let words = day
+        .split([' ', ','])
+        .filter(|word| !word.is_empty() && position(&WEEKDAYS, word).is_none());
     let time = match words.collect::<Vec<_>>()[..] {
         // A weekday alone is not a date.
-        [] if !day.trim().is_empty() => return Err(invalid()),
-        [] if on(today) > now => on(today) - DAY_MS,
-        [] | ["today"] => on(today),
-        ["yesterday"] => on(today) - DAY_MS,
-        [date] => on(numeric_date(date)?),
-        ref words => on(named_date(words, today)?),
+        [] if !day.trim().is_empty() => return Err(invalid_time_error()),
+        [] if timestamp_on(today) > now => timestamp_on(today) - DAY_MS,
+        [] | ["today"] => timestamp_on(today),
+        ["yesterday"] => timestamp_on(today) - DAY_MS,
+        [date] => timestamp_on(numeric_date(date)?),
+        ref words => timestamp_on(named_date(words, today)?),
     };
     Ok(TypedTime { time, is_relative: false, uses_default_zone: zone.is_none() })
 }
 
 /// Milliseconds since midnight.
-fn time_of_day(found: &Captures<'_>) -> Option<Millis> {
-    let number = |name| found.name(name).map_or(Some(0), |it| it.as_str().parse::<u8>().ok());
-    let hour = match (number("hour")?, found.name("half").map(|it| it.as_str())) {
+fn time_of_day(captures: &Captures<'_>) -> Option<Millis> {
+    let number =
+        |name| captures.name(name).map_or(Some(0), |capture| capture.as_str().parse::<u8>().ok());
+    let hour = match (number("hour")?, captures.name("half").map(|capture| capture.as_str())) {
         (hour, None) => hour,
         (hour @ 1..=12, Some(half)) => hour % 12 + if half == "pm" { 12 } else { 0 },
         _ => return None,
     };
-    let fraction = found.name("fraction").map_or("", |it| it.as_str());
+    let fraction = captures.name("fraction").map_or("", |capture| capture.as_str());
     let millis = format!("{fraction:0<3.3}").parse().ok()?;
     let time = Time::from_hms_milli(hour, number("minute")?, number("second")?, millis).ok()?;
     Millis::try_from((time - Time::MIDNIGHT).whole_milliseconds()).ok()
@@ -177,16 +183,16 @@ fn numeric_date(text: &str) -> Result<Date, String> {
     let ambiguous =
         || format!("{text} is ambiguous: write a date as 2026-12-26, and a time as 06:14");
     let parts: Vec<_> = text.split(['-', '/', '.']).collect();
-    let numbers: Option<Vec<u16>> = parts.iter().map(|it| it.parse().ok()).collect();
-    let is_year = |at: usize| parts[at].len() == 4;
-    let (year, month, day) = match numbers.ok_or_else(invalid)?[..] {
+    let numbers: Option<Vec<u16>> = parts.iter().map(|part| part.parse().ok()).collect();
+    let is_year = |index: usize| parts[index].len() == 4;
+    let (year, month, day) = match numbers.ok_or_else(invalid_time_error)?[..] {
         [year, month, day] if is_year(0) => (year, month, day),
         [day, month, year] if is_year(2) && (text.contains('.') || day > 12 || day == month) => {
             (year, month, day)
         }
         [month, day, year] if is_year(2) && day > 12 => (year, month, day),
         [_, _] | [_, _, _] => return Err(ambiguous()),
-        _ => return Err(invalid()),
+        _ => return Err(invalid_time_error()),
     };
     date(year.into(), month.into(), day)
         .ok_or_else(|| format!("{text} is not a day of the calendar"))
@@ -195,7 +201,7 @@ fn numeric_date(text: &str) -> Result<Date, String> {
 /// `26 dec` or `dec 26`, with or without a year.
 fn named_date(words: &[&str], today: Date) -> Result<Date, String> {
     let is_zone = |word: &&&str| {
-        let is_name = word.bytes().all(|it| it.is_ascii_lowercase());
+        let is_name = word.bytes().all(|c| c.is_ascii_lowercase());
         is_name
             && (3..=4).contains(&word.len())
             && word.ends_with('t')
@@ -210,23 +216,23 @@ fn named_date(words: &[&str], today: Date) -> Result<Date, String> {
     let (first, second, year) = match *words {
         [first, second] => (first, second, None),
         [first, second, year] if year.len() == 4 => (first, second, Some(year)),
-        _ => return Err(invalid()),
+        _ => return Err(invalid_time_error()),
     };
     let day_and_month = |day: &str, month| {
         let day = Some(day.trim_end_matches('.')).filter(|day| day.len() <= 2)?;
         Some((day.parse().ok()?, position(&MONTHS, month)? + 1))
     };
-    let found = day_and_month(first, second).or_else(|| day_and_month(second, first));
-    let (day, month) = found.ok_or_else(invalid)?;
-    let found = match year {
-        Some(year) => date(year.parse().map_err(|_| invalid())?, month, day),
+    let parsed = day_and_month(first, second).or_else(|| day_and_month(second, first));
+    let (day, month) = parsed.ok_or_else(invalid_time_error)?;
+    let parsed = match year {
+        Some(year) => date(year.parse().map_err(|_| invalid_time_error())?, month, day),
         None => {
-            let dates =
-                (0..=LEAP_YEARS_APART_MAX).filter_map(|ago| date(today.year() - ago, month, day));
+            let dates = (0..=LEAP_YEARS_APART_MAX)
+                .filter_map(|years_back| date(today.year() - years_back, month, day));
             { dates }.find(|date| *date <= today)
         }
     };
-    found.ok_or_else(|| format!("{} is not a day of the calendar", words.join(" ")))
+    parsed.ok_or_else(|| format!("{} is not a day of the calendar", words.join(" ")))
 }
 
 /// The name that begins with this word of at least three letters.
@@ -253,13 +259,13 @@ mod tests {
     #[track_caller]
     fn check(zone_minutes: i32, expected: &str, texts: &[&str]) {
         for text in texts {
-            let parsed = parse_time(text, NOW, zone_minutes).map(|it| utc(it.time));
+            let parsed = parse_time(text, NOW, zone_minutes).map(|parsed| utc(parsed.time));
             assert_eq!(parsed.as_deref(), Ok(expected), "{text}");
         }
     }
 
     #[test]
-    fn relative_times() {
+    fn relative_times_are_parsed() {
         let texts = [
             "-10m",
             "-600s",
@@ -329,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_time_is_the_last_one_that_has_begun() {
+    fn incomplete_time_resolves_to_latest_past_match() {
         check(0, "2026-12-25T18:00:00Z", &["18:00", "6:00 pm", "yesterday 18:00"]);
         check(0, "2025-12-31T10:00:00Z", &["31 Dec 10:00"]);
         check(0, "2024-02-29T00:00:00Z", &["29 Feb"]);
@@ -363,7 +369,10 @@ mod tests {
         ] {
             for text in texts {
                 let parsed = parse_time(text, NOW, 0);
-                assert!(parsed.as_ref().is_err_and(|it| it.contains(cause)), "{text}: {parsed:?}");
+                assert!(
+                    parsed.as_ref().is_err_and(|error| error.contains(cause)),
+                    "{text}: {parsed:?}"
+                );
             }
         }
     }
@@ -373,12 +382,12 @@ mod tests {
         fn printed_times_are_read(seconds in UNIX_SECONDS_MIN..4 * UNIX_SECONDS_MIN) {
             let time = seconds * 1_000;
             for text in [utc(time), meta_properties::date(time), meta_properties::compact(time), time.to_string()] {
-                prop_assert_eq!(parse_time(&text, NOW, 60).map(|it| it.time), Ok(time), "{}", text);
+                prop_assert_eq!(parse_time(&text, NOW, 60).map(|parsed| parsed.time), Ok(time), "{}", text);
             }
         }
 
         #[test]
-        fn no_text_panics(text in "(now|ago|dec|utc|[0-9]{1,4}|[-+:.,/@ tzmäİ]){0,9}") {
+        fn arbitrary_text_does_not_panic(text in "(now|ago|dec|utc|[0-9]{1,4}|[-+:.,/@ tzmäİ]){0,9}") {
             parse_time(&text, NOW, 0).ok();
         }
     }

@@ -25,7 +25,7 @@ const VERSION: i16 = 4;
 /// Most brokers that are asked at one time.
 const CONNECTIONS_MAX: usize = 64;
 /// The time for all brokers together. A command waits for it.
-const MEASURED_WITHIN: Duration = Duration::from_secs(5);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most memory that one decoded response may take.
 const DECODED_BYTES_MAX: usize = 256 << 20;
 
@@ -35,44 +35,45 @@ pub(super) struct LogDirsClient(BrokerConnector);
 
 impl SizeSource for LogDirsClient {
     fn measure(&self, image: Image, sizes: ReplicaSizes) -> BoxedFuture<ReplicaSizes> {
-        Box::pin(self.clone().ask_all(image, sizes))
+        Box::pin(self.clone().query_all_brokers(image, sizes))
     }
 }
 
 impl LogDirsClient {
     /// `None` if `yakt.moves.sizes` is false.
     pub(super) fn source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
-        Some(Box::new(Self(BrokerConnector::of(settings)?)))
+        Some(Box::new(Self(BrokerConnector::from_settings(settings)?)))
     }
 
-    async fn ask_all(self, image: Image, mut sizes: ReplicaSizes) -> ReplicaSizes {
-        let deadline = Instant::now() + MEASURED_WITHIN;
+    async fn query_all_brokers(self, image: Image, mut sizes: ReplicaSizes) -> ReplicaSizes {
+        let deadline = Instant::now() + MEASURE_TIMEOUT;
         let security = self.0.security().await.map_err(|error| format!("{error:#}"));
-        let brokers = image.brokers().filter(|it| it.is_active() && !image.is_sessionless(it.id));
-        let ask = |broker: &BrokerRegistration| {
+        let brokers =
+            image.brokers().filter(|broker| broker.is_active() && !image.is_sessionless(broker.id));
+        let query = |broker: &BrokerRegistration| {
             let (id, listeners) = (broker.id, broker.end_points.clone());
             let (connector, security) = (self.0.clone(), security.clone());
             async move {
-                let asking = async {
+                let request = async {
                     let security = security.map_err(anyhow::Error::msg)?;
                     describe(connector.connect(&listeners, &security).await?).await
                 };
-                let response = timeout_at(deadline, asking).await;
-                (id, response.context("it did not respond in time").and_then(|it| it))
+                let response = timeout_at(deadline, request).await;
+                (id, response.context("it did not respond in time").and_then(|result| result))
             }
         };
-        let requests: Vec<_> = brokers.map(ask).collect();
+        let requests: Vec<_> = brokers.map(query).collect();
         let mut responses = stream::iter(requests).buffer_unordered(CONNECTIONS_MAX);
         while let Some((broker, response)) = responses.next().await {
             match response {
                 Err(error) => sizes.add_failure(broker, format!("{error:#}")),
                 Ok(response) => {
                     let (image, measured_at) = (image.clone(), sizes.measured_at);
-                    let adding = spawn_blocking(move || {
+                    let task = spawn_blocking(move || {
                         sizes.add(&image, broker, &response);
                         sizes
                     });
-                    sizes = adding.await.unwrap_or_else(|_| ReplicaSizes::new(measured_at));
+                    sizes = task.await.unwrap_or_else(|_| ReplicaSizes::new(measured_at));
                 }
             }
         }
@@ -83,14 +84,14 @@ impl LogDirsClient {
 async fn describe(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let mut body = client.send_for_body(VERSION, &request).await?;
-    let decoding = spawn_blocking(move || {
+    let task = spawn_blocking(move || {
         // The decoder reserves memory for any length that a response claims.
-        let decoded = check_response(&LOG_DIRS_RESPONSE, VERSION, &body)
+        let decoded_bytes = check_response(&LOG_DIRS_RESPONSE, VERSION, &body)
             .context("its response is invalid")?;
-        ensure!(decoded <= DECODED_BYTES_MAX, "its response is too large");
+        ensure!(decoded_bytes <= DECODED_BYTES_MAX, "its response is too large");
         DescribeLogDirsResponse::decode(&mut body, VERSION)
     });
-    let response = decoding.await??;
+    let response = task.await??;
     match ResponseError::try_from_code(response.error_code) {
         None => Ok(response),
         Some(ResponseError::ClusterAuthorizationFailed) => {

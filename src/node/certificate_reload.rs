@@ -17,7 +17,7 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 use crate::tls::StoreEvent;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const DAY_MS: Millis = 24 * 3_600_000;
 /// A certificate that expires within this time is logged once a day.
 pub(super) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
@@ -25,86 +25,91 @@ pub(super) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
 /// Runs until the node stops.
 pub(super) async fn watch(
     security: ConnectionSecurity,
-    look_now: Arc<Notify>,
+    reload_now: Arc<Notify>,
     settings: Arc<Settings>,
     published: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 ) {
-    let mut told_at = None;
-    let (mut known, mut told) = (BTreeMap::new(), Vec::new());
-    if let Some(why) = security.needs_super_user(&settings) {
-        tracing::warn!("{why}");
+    let mut warned_at = None;
+    let (mut applied, mut last_events) = (BTreeMap::new(), Vec::new());
+    if let Some(reason) = security.needs_super_user(&settings) {
+        tracing::warn!("{reason}");
     }
     let mut is_new = true;
     loop {
         let now = clock.now();
         if std::mem::take(&mut is_new) {
-            security.objections(&settings, now).iter().for_each(|why| tracing::warn!("{why}"));
+            security
+                .objections(&settings, now)
+                .iter()
+                .for_each(|reason| tracing::warn!("{reason}"));
         }
-        if let Some((ends_at, listener)) = security.ends_at() {
-            metrics.certificate_ends_ms.set(ends_at);
-            let is_due = told_at.is_none_or(|told| now - told >= DAY_MS);
-            if is_due && ends_at - now <= EXPIRY_WARNING_MS {
-                told_at = Some(now);
-                tracing::warn!("{}", warning(listener, ends_at - now));
+        if let Some((expires_at, listener)) = security.ends_at() {
+            metrics.certificate_ends_ms.set(expires_at);
+            let is_due = warned_at.is_none_or(|warned_at| now - warned_at >= DAY_MS);
+            if is_due && expires_at - now <= EXPIRY_WARNING_MS {
+                warned_at = Some(now);
+                tracing::warn!("{}", expiry_warning(listener, expires_at - now));
             }
         }
-        tokio::time::timeout(LOOK_EVERY, look_now.notified()).await.ok();
-        let configured = configured(&published.borrow().image, settings.node_id);
-        let changed = (configured != known)
-            .then(|| settings.given.clone().into_iter().chain(configured.clone()).collect());
-        let looking = security.clone();
+        tokio::time::timeout(CHECK_INTERVAL, reload_now.notified()).await.ok();
+        let dynamic_config = dynamic_tls_config(&published.borrow().image, settings.node_id);
+        let changed = (dynamic_config != applied)
+            .then(|| settings.given.clone().into_iter().chain(dynamic_config.clone()).collect());
+        let reloader = security.clone();
         // If the task panics, there are no events.
         let events = tokio::task::spawn_blocking(move || match changed {
-            Some(given) => looking.replace(&given),
-            None => looking.refresh(),
+            Some(properties) => reloader.replace(&properties),
+            None => reloader.refresh(),
         });
         let events = events.await.unwrap_or_default();
         // A store that cannot be loaded is tried again each time, and logged once.
         if !events.iter().any(|event| matches!(event, StoreEvent::Kept(_))) {
-            known = configured;
+            applied = dynamic_config;
         }
-        if events == told {
+        if events == last_events {
             continue;
         }
-        told.clone_from(&events);
+        last_events.clone_from(&events);
         for event in events {
             match event {
-                StoreEvent::Loaded(what) => {
-                    (told_at, is_new) = (None, true);
-                    tracing::info!("{what}");
+                StoreEvent::Loaded(message) => {
+                    (warned_at, is_new) = (None, true);
+                    tracing::info!("{message}");
                 }
-                StoreEvent::Kept(why) => tracing::error!("{why}"),
+                StoreEvent::Kept(reason) => tracing::error!("{reason}"),
             }
         }
     }
 }
 
 /// The certificate settings in the dynamic configuration of this node.
-fn configured(image: &Image, node: BrokerId) -> BTreeMap<String, String> {
+fn dynamic_tls_config(image: &Image, node: BrokerId) -> BTreeMap<String, String> {
     let config =
         image.config(&ConfigResource::broker(node)).into_iter().flat_map(ConfigurationImage::iter);
     // `ssl.client.auth` cannot change while a listener is open.
-    let is_ours = |key: &str| {
+    let is_reloadable = |key: &str| {
         key.starts_with("listener.name.")
             && key.contains(".ssl.")
             && !key.ends_with(".ssl.client.auth")
     };
     config
-        .filter(|(key, _)| is_ours(key))
+        .filter(|(key, _)| is_reloadable(key))
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect()
 }
 
-pub(super) fn warning(listener: &str, left_ms: Millis) -> String {
-    let what = format!("the certificate of listener {listener}");
-    match left_ms / DAY_MS {
-        _ if left_ms <= 0 => {
-            format!("{what} has expired: clients that verify it cannot connect; replace its file")
+pub(super) fn expiry_warning(listener: &str, remaining_ms: Millis) -> String {
+    let subject = format!("the certificate of listener {listener}");
+    match remaining_ms / DAY_MS {
+        _ if remaining_ms <= 0 => {
+            format!(
+                "{subject} has expired: clients that verify it cannot connect; replace its file"
+            )
         }
         days => {
-            format!("{what} expires in {days} days: replace its file, no restart is needed")
+            format!("{subject} expires in {days} days: replace its file, no restart is needed")
         }
     }
 }
@@ -114,8 +119,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_warning_says_how_long_there_is() {
-        assert!(warning("C", 3 * DAY_MS + 1).contains("listener C expires in 3 days"));
-        assert!(warning("C", 0).contains("has expired"));
+    fn expiry_warning_shows_remaining_days() {
+        assert!(expiry_warning("C", 3 * DAY_MS + 1).contains("listener C expires in 3 days"));
+        assert!(expiry_warning("C", 0).contains("has expired"));
     }
 }

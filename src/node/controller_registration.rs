@@ -27,9 +27,9 @@ use crate::time_and_random::RandomSource;
 /// The only version of ControllerRegistration.
 const VERSION: i16 = 0;
 /// Pause after the first failed attempt. It doubles with each further one.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
+const BACKOFF_INITIAL: Duration = Duration::from_millis(100);
 /// Longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps this controller registered for as long as the node runs.
 pub(super) async fn run(leader: LeaderRouter, end_points: Vec<Endpoint>) {
@@ -46,35 +46,38 @@ pub(super) async fn run(leader: LeaderRouter, end_points: Vec<Endpoint>) {
 async fn keep_registered<F: Future<Output = Result<()>>>(
     mut published: watch::Receiver<Arc<PublishedState>>,
     id: BrokerId,
-    tell: impl Fn() -> F,
+    register: impl Fn() -> F,
 ) {
     // Any registration under this id counts. Otherwise two nodes with the same id would replace each other's
     // registration permanently.
-    let is_registered = |now: &Arc<PublishedState>| now.image.controller(id).is_some();
-    let mut pause = PAUSE_FIRST;
+    let is_registered = |state: &Arc<PublishedState>| state.image.controller(id).is_some();
+    let mut backoff = BACKOFF_INITIAL;
     // A registration that exists at the start is that of the previous process.
-    let mut told = false;
-    while published.wait_for(|now| may_register(now) && !(told && is_registered(now))).await.is_ok()
+    let mut has_registered = false;
+    while published
+        .wait_for(|state| may_register(state) && !(has_registered && is_registered(state)))
+        .await
+        .is_ok()
     {
-        match tell().await {
+        match register().await {
             Ok(()) => {
-                told = true;
-                pause = PAUSE_FIRST;
+                has_registered = true;
+                backoff = BACKOFF_INITIAL;
                 // This node may apply the record after the leader has answered.
                 let applied = published.wait_for(is_registered);
-                let _ = tokio::time::timeout(PAUSE_MAX, applied).await;
+                let _ = tokio::time::timeout(BACKOFF_MAX, applied).await;
             }
             Err(error) => {
                 tracing::debug!("this controller is not registered yet: {error:#}");
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
             }
         }
     }
 }
 
-fn may_register(now: &PublishedState) -> bool {
-    now.quorum.leader.is_some() && metadata_version(&now.image) >= gate::CONTROLLER_REGISTRATION
+fn may_register(state: &PublishedState) -> bool {
+    state.quorum.leader.is_some() && metadata_version(&state.image) >= gate::CONTROLLER_REGISTRATION
 }
 
 fn request(settings: &Settings, end_points: &[Endpoint]) -> ControllerRegistrationRequest {
@@ -93,13 +96,13 @@ fn request(settings: &Settings, end_points: &[Endpoint]) -> ControllerRegistrati
     });
     // Other nodes see from this that the release enforces topic policies and demotions. Kafka ignores features that it
     // does not know.
-    let own_features = [SUPPORT_FEATURE, DEMOTION_FEATURE]
+    let yakt_features = [SUPPORT_FEATURE, DEMOTION_FEATURE]
         .map(|name| Feature::default().with_name(name.into()).with_max_supported_version(1));
     ControllerRegistrationRequest::default()
         .with_controller_id(settings.node_id.0)
         .with_incarnation_id(RandomSource::from_entropy().uuid())
         .with_listeners(listeners.collect())
-        .with_features(features.chain(own_features).collect())
+        .with_features(features.chain(yakt_features).collect())
 }
 
 /// Kafka's id of the listener's security protocol. The start has checked that there is one.
@@ -117,18 +120,18 @@ async fn send_registration(
 ) -> Result<()> {
     let mut body = BytesMut::new();
     request.encode(&mut body, VERSION)?;
-    let call = KafkaRequest {
+    let kafka_request = KafkaRequest {
         api: ApiKey::ControllerRegistration,
         version: VERSION,
         body: body.split().freeze(),
         caller: Arc::new(Caller::internal()),
     };
-    let replied = leader.write(call, erase(request.clone())).await;
-    let answer = replied.context("the node is stopping")?.result.map_err(|(refusal, _)| refusal)?;
-    answer.append_to(&mut body, VERSION)?;
-    let answer = ControllerRegistrationResponse::decode(&mut body.freeze(), VERSION)?;
-    let text = answer.error_message.unwrap_or_default();
-    ensure!(answer.error_code == 0, "error {} {text}", answer.error_code);
+    let reply = leader.write(kafka_request, erase(request.clone())).await;
+    let response = reply.context("the node is stopping")?.result.map_err(|(refusal, _)| refusal)?;
+    response.append_to(&mut body, VERSION)?;
+    let response = ControllerRegistrationResponse::decode(&mut body.freeze(), VERSION)?;
+    let text = response.error_message.unwrap_or_default();
+    ensure!(response.error_code == 0, "error {} {text}", response.error_code);
     Ok(())
 }
 
@@ -140,7 +143,7 @@ mod tests {
     use crate::records::RegisterControllerRecord;
 
     #[test]
-    fn a_node_says_where_it_listens_and_what_it_supports() {
+    fn request_has_listeners_and_features() {
         let map = listeners::parse_protocols("CONTROLLER:PLAINTEXT,SECURE:SASL_SSL").unwrap();
         let settings =
             Settings { listener_security_protocol_map: Some(map), ..Settings::default() };
@@ -148,7 +151,8 @@ mod tests {
         let request = request(&settings, &end_points);
         assert_eq!(request.controller_id, settings.node_id.0);
         let listeners = request.listeners.iter();
-        let listeners = listeners.map(|it| format!("{} {}", it.host, it.security_protocol));
+        let listeners =
+            listeners.map(|listener| format!("{} {}", listener.host, listener.security_protocol));
         assert_eq!(listeners.collect::<Vec<_>>(), ["a 0", "b 3"]);
         let metadata_version = &request.features[0];
         assert_eq!(&*metadata_version.name, "metadata.version");
@@ -156,12 +160,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_is_struck_off_while_it_runs_registers_again() {
+    async fn unregistered_controller_registers_again() {
         let id = BrokerId(3001);
         let quorum = QuorumView { leader: Some(BrokerId(3000)), ..QuorumView::default() };
         let mut fixture =
-            crate::rules::test_cluster::TestCluster::at(gate::CONTROLLER_UNREGISTRATION);
-        let gone = fixture.image.clone();
+            crate::rules::test_cluster::TestCluster::at_version(gate::CONTROLLER_UNREGISTRATION);
+        let unregistered = fixture.image.clone();
         fixture.write([RegisterControllerRecord { controller_id: id, ..Default::default() }]);
         let state = |image: &Image| {
             Arc::new(PublishedState {
@@ -171,34 +175,34 @@ mod tests {
             })
         };
         // The registration of the previous process, which does not count.
-        let (now, published) = watch::channel(state(&fixture.image));
-        let (tells, mut told) = tokio::sync::mpsc::channel(1);
-        let keep = keep_registered(published, id, || async {
-            tells.send(()).await.expect("the test listens");
-            now.send_replace(state(&fixture.image));
+        let (state_tx, published) = watch::channel(state(&fixture.image));
+        let (attempts_tx, mut attempts_rx) = tokio::sync::mpsc::channel(1);
+        let registration = keep_registered(published, id, || async {
+            attempts_tx.send(()).await.expect("the test listens");
+            state_tx.send_replace(state(&fixture.image));
             Ok(())
         });
-        let strike_off = async {
-            told.recv().await.expect("it registers at its start");
-            now.send_replace(state(&gone));
-            told.recv().await.expect("it registers again");
+        let unregister = async {
+            attempts_rx.recv().await.expect("it registers at its start");
+            state_tx.send_replace(state(&unregistered));
+            attempts_rx.recv().await.expect("it registers again");
         };
         tokio::select! {
-            () = keep => panic!("it gives up"),
-            () = strike_off => {}
+            () = registration => panic!("it gives up"),
+            () = unregister => {}
         }
     }
 
     #[test]
-    fn it_waits_for_a_leader_and_for_a_metadata_version_that_has_the_record() {
-        let at = |leader, level| {
+    fn registration_needs_leader_and_metadata_version() {
+        let may_register_at = |leader, level| {
             let quorum = QuorumView { leader, ..QuorumView::default() };
-            let image = crate::rules::test_cluster::TestCluster::at(level).image;
+            let image = crate::rules::test_cluster::TestCluster::at_version(level).image;
             may_register(&PublishedState { image, quorum, ..PublishedState::default() })
         };
         let leader = Some(BrokerId(1));
-        assert!(at(leader, gate::CONTROLLER_REGISTRATION));
-        assert!(!at(leader, gate::CONTROLLER_REGISTRATION - 1));
-        assert!(!at(None, gate::CONTROLLER_REGISTRATION));
+        assert!(may_register_at(leader, gate::CONTROLLER_REGISTRATION));
+        assert!(!may_register_at(leader, gate::CONTROLLER_REGISTRATION - 1));
+        assert!(!may_register_at(None, gate::CONTROLLER_REGISTRATION));
     }
 }

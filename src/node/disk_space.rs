@@ -15,11 +15,11 @@ use crate::rules::health::low_disk_bytes;
 
 /// With less than this the store cannot be opened.
 const FULL_BYTES: u64 = 1 << 20;
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Refuses to start on a full disk.
 pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
-    if let Some(DiskSpace { free, .. }) = DiskSpace::of(directory) {
+    if let Some(DiskSpace { free, .. }) = DiskSpace::from_directory(directory) {
         ensure!(
             free >= FULL_BYTES,
             "the disk of {} is full: {} KiB are left. Free space on it, and start the node again",
@@ -32,20 +32,21 @@ pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
 
 /// The free bytes on the disk of this directory, if it is nearly full.
 pub(super) fn free_if_low(directory: &Path) -> Option<u64> {
-    let DiskSpace { free, size } = DiskSpace::of(directory)?;
+    let DiskSpace { free, size } = DiskSpace::from_directory(directory)?;
     (free < low_disk_bytes(Some(size))).then_some(free)
 }
 
 /// Runs until the node stops. Warns once when space is low, and again each time it has halved.
 pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
-    let mut told = None;
+    let mut last_warned = None;
     loop {
-        let space = DiskSpace::of(&directory);
-        let gauge = |bytes: Option<u64>| bytes.map_or(0, |it| it.try_into().unwrap_or(i64::MAX));
-        metrics.disk_free_bytes.set(gauge(space.map(|it| it.free)));
-        metrics.disk_size_bytes.set(gauge(space.map(|it| it.size)));
+        let space = DiskSpace::from_directory(&directory);
+        let gauge =
+            |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes.try_into().unwrap_or(i64::MAX));
+        metrics.disk_free_bytes.set(gauge(space.map(|space| space.free)));
+        metrics.disk_size_bytes.set(gauge(space.map(|space| space.size)));
         if let Some(DiskSpace { free, size }) = space
-            && should_warn(&mut told, free, low_disk_bytes(Some(size)))
+            && should_warn(&mut last_warned, free, low_disk_bytes(Some(size)))
         {
             tracing::warn!(
                 "{} has {} MiB of disk left; this node stops when the disk is full",
@@ -53,19 +54,20 @@ pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
                 free >> 20
             );
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// Whether this much free space needs a warning, after the last one. Less than `low` is little.
-fn should_warn(told: &mut Option<u64>, free: u64, low: u64) -> bool {
-    if free >= low {
-        *told = None;
+/// Whether this much free space needs a warning, after the last one. Less than `threshold` is little.
+fn should_warn(last_warned: &mut Option<u64>, free: u64, threshold: u64) -> bool {
+    if free >= threshold {
+        *last_warned = None;
         return false;
     }
-    let should_warn = told.is_none_or(|told| free < told && free <= told / 2);
+    let should_warn =
+        last_warned.is_none_or(|last_warned| free < last_warned && free <= last_warned / 2);
     if should_warn {
-        *told = Some(free);
+        *last_warned = Some(free);
     }
     should_warn
 }
@@ -79,7 +81,7 @@ struct DiskSpace {
 
 impl DiskSpace {
     /// Of the disk with this directory; `None`: unknown.
-    fn of(directory: &Path) -> Option<Self> {
+    fn from_directory(directory: &Path) -> Option<Self> {
         let disk = statvfs(directory).ok()?;
         let free = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -92,11 +94,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_room_is_reported_once_until_it_has_halved() {
-        let mut told = None;
-        let mut news = |mib: u64| should_warn(&mut told, mib << 20, 1 << 30);
-        assert!(!news(2_000));
-        assert!(news(1_000) && !news(900) && !news(501));
-        assert!(news(500) && news(0) && !news(2_000) && news(1_000));
+    fn low_space_warning_repeats_after_halving() {
+        let mut last_warned = None;
+        let mut warns = |mib: u64| should_warn(&mut last_warned, mib << 20, 1 << 30);
+        assert!(!warns(2_000));
+        assert!(warns(1_000) && !warns(900) && !warns(501));
+        assert!(warns(500) && warns(0) && !warns(2_000) && warns(1_000));
     }
 }

@@ -58,40 +58,51 @@ enum MetadataSourceKind {
     /// The metadata log of one of Apache's controllers.
     Folder(KafkaLog),
     /// The current state of a node, read over HTTP.
-    Given(Box<Image>),
+    Downloaded(Box<Image>),
     /// A copy of the log of running controllers.
-    Copied { log: KafkaLog, _kept: TemporaryDirectory },
+    Copied { log: KafkaLog, _directory: TemporaryDirectory },
     /// The store of a stopped node.
-    Own { stopped: Box<OfflineStore>, _lock: LockedDirectory },
+    Store { store: Box<OfflineStore>, _lock: LockedDirectory },
 }
 
 impl MetadataSource {
     /// Opens one of Kafka's files, a directory, addresses of controllers or of the HTTP listener of a node,
-    /// or a node's properties file. `None`: the node that `here` describes. `login`: a
+    /// or a node's properties file. `None`: the node that `local_settings` describes. `command_config`: a
     /// file as Kafka's tools take it for `--command-config`.
-    pub async fn open(place: Option<&str>, login: Option<&Path>, here: &Settings) -> Result<Self> {
-        let Some(place) = place else { return Self::node(login, here).await };
-        let path = Path::new(place);
+    pub async fn open(
+        location: Option<&str>,
+        command_config: Option<&Path>,
+        local_settings: &Settings,
+    ) -> Result<Self> {
+        let Some(location) = location else {
+            return Self::open_node(command_config, local_settings).await;
+        };
+        let path = Path::new(location);
         if path.is_dir() {
-            Self::directory(path).await
-        } else if !ClusterAddress::is_path(place) {
-            match ClusterAddress::identify(place, login).await? {
-                ClusterAddress::Http(web) => {
-                    Ok(Self(MetadataSourceKind::Given(Box::new(download_state(&web).await?))))
-                }
+            Self::open_directory(path).await
+        } else if !ClusterAddress::is_path(location) {
+            match ClusterAddress::identify(location, command_config).await? {
+                ClusterAddress::Http(client) => Ok(Self(MetadataSourceKind::Downloaded(Box::new(
+                    download_state(&client).await?,
+                )))),
                 ClusterAddress::Controllers(controllers) => Self::of_controllers(controllers).await,
             }
         } else if Self::has_records(path) {
-            File::open(path).with_context(|| format!("cannot open {place}"))?;
+            File::open(path).with_context(|| format!("cannot open {location}"))?;
             Ok(Self(MetadataSourceKind::File(path.to_owned())))
         } else {
             Self::check_is_properties(path)?;
             match Settings::from_given(kafka_client::read_properties(path)?) {
-                Ok(settings) => Self::node(login, &settings).await,
+                Ok(settings) => Self::open_node(command_config, &settings).await,
                 // A broker's properties name controllers, but do not describe one.
                 Err(_) => {
-                    Self::of_controllers(BootstrapControllers::find(None, Some(path), login, here)?)
-                        .await
+                    Self::of_controllers(BootstrapControllers::find(
+                        None,
+                        Some(path),
+                        command_config,
+                        local_settings,
+                    )?)
+                    .await
                 }
             }
         }
@@ -99,22 +110,28 @@ impl MetadataSource {
 
     /// The same for reading the log, which an HTTP listener does not provide.
     pub async fn open_log(
-        place: Option<&str>,
-        login: Option<&Path>,
-        here: &Settings,
+        location: Option<&str>,
+        command_config: Option<&Path>,
+        local_settings: &Settings,
     ) -> Result<Self> {
-        let Some(at) = place.filter(|it| !ClusterAddress::is_path(it)) else {
-            return Self::open(place, login, here).await;
+        let Some(addresses) = location.filter(|text| !ClusterAddress::is_path(text)) else {
+            return Self::open(location, command_config, local_settings).await;
         };
         Self::of_controllers(
-            ClusterAddress::identify(at, login).await?.into_controllers(login).await?,
+            ClusterAddress::identify(addresses, command_config)
+                .await?
+                .into_controllers(command_config)
+                .await?,
         )
         .await
     }
 
     /// Whether this is a directory, or has the name of one of Kafka's files.
     pub fn has_records(path: &Path) -> bool {
-        path.is_dir() || path.extension().is_some_and(|it| it == "log" || it == "checkpoint")
+        path.is_dir()
+            || path
+                .extension()
+                .is_some_and(|extension| extension == "log" || extension == "checkpoint")
     }
 
     /// Refuses a file that describes no node. Any text is a valid properties file, and would stand for a node with
@@ -130,10 +147,10 @@ impl MetadataSource {
              `yakt dump | diff {0} -`, or save states with yakt backup",
             shell_word(path.display())
         );
-        let given =
+        let properties =
             parse_properties(&start).with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(
-            given.keys().any(|key| NODE_KEYS.iter().any(|known| key.starts_with(known))),
+            properties.keys().any(|key| NODE_KEYS.iter().any(|prefix| key.starts_with(prefix))),
             "{} is not a .log or .checkpoint file, and not the properties file of a controller or a broker",
             path.display()
         );
@@ -146,10 +163,10 @@ impl MetadataSource {
         Quorum::has_log(directory) && lock_owner(directory).is_none()
     }
 
-    async fn directory(path: &Path) -> Result<Self> {
-        let below = path.join(LOG_DIRECTORY);
+    async fn open_directory(path: &Path) -> Result<Self> {
+        let log_dir = path.join(LOG_DIRECTORY);
         if !Quorum::has_log(path) {
-            let folder = if below.is_dir() { &below } else { path };
+            let folder = if log_dir.is_dir() { &log_dir } else { path };
             return Ok(Self(MetadataSourceKind::Folder(KafkaLog::find(folder)?)));
         }
         let meta = MetaProperties::read(path)?;
@@ -165,50 +182,51 @@ impl MetadataSource {
                 path.display()
             );
         }
-        Self::stopped(&settings).await
+        Self::open_stopped_node(&settings).await
     }
 
     /// Reads the node's own directory, or asks the node over the network if it runs or has no log here.
-    async fn node(login: Option<&Path>, settings: &Settings) -> Result<Self> {
+    async fn open_node(command_config: Option<&Path>, settings: &Settings) -> Result<Self> {
         if Self::is_stopped(settings) {
-            return Self::stopped(settings).await;
+            return Self::open_stopped_node(settings).await;
         }
-        Self::of_controllers(BootstrapControllers::find(None, None, login, settings)?).await
+        Self::of_controllers(BootstrapControllers::find(None, None, command_config, settings)?)
+            .await
     }
 
-    async fn stopped(settings: &Settings) -> Result<Self> {
+    async fn open_stopped_node(settings: &Settings) -> Result<Self> {
         let (lock, _) = stopped_node::lock_directory(settings)?;
-        let stopped = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
-        Ok(Self(MetadataSourceKind::Own { stopped: Box::new(stopped), _lock: lock }))
+        let store = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
+        Ok(Self(MetadataSourceKind::Store { store: Box::new(store), _lock: lock }))
     }
 
     /// Copies the log of the leader among these controllers, from its last snapshot on.
     pub async fn of_controllers(controllers: BootstrapControllers) -> Result<Self> {
         let BootstrapControllers { mut servers, security } = controllers;
-        let mut known = None;
+        let mut leader = None;
         for server in &servers {
             if let Ok(mut client) = kafka_client::KafkaClient::connect(&security, server).await {
-                known = client.cluster().await?.1;
+                leader = client.cluster().await?.1;
                 break;
             }
         }
         // The leader comes first, because only it serves its log.
-        servers.splice(0..0, known);
-        let (log, _kept) = copied(&security, &servers).await?;
-        Ok(Self(MetadataSourceKind::Copied { log, _kept }))
+        servers.splice(0..0, leader);
+        let (log, _directory) = copy_leader_log(&security, &servers).await?;
+        Ok(Self(MetadataSourceKind::Copied { log, _directory }))
     }
 
     /// The state at the end of the log.
     pub fn image(&self) -> Result<Image> {
         match &self.0 {
             MetadataSourceKind::File(path) => image_of_file(path),
-            MetadataSourceKind::Given(image) => Ok(Image::clone(image)),
+            MetadataSourceKind::Downloaded(image) => Ok(Image::clone(image)),
             MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
                 let mut image = log.first_state()?.unwrap_or_default();
                 log.batches().try_for_each(|batch| apply(&mut image, &batch?))?;
                 Ok(image)
             }
-            MetadataSourceKind::Own { stopped, .. } => Ok(stopped.published().image.clone()),
+            MetadataSourceKind::Store { store, .. } => Ok(store.published().image.clone()),
         }
     }
 
@@ -216,13 +234,12 @@ impl MetadataSource {
     pub fn first_state(&self) -> Result<Image> {
         Ok(match &self.0 {
             MetadataSourceKind::File(_) => Image::default(),
-            MetadataSourceKind::Given(image) => Image::clone(image),
+            MetadataSourceKind::Downloaded(image) => Image::clone(image),
             MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
                 log.first_state()?.unwrap_or_default()
             }
-            MetadataSourceKind::Own { stopped, .. } => {
-                let history =
-                    stopped.published().log.history().context("the store holds no log")?;
+            MetadataSourceKind::Store { store, .. } => {
+                let history = store.published().log.history().context("the store holds no log")?;
                 history.state(-1, history.oldest_state())?.unwrap_or_default()
             }
         })
@@ -233,33 +250,33 @@ impl MetadataSource {
         matches!(self.0, MetadataSourceKind::File(_))
     }
 
-    /// Passes the batches from this offset on to `tell`, in order, as far as the log is kept. If the log is
+    /// Passes the batches from this offset on to `on_batch`, in order, as far as the log is kept. If the log is
     /// damaged, the error comes after all readable batches and names the position.
     pub fn batches(
         &self,
         from: Offset,
-        tell: &mut dyn FnMut(LoggedBatch) -> Result<()>,
+        on_batch: &mut dyn FnMut(LoggedBatch) -> Result<()>,
     ) -> Result<()> {
-        let mut tell = |logged: LoggedBatch| match logged.batch.next_offset() > from {
-            true => tell(logged),
+        let mut on_batch = |logged: LoggedBatch| match logged.batch.next_offset() > from {
+            true => on_batch(logged),
             false => Ok(()),
         };
         match &self.0 {
-            MetadataSourceKind::File(path) => read_file(path, &mut |batch| tell(batch.into())),
-            MetadataSourceKind::Given(_) => {
+            MetadataSourceKind::File(path) => read_file(path, &mut |batch| on_batch(batch.into())),
+            MetadataSourceKind::Downloaded(_) => {
                 bail!("HTTP provides the state, but not the log: name the controllers by host:port")
             }
             MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
-                log.batches().try_for_each(|batch| tell(batch?.into()))
+                log.batches().try_for_each(|batch| on_batch(batch?.into()))
             }
-            MetadataSourceKind::Own { stopped, .. } => {
-                let tail = &stopped.published().log;
-                let history = tail.history().context("the store holds no log")?;
-                let mut at = history.first_offset().max(from);
-                while at < tail.end() {
-                    for logged in history.logged(at, READ_BYTES)? {
-                        at = logged.batch.next_offset();
-                        tell(logged)?;
+            MetadataSourceKind::Store { store, .. } => {
+                let log = &store.published().log;
+                let history = log.history().context("the store holds no log")?;
+                let mut offset = history.first_offset().max(from);
+                while offset < log.end() {
+                    for logged in history.logged(offset, READ_BYTES)? {
+                        offset = logged.batch.next_offset();
+                        on_batch(logged)?;
                     }
                 }
                 Ok(())
@@ -269,8 +286,8 @@ impl MetadataSource {
 
     /// Releases the store for other processes. Blocks.
     pub fn close(self) {
-        if let MetadataSourceKind::Own { stopped, _lock } = self.0 {
-            stopped.close();
+        if let MetadataSourceKind::Store { store, _lock } = self.0 {
+            store.close();
         }
     }
 }
@@ -299,8 +316,8 @@ fn image_of_file(path: &Path) -> Result<Image> {
     Ok(image)
 }
 
-/// Passes the batches of a file to `tell`, control records included.
-fn read_file(path: &Path, tell: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
+/// Passes the batches of a file to `on_batch`, control records included.
+fn read_file(path: &Path, on_batch: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut input = BufReader::with_capacity(READ_BYTES, file);
     let (mut position, mut next) = (0, 0);
@@ -312,35 +329,36 @@ fn read_file(path: &Path, tell: &mut dyn FnMut(Batch) -> Result<()>) -> Result<(
         let Some(batch) = batch else { return Ok(()) };
         position += batch.len();
         next = batch.next_offset();
-        tell(batch)?;
+        on_batch(batch)?;
     }
 }
 
 /// The current state of this node, from a new snapshot.
-async fn download_state(web: &HttpClient) -> Result<Image> {
-    let made = web.json(Method::POST, "/v1/snapshots").await?;
-    let name = format!("{}.checkpoint", made["id"].as_str().unwrap_or_default());
-    let id = SnapshotId::parse(&name).with_context(|| format!("{web} returned no snapshot id"))?;
+async fn download_state(client: &HttpClient) -> Result<Image> {
+    let snapshot = client.json(Method::POST, "/v1/snapshots").await?;
+    let name = format!("{}.checkpoint", snapshot["id"].as_str().unwrap_or_default());
+    let id =
+        SnapshotId::parse(&name).with_context(|| format!("{client} returned no snapshot id"))?;
     let temporary = TemporaryDirectory::new()?;
     let path = temporary.0.join(&name);
     let mut file = File::create(&path)?;
-    web.save(&format!("/v1/snapshots/{}", id.file_name()), &mut file).await?;
+    client.save(&format!("/v1/snapshots/{}", id.file_name()), &mut file).await?;
     snapshot_file::load(&path, id, None)
 }
 
 /// Copies the log of the leader among these controllers.
-async fn copied(
+async fn copy_leader_log(
     security: &ConnectionSecurity,
     servers: &[(String, u16)],
 ) -> Result<(KafkaLog, TemporaryDirectory)> {
     let temporary = TemporaryDirectory::new()?;
-    let (growing, whole) = (temporary.0.join("growing"), temporary.0.join("whole"));
-    let followed = LogCopyWriter::begin(&growing)?;
-    let mut follower = LogFollower::begin(security, servers, followed, &|_| {}).await?;
+    let (partial, complete) = (temporary.0.join("growing"), temporary.0.join("whole"));
+    let writer = LogCopyWriter::begin(&partial)?;
+    let mut follower = LogFollower::begin(security, servers, writer, &|_| {}).await?;
     follower.catch_up().await?;
     // The follower removes its own folder when it is dropped.
-    fs::rename(&growing, &whole)?;
-    Ok((KafkaLog::find(&whole.join(LOG_DIRECTORY))?, temporary))
+    fs::rename(&partial, &complete)?;
+    Ok((KafkaLog::find(&complete.join(LOG_DIRECTORY))?, temporary))
 }
 
 /// A folder that only this user can read, because logs hold secrets. It is removed on drop.
@@ -350,8 +368,8 @@ impl TemporaryDirectory {
     fn new() -> Result<Self> {
         let path =
             std::env::temp_dir().join(format!("yakt-{}", RandomSource::from_entropy().uuid()));
-        let made = DirBuilder::new().mode(0o700).create(&path);
-        made.with_context(|| format!("cannot create {}", path.display()))?;
+        let created = DirBuilder::new().mode(0o700).create(&path);
+        created.with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))
     }
 }

@@ -14,68 +14,69 @@ use crate::security::{ConnectionSecurity, TokenIssuer};
 
 /// Minimum interval between early refreshes. A token with an unknown key triggers one, and clients can send
 /// as many such tokens as they like.
-const EARLY_PAUSE_MIN: Duration = Duration::from_secs(10);
+const EARLY_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Minimum interval between requests, whatever is configured.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// One task for each listener that accepts tokens. Fails if a certificate store cannot be used.
-pub(super) fn follow(
+pub(super) fn refresh_tasks(
     security: &ConnectionSecurity,
 ) -> Result<Vec<impl Future<Output = ()> + Send + use<>>> {
     let task = |issuer: TokenIssuer| {
         let provider = IdentityProviderClient::load(issuer.rule.tls.as_ref())?;
-        Ok(refresh(issuer, provider, EARLY_PAUSE_MIN))
+        Ok(refresh(issuer, provider, EARLY_REFRESH_INTERVAL_MIN))
     };
     security.issuers().map(task).collect()
 }
 
 /// Keeps these keys up to date for as long as it is polled.
-async fn refresh(issuer: TokenIssuer, provider: IdentityProviderClient, early_pause: Duration) {
-    let TokenIssuer { rule, keys, own } = issuer;
-    if let Some(own) = own {
+async fn refresh(issuer: TokenIssuer, provider: IdentityProviderClient, early_interval: Duration) {
+    let TokenIssuer { rule, keys, own: login_token } = issuer;
+    if let Some(login_token) = login_token {
         // This node's own token comes first: logins wait for the keys, and by then the token must show which
         // logins are those of other controllers. Connections that need the token report its errors.
-        let _ = own.get().await;
+        let _ = login_token.get().await;
     }
-    let place = &rule.jwks_endpoint_url;
-    let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(PAUSE_MIN);
-    let first_pause = millis(rule.jwks_endpoint_retry_backoff_ms);
-    let mut pause = first_pause;
+    let endpoint = &rule.jwks_endpoint_url;
+    let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(REFRESH_INTERVAL_MIN);
+    let initial_backoff = millis(rule.jwks_endpoint_retry_backoff_ms);
+    let mut backoff = initial_backoff;
     // Each change is logged once.
-    let mut is_known = None;
+    let mut last_succeeded = None;
     loop {
-        let document = provider.fetch(place, None).await;
-        let replaced = document.and_then(|it| keys.replace(&it).map_err(anyhow::Error::msg));
+        let document = provider.fetch(endpoint, None).await;
+        let replaced =
+            document.and_then(|document| keys.replace(&document).map_err(anyhow::Error::msg));
         keys.refresh_done();
-        let fetched = Instant::now();
-        let wait = match replaced {
+        let fetched_at = Instant::now();
+        let delay = match replaced {
             Ok(count) => {
-                if is_known != Some(true) {
-                    tracing::info!("loaded {count} token signing keys from {place}");
+                if last_succeeded != Some(true) {
+                    tracing::info!("loaded {count} token signing keys from {endpoint}");
                 }
-                is_known = Some(true);
-                pause = first_pause;
+                last_succeeded = Some(true);
+                backoff = initial_backoff;
                 millis(rule.jwks_endpoint_refresh_ms)
             }
             Err(error) => {
-                if is_known != Some(false) {
+                if last_succeeded != Some(false) {
                     tracing::warn!(
-                        "cannot load token signing keys from {place}: {error:#}; retrying"
+                        "cannot load token signing keys from {endpoint}: {error:#}; retrying"
                     );
                 }
-                is_known = Some(false);
-                let wait = pause;
-                pause = (pause * 2).min(millis(rule.jwks_endpoint_retry_backoff_max_ms));
-                wait
+                last_succeeded = Some(false);
+                let delay = backoff;
+                backoff = (backoff * 2).min(millis(rule.jwks_endpoint_retry_backoff_max_ms));
+                delay
             }
         };
-        let early = async {
+        let early_refresh = async {
             keys.refresh_requested().await;
-            sleep_until(fetched + early_pause).await;
+            sleep_until(fetched_at + early_interval).await;
         };
         tokio::select! {
-            () = sleep(wait) => {}
-            () = early => {}
+            () = sleep(delay) => {}
+            () = early_refresh => {}
         }
     }
 }
@@ -89,7 +90,7 @@ mod tests {
     use crate::settings::sasl::oauth::{OauthEndpoint, OauthKeys};
 
     #[tokio::test]
-    async fn a_provider_that_is_away_is_asked_again() {
+    async fn unavailable_provider_is_retried() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("keys");
         let oauth = OauthKeys {
@@ -107,8 +108,8 @@ mod tests {
         let keys = Arc::new(SigningKeys::default());
         let issuer = TokenIssuer { rule: oauth, keys: Arc::clone(&keys), own: None };
         let provider = IdentityProviderClient::load(None).unwrap();
-        let early_pause = Duration::from_millis(100);
-        let task = refresh(issuer, provider, early_pause);
+        let early_interval = Duration::from_millis(100);
+        let task = refresh(issuer, provider, early_interval);
         let task = tokio::spawn(task);
         let write = |count: usize| {
             let key = r#"{"kty": "RSA", "n": "AQAB", "e": "AQAB"}"#;
@@ -117,7 +118,7 @@ mod tests {
                 .unwrap();
             std::fs::rename(&new, &path).unwrap();
         };
-        let wait = async |count| {
+        let wait_for_keys = async |count| {
             while keys.count() != count {
                 sleep(Duration::from_millis(5)).await;
             }
@@ -125,20 +126,20 @@ mod tests {
         sleep(Duration::from_millis(50)).await;
         assert_eq!(keys.count(), 0);
         write(1);
-        wait(1).await;
+        wait_for_keys(1).await;
         // A document without keys removes none, and an unknown key triggers a refresh before the regular one.
         write(2);
-        sleep(early_pause + Duration::from_millis(50)).await;
+        sleep(early_interval + Duration::from_millis(50)).await;
         assert_eq!(keys.count(), 1);
         keys.request_refresh().unwrap().await;
         assert_eq!(keys.count(), 2);
         // Further unknown keys have to wait, so the provider gets few requests.
-        let begun = Instant::now();
+        let start = Instant::now();
         for _ in 0..3 {
-            let waiting = [(); 100].map(|()| keys.request_refresh().unwrap());
-            futures::future::join_all(waiting).await;
+            let refreshes = [(); 100].map(|()| keys.request_refresh().unwrap());
+            futures::future::join_all(refreshes).await;
         }
-        assert!(begun.elapsed() >= early_pause * 2, "{:?}", begun.elapsed());
+        assert!(start.elapsed() >= early_interval * 2, "{:?}", start.elapsed());
         task.abort();
     }
 }

@@ -91,12 +91,12 @@ pub struct ProcessHooks<'a> {
     pub reload: Option<&'a dyn Fn()>,
 }
 
-/// Runs a node until SIGTERM or SIGINT. `is_up` is called when its listeners accept connections.
+/// Runs a node until SIGTERM or SIGINT. `on_started` is called when its listeners accept connections.
 pub async fn run(
     settings: Settings,
     opened: OpenedDirectory,
     process_hooks: ProcessHooks<'_>,
-    is_up: impl FnOnce(&StartedNode<'_>),
+    on_started: impl FnOnce(&StartedNode<'_>),
 ) -> anyhow::Result<()> {
     let ProcessHooks { manager, reload } = process_hooks;
     let manager = Arc::new(manager);
@@ -106,34 +106,35 @@ pub async fn run(
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let node = RunningNode::start(settings, opened).await?;
     let quorum = node.published.borrow().quorum.clone();
-    is_up(&StartedNode {
+    on_started(&StartedNode {
         settings: &node.settings,
         kafka: node.wire.addresses(),
-        http: node.web.addresses(),
+        http: node.http_server.addresses(),
         voters: if quorum.voters.is_empty() { &node.opened.voters } else { &quorum.voters },
     });
-    let telling = Arc::clone(&manager).follow(node.published.clone(), node.context.clone());
-    node.quorum.fault().spawn_vital("the sd_notify task", telling);
-    let reloading = async {
+    let notify_task =
+        Arc::clone(&manager).run_notifications(node.published.clone(), node.context.clone());
+    node.quorum.fault().spawn_vital("the sd_notify task", notify_task);
+    let reload_task = async {
         let (Some(mut hangup), Some(reload)) = (hangup, reload) else {
             return std::future::pending().await;
         };
         while hangup.recv().await.is_some() {
-            manager.reloading();
-            node.look_now.notify_one();
+            manager.notify_reloading();
+            node.reload_certificates.notify_one();
             reload();
-            manager.reloaded();
+            manager.notify_reloaded();
         }
     };
     tokio::select! {
-        sentence = node.quorum.fault().raised() => anyhow::bail!("{sentence}"),
-        () = reloading => {}
+        message = node.quorum.fault().raised() => anyhow::bail!("{message}"),
+        () = reload_task => {}
         _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
         _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
     }
-    manager.stopping();
+    manager.notify_stopping();
     tokio::select! {
-        sentence = node.quorum.fault().raised() => anyhow::bail!("{sentence}"),
+        message = node.quorum.fault().raised() => anyhow::bail!("{message}"),
         () = wait_for_broker_shutdown::wait_for_broker_shutdown(node.published.clone(), &node.quorum) => {}
         _ = terminate.recv() => tracing::info!("SIGTERM again: stopping at once"),
         _ = interrupt.recv() => tracing::info!("SIGINT again: stopping at once"),
@@ -147,10 +148,10 @@ struct RunningNode {
     quorum: Quorum,
     published: watch::Receiver<Arc<PublishedState>>,
     wire: KafkaListeners,
-    web: HttpServer,
+    http_server: HttpServer,
     context: http::HttpContext,
     /// Makes the certificates reload without a delay.
-    look_now: Arc<Notify>,
+    reload_certificates: Arc<Notify>,
     /// Locks the data directory.
     opened: OpenedDirectory,
 }
@@ -162,10 +163,10 @@ impl RunningNode {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         // A port that is in use is reported before this node contacts any other.
         let kafka = wire::bind(&settings.listeners).await?;
-        let pages = http::bind(&settings).await?;
+        let http_ports = http::bind(&settings).await?;
         let security = ConnectionSecurity::load(&settings)?;
         let metrics = Arc::new(Metrics::with_channel(Arc::clone(security.channel())));
-        let fetching = jwks_refresh::follow(&security)?;
+        let jwks_tasks = jwks_refresh::refresh_tasks(&security)?;
         let (quorum, events, published) = Quorum::start(
             Arc::clone(&settings),
             security.clone(),
@@ -174,34 +175,39 @@ impl RunningNode {
         )
         .await?;
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
-        let feed = FetchServer::new(
+        let fetch_server = FetchServer::new(
             published.clone(),
             Arc::clone(&clock),
             &settings.cluster_id,
             settings.controller_quorum_fetch_timeout_ms,
         );
-        let seeds = opened.records.clone();
-        let core =
-            QuorumController::new(Arc::clone(&settings), seeds, RandomSource::from_entropy());
+        let bootstrap_records = opened.records.clone();
+        let core = QuorumController::new(
+            Arc::clone(&settings),
+            bootstrap_records,
+            RandomSource::from_entropy(),
+        );
         let (controller, handle) =
             ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
         let controller = controller
             .with_metrics(Arc::clone(&metrics))
-            .with_observers(Arc::clone(feed.observers()));
+            .with_observers(Arc::clone(fetch_server.observers()));
         quorum.fault().spawn_vital("the controller", controller.run());
-        let epoch_raiser =
-            exceed_seen_epochs(quorum.clone(), feed.observers().diverged_brokers().later_epoch());
+        let epoch_raiser = exceed_seen_epochs(
+            quorum.clone(),
+            fetch_server.observers().diverged_brokers().later_epoch(),
+        );
         quorum.fault().spawn_vital("the epoch check", epoch_raiser);
         let health = Arc::new(HealthMonitor::new(
-            feed.clone(),
+            fetch_server.clone(),
             published.clone(),
             Arc::clone(&settings),
             Arc::clone(&clock),
             Arc::clone(&metrics),
         ));
-        let members = QuorumApi {
+        let quorum_api = QuorumApi {
             quorum: quorum.clone(),
-            feed: feed.clone(),
+            fetch_server: fetch_server.clone(),
             published: published.clone(),
             settings: Arc::clone(&settings),
             health: Arc::clone(&health),
@@ -212,13 +218,13 @@ impl RunningNode {
             moves: Arc::clone(&moves),
             published: published.clone(),
             mailbox: Arc::new(handle.clone()),
-            quorum: Arc::new(members),
+            quorum: Arc::new(quorum_api),
             remote_leader: Arc::new(quorum.clone()),
             settings: Arc::clone(&settings),
         };
-        let web = http::HttpContext {
+        let http_context = http::HttpContext {
             published: published.clone(),
-            feed: feed.clone(),
+            feed: fetch_server.clone(),
             leader: leader.clone(),
             mailbox: handle,
             snapshots: Arc::new(quorum.clone()),
@@ -232,7 +238,7 @@ impl RunningNode {
         let context = WireContext {
             published: published.clone(),
             leader: leader.clone(),
-            feed: Arc::new(feed),
+            feed: Arc::new(fetch_server),
             peers: Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() }),
             settings: Arc::clone(&settings),
             clock,
@@ -249,45 +255,54 @@ impl RunningNode {
         );
         quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
         if !settings.earlier_controllers.is_empty() {
-            let earlier = watch_old_controllers::watch(
+            let old_controller_check = watch_old_controllers::watch(
                 Arc::clone(&settings),
                 security.clone(),
                 published.clone(),
                 Arc::clone(&context.metrics),
             );
-            quorum.fault().spawn_vital("the check for old controllers", earlier);
+            quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
         }
-        let look_now = Arc::new(Notify::new());
-        let watching = certificate_reload::watch(
+        let reload_certificates = Arc::new(Notify::new());
+        let certificate_check = certificate_reload::watch(
             security.clone(),
-            Arc::clone(&look_now),
+            Arc::clone(&reload_certificates),
             Arc::clone(&settings),
             published.clone(),
             Arc::clone(&context.clock),
             Arc::clone(&context.metrics),
         );
-        quorum.fault().spawn_vital("the certificate check", watching);
+        quorum.fault().spawn_vital("the certificate check", certificate_check);
         let disk_check =
             disk_space::watch(settings.metadata_log_dir.clone(), Arc::clone(&context.metrics));
         quorum.fault().spawn_vital("the disk space check", disk_check);
-        for fetching in fetching {
-            quorum.fault().spawn_vital("the JWKS refresh", fetching);
+        for task in jwks_tasks {
+            quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
         let wire = wire::start(kafka, context, security)?;
-        let context = web.clone();
-        let web = http::start(pages, web, https).await?;
-        Ok(Self { settings, quorum, published, wire, web, context, look_now, opened })
+        let context = http_context.clone();
+        let http_server = http::start(http_ports, http_context, https).await?;
+        Ok(Self {
+            settings,
+            quorum,
+            published,
+            wire,
+            http_server,
+            context,
+            reload_certificates,
+            opened,
+        })
     }
 
     async fn stop(mut self) -> anyhow::Result<()> {
         if !self.quorum.leads_others() {
-            tokio::join!(self.web.stop(), self.wire.close_client_connections());
+            tokio::join!(self.http_server.stop(), self.wire.close_client_connections());
         }
-        let stopped = self.quorum.stop().await;
+        let result = self.quorum.stop().await;
         // Both at once: brokers look for another controller when their connections close.
-        tokio::join!(self.web.stop(), self.wire.stop());
-        stopped
+        tokio::join!(self.http_server.stop(), self.wire.stop());
+        result
     }
 }
 
@@ -312,18 +327,18 @@ mod tests {
     use crate::settings::listeners::HttpListener;
 
     /// The leader has answered a follower about a new topic.
-    static ANSWERED: Notify = Notify::const_new();
+    static RESPONSE_SENT: Notify = Notify::const_new();
     /// The follower may receive it.
-    static HEARD: Notify = Notify::const_new();
+    static RESPONSE_RELEASED: Notify = Notify::const_new();
 
     /// Starts a voter that the others reach through a relay.
     async fn voter(id: i32, ports: [u16; 2], directory: &Path) -> RunningNode {
-        let known = |(id, port)| (BrokerId(id), "127.0.0.1".to_owned(), port);
+        let voter_address = |(id, port)| (BrokerId(id), "127.0.0.1".to_owned(), port);
         let mut settings = Settings {
             node_id: BrokerId(id),
             metadata_log_dir: directory.to_owned(),
             log_dirs: vec![directory.to_owned()],
-            controller_quorum_voters: (1..).zip(ports).map(known).collect(),
+            controller_quorum_voters: (1..).zip(ports).map(voter_address).collect(),
             // The leader does not change, however busy the machine is.
             raft_election_min_ms: 10_000,
             raft_election_max_ms: 20_000,
@@ -340,17 +355,17 @@ mod tests {
     async fn relay(port: TcpListener, node: SocketAddr) {
         while let Ok((other, _)) = port.accept().await {
             let Ok(node) = TcpStream::connect(node).await else { continue };
-            let (mut asks, mut hears) = other.into_split();
-            let (mut answers, mut takes) = node.into_split();
-            tokio::spawn(async move { copy(&mut asks, &mut takes).await });
+            let (mut peer_reader, mut peer_writer) = other.into_split();
+            let (mut node_reader, mut node_writer) = node.into_split();
+            tokio::spawn(async move { copy(&mut peer_reader, &mut node_writer).await });
             tokio::spawn(async move {
                 let mut bytes = vec![0; 65_536];
-                while let Ok(read @ 1..) = answers.read(&mut bytes).await {
-                    if bytes[..read].windows(5).any(|word| word == b"Topic") {
-                        ANSWERED.notify_one();
-                        HEARD.notified().await;
+                while let Ok(read @ 1..) = node_reader.read(&mut bytes).await {
+                    if bytes[..read].windows(5).any(|window| window == b"Topic") {
+                        RESPONSE_SENT.notify_one();
+                        RESPONSE_RELEASED.notified().await;
                     }
-                    hears.write_all(&bytes[..read]).await.ok(); // it may have gone
+                    peer_writer.write_all(&bytes[..read]).await.ok(); // it may have gone
                 }
             });
         }
@@ -365,13 +380,13 @@ mod tests {
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_follower_that_stops_answers_what_it_has_passed_on() {
+    async fn stopping_follower_completes_forwarded_requests() {
         let relays =
             [TcpListener::bind("127.0.0.1:0").await, TcpListener::bind("127.0.0.1:0").await];
         let relays = relays.map(Result::unwrap);
@@ -383,17 +398,18 @@ mod tests {
         for (relay, node) in relays.into_iter().zip([&leader, &follower]) {
             tokio::spawn(self::relay(relay, node.wire.addresses()[0]));
         }
-        let leader_router = follower.web.addresses()[0];
-        while !http_response(leader_router, "GET /readyz", "").await.starts_with("HTTP/1.1 200") {
+        let follower_address = follower.http_server.addresses()[0];
+        while !http_response(follower_address, "GET /readyz", "").await.starts_with("HTTP/1.1 200")
+        {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
         let topic = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
-        let asking = tokio::spawn(http_response(leader_router, "POST /create_topic", topic));
-        ANSWERED.notified().await;
-        let (stopped, ()) = tokio::join!(follower.stop(), async { HEARD.notify_one() });
-        stopped.unwrap();
-        let answer = asking.await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let request = tokio::spawn(http_response(follower_address, "POST /create_topic", topic));
+        RESPONSE_SENT.notified().await;
+        let (result, ()) = tokio::join!(follower.stop(), async { RESPONSE_RELEASED.notify_one() });
+        result.unwrap();
+        let response = request.await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         leader.stop().await.unwrap();
     }
 }

@@ -28,7 +28,7 @@ use crate::wire::context::{PeerRequest, PeerRequestHandler};
 #[derive(Clone)]
 pub(super) struct QuorumApi {
     pub(super) quorum: Quorum,
-    pub(super) feed: FetchServer,
+    pub(super) fetch_server: FetchServer,
     pub(super) published: watch::Receiver<Arc<PublishedState>>,
     pub(super) settings: Arc<Settings>,
     pub(super) health: Arc<HealthMonitor>,
@@ -36,17 +36,18 @@ pub(super) struct QuorumApi {
 
 impl AsyncApiHandler for QuorumApi {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let members = self.clone();
-        Box::pin(async move { members.answer(call).await })
+        let api = self.clone();
+        Box::pin(async move { api.handle(call).await })
     }
 }
 
 impl QuorumApi {
-    async fn answer(&self, call: KafkaRequest) -> Option<ApiResult> {
+    async fn handle(&self, call: KafkaRequest) -> Option<ApiResult> {
         let published = Arc::clone(&self.published.borrow());
-        let propose: &dyn RaftClient = &self.quorum;
-        let voters = VoterRequests { published: &published, settings: &self.settings, propose };
-        let answer: Box<dyn AnyResponse> = match call.api {
+        let raft_client: &dyn RaftClient = &self.quorum;
+        let voters =
+            VoterRequests { published: &published, settings: &self.settings, propose: raft_client };
+        let response: Box<dyn AnyResponse> = match call.api {
             ApiKey::DescribeQuorum => Box::new(self.describe(&call, &published)?),
             ApiKey::AddRaftVoter => Box::new(voters.add(&call.request()?).await),
             ApiKey::RemoveRaftVoter => Box::new(voters.remove(&call.request()?).await),
@@ -54,8 +55,8 @@ impl QuorumApi {
             _ => return None,
         };
         Some(match published.quorum.leads() {
-            true => Ok(answer),
-            false => Err((refusal::not_controller(published.quorum.leader), answer)),
+            true => Ok(response),
+            false => Err((refusal::not_controller(published.quorum.leader), response)),
         })
     }
 
@@ -67,15 +68,15 @@ impl QuorumApi {
     ) -> Option<DescribeQuorumResponse> {
         let request: DescribeQuorumRequest = call.request()?;
         let mut replicas = self.quorum.replicas();
-        replicas.extend(self.feed.observer_rows(published.quorum.epoch));
+        replicas.extend(self.fetch_server.observer_rows(published.quorum.epoch));
         let quorum = QuorumView { replicas: Arc::new(replicas), ..published.quorum.clone() };
         let view = view(published, &self.settings, &call.caller, call.version);
-        let mut answer = request.answer(&ReadContext { quorum: &quorum, ..view });
+        let mut response = request.answer(&ReadContext { quorum: &quorum, ..view });
         let report = request.unknown_tagged_fields.get(&HEALTH_TAG);
-        if let Some(health) = report.and_then(|it| self.health.answer(it, &call.caller)) {
-            answer.unknown_tagged_fields.insert(HEALTH_TAG, health);
+        if let Some(health) = report.and_then(|report| self.health.answer(report, &call.caller)) {
+            response.unknown_tagged_fields.insert(HEALTH_TAG, health);
         }
-        Some(answer)
+        Some(response)
     }
 }
 
@@ -97,9 +98,9 @@ impl PeerRequestHandler for PeerApi {
 
 impl SnapshotMaker for Quorum {
     fn make(&self) -> BoxedFuture<Result<SnapshotId, Refusal>> {
-        let taken = self.take_snapshot();
+        let snapshot = self.take_snapshot();
         Box::pin(async move {
-            taken.await.map_err(|error| {
+            snapshot.await.map_err(|error| {
                 tracing::error!(%error, "could not create the requested snapshot");
                 refusal::internal()
             })

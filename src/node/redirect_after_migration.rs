@@ -17,9 +17,9 @@ use crate::takeover::end_quorum_epoch;
 /// Within this time all followers have fetched the record that names the new controllers.
 const FOLLOWER_FETCH_WAIT: Duration = Duration::from_millis(100);
 /// Interval between searches for their leader while there is none.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The same once there is a leader.
-const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(1);
+const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Redirects brokers while the quorum is transferred. This ends only if the node reads a log that was
 /// migrated back.
@@ -29,41 +29,42 @@ pub(super) async fn run(
     security: ConnectionSecurity,
     settings: Arc<Settings>,
 ) {
-    let mut known: Option<SuccessorQuorum> = None;
-    while published.wait_for(|now| now.is_transferred()).await.is_ok() {
-        if known.is_none() {
+    let mut last_quorum: Option<SuccessorQuorum> = None;
+    while published.wait_for(|state| state.is_transferred()).await.is_ok() {
+        if last_quorum.is_none() {
             sleep(FOLLOWER_FETCH_WAIT).await;
         }
-        let now = Arc::clone(&published.borrow());
-        if !now.is_transferred() {
-            known = None;
+        let state = Arc::clone(&published.borrow());
+        if !state.is_transferred() {
+            last_quorum = None;
             continue;
         }
-        if known.is_none()
-            && let Some(last_leader) = now.quorum.leader_voter()
+        if last_quorum.is_none()
+            && let Some(last_leader) = state.quorum.leader_voter()
         {
-            let last = (last_leader, now.quorum.epoch);
-            let successors = now.image.features().voters();
+            let last = (last_leader, state.quorum.epoch);
+            let successors = state.image.features().voters();
             end_quorum_epoch::end_epoch(&security, &settings.cluster_id, last, successors).await;
         }
         // Their voters may have changed since.
-        let voters: &[Voter] = match &known {
-            Some(known) => &known.voters,
-            None => now.image.features().voters(),
+        let voters: &[Voter] = match &last_quorum {
+            Some(last_quorum) => &last_quorum.voters,
+            None => state.image.features().voters(),
         };
         match end_quorum_epoch::find_leader(&security, voters).await {
-            Ok(successor) if known.as_ref() != Some(&successor) => {
+            Ok(successor) if last_quorum.as_ref() != Some(&successor) => {
                 tracing::info!(
                     epoch = successor.epoch,
                     "controller {} leads the new controllers",
                     successor.leader.0
                 );
                 quorum.show_successor(successor.clone());
-                known = Some(successor);
+                last_quorum = Some(successor);
             }
             Ok(_) => {}
             Err(error) => tracing::debug!("no leader found among the new controllers: {error:#}"),
         }
-        sleep(if known.is_some() { LOOK_AGAIN_EVERY } else { LOOK_EVERY }).await;
+        sleep(if last_quorum.is_some() { LEADER_RECHECK_INTERVAL } else { LEADER_POLL_INTERVAL })
+            .await;
     }
 }

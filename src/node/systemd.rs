@@ -17,12 +17,12 @@ use crate::ids::QuorumView;
 use crate::rules::health::ClusterHealth;
 
 /// Interval between checks for a new state.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The check for readiness is repeated if it takes longer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const READINESS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node that waits for others is reported as ready after this time. Otherwise a service manager that starts
 /// controllers one after another would never start the next one.
-const READY_WITHIN: Duration = Duration::from_secs(20);
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The service manager, if it asks for notifications.
 #[derive(Debug, Default)]
@@ -49,8 +49,8 @@ impl ServiceManager {
             std::io::Result::Ok(socket)
         };
         let socket = address.and_then(|address| {
-            let refused = |error| tracing::warn!("sd_notify failed: {error}");
-            connect(address).map_err(refused).ok()
+            let log_error = |error| tracing::warn!("sd_notify failed: {error}");
+            connect(address).map_err(log_error).ok()
         });
         let watchdog_timeout = variable("WATCHDOG_USEC").and_then(|text| text.parse().ok());
         Self {
@@ -69,25 +69,25 @@ impl ServiceManager {
 
     /// Reports a reload of the configuration. It reports nothing during the start, because systemd would take
     /// the end of the reload for the end of the start.
-    pub(super) fn reloading(&self) {
+    pub(super) fn notify_reloading(&self) {
         if self.is_ready.load(Relaxed) {
             self.notify("RELOADING=1");
         }
     }
 
     /// Reports the end of the reload.
-    pub(super) fn reloaded(&self) {
+    pub(super) fn notify_reloaded(&self) {
         if self.is_ready.load(Relaxed) {
             self.notify("READY=1");
         }
     }
 
-    pub(super) fn stopping(&self) {
+    pub(super) fn notify_stopping(&self) {
         self.notify("STOPPING=1\nSTATUS=Stopping");
     }
 
     /// Sends notifications until the node stops.
-    pub(super) async fn follow(
+    pub(super) async fn run_notifications(
         self: Arc<Self>,
         published: watch::Receiver<Arc<PublishedState>>,
         context: http::HttpContext,
@@ -95,22 +95,25 @@ impl ServiceManager {
         if self.socket.is_none() {
             return;
         }
-        let begun = Instant::now();
-        let (mut told, mut ready, mut alive_at) = (String::new(), false, begun);
+        let start = Instant::now();
+        let (mut last_status, mut ready, mut last_watchdog) = (String::new(), false, start);
         loop {
             let status = match Arc::clone(&*published.borrow()) {
-                now if now.is_transferred() => {
-                    format!("Node {} redirects brokers to the new controllers", now.quorum.node_id)
+                state if state.is_transferred() => {
+                    format!(
+                        "Node {} redirects brokers to the new controllers",
+                        state.quorum.node_id
+                    )
                 }
-                now => status(&now.quorum) + &problems(&context.health.latest()),
+                state => status(&state.quorum) + &problems(&context.health.latest()),
             };
-            if status != told {
+            if status != last_status {
                 self.notify(&format!("STATUS={status}"));
-                told = status;
+                last_status = status;
             }
             if !ready {
-                let of_use = timeout(ANSWER_WITHIN, is_ready(&context)).await;
-                ready = of_use == Ok(true) || begun.elapsed() >= READY_WITHIN;
+                let readiness = timeout(READINESS_CHECK_TIMEOUT, is_ready(&context)).await;
+                ready = readiness == Ok(true) || start.elapsed() >= READY_TIMEOUT;
                 if ready {
                     self.is_ready.store(true, Relaxed);
                     self.notify("READY=1");
@@ -118,12 +121,12 @@ impl ServiceManager {
             }
             if self
                 .watchdog_timeout
-                .is_some_and(|watchdog_timeout| alive_at.elapsed() >= watchdog_timeout / 3)
+                .is_some_and(|watchdog_timeout| last_watchdog.elapsed() >= watchdog_timeout / 3)
             {
-                alive_at = Instant::now();
+                last_watchdog = Instant::now();
                 self.notify("WATCHDOG=1");
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -138,8 +141,8 @@ fn status(quorum: &QuorumView) -> String {
             format!("Node {node_id} is looking for the quorum to join")
         }
         None => {
-            let others = quorum.voters.iter().filter(|it| it.id != *node_id);
-            let others: Vec<_> = others.map(|it| it.id.0.to_string()).collect();
+            let others = quorum.voters.iter().filter(|voter| voter.id != *node_id);
+            let others: Vec<_> = others.map(|voter| voter.id.0.to_string()).collect();
             format!(
                 "Node {node_id} waits for a majority of the voters; the others are {}",
                 others.join(", ")
@@ -163,14 +166,14 @@ mod tests {
     use crate::ids::{BrokerId, Uuid, Voter};
 
     #[test]
-    fn the_status_says_what_a_node_is_or_waits_for() {
+    fn status_describes_quorum_role() {
         let voter =
             |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
         let mut quorum = QuorumView { node_id: 1, epoch: 4, ..QuorumView::default() };
         assert_eq!(status(&quorum), "Node 1 is looking for the quorum to join");
         quorum.voters = Arc::new(vec![voter(1), voter(2), voter(3)]);
-        let waits = "Node 1 waits for a majority of the voters; the others are 2, 3";
-        assert_eq!(status(&quorum), waits);
+        let expected = "Node 1 waits for a majority of the voters; the others are 2, 3";
+        assert_eq!(status(&quorum), expected);
         quorum.leader = Some(BrokerId(2));
         assert_eq!(status(&quorum), "Node 1 follows node 2 in epoch 4");
         quorum.leader = Some(BrokerId(1));
@@ -178,42 +181,42 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_does_not_end_the_start() {
+    fn reload_before_ready_sends_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
-        let listening = UnixDatagram::bind(&path).unwrap();
-        listening.set_nonblocking(true).unwrap();
+        let receiver = UnixDatagram::bind(&path).unwrap();
+        receiver.set_nonblocking(true).unwrap();
         let manager = ServiceManager::of_environment(|name| {
             (name == "NOTIFY_SOCKET").then(|| path.display().to_string())
         });
         let reload = || {
-            manager.reloading();
-            manager.reloaded();
+            manager.notify_reloading();
+            manager.notify_reloaded();
         };
         reload();
-        assert!(listening.recv(&mut [0; 100]).is_err(), "nothing is said");
+        assert!(receiver.recv(&mut [0; 100]).is_err(), "nothing is said");
         manager.is_ready.store(true, Relaxed);
         reload();
-        assert!(listening.recv(&mut [0; 100]).is_ok());
+        assert!(receiver.recv(&mut [0; 100]).is_ok());
     }
 
     #[test]
-    fn it_is_reported_by_a_path_or_an_abstract_name() {
+    fn notify_socket_accepts_path_or_abstract_name() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let name = format!("yakt-{}", path.display());
-        let listening = [
+        let receivers = [
             UnixDatagram::bind(&path).unwrap(),
             UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap(),
         ];
-        for (socket, name) in listening.iter().zip([path.display().to_string(), format!("@{name}")])
+        for (socket, name) in receivers.iter().zip([path.display().to_string(), format!("@{name}")])
         {
-            let variable = |it: &str| (it == "NOTIFY_SOCKET").then(|| name.clone());
-            ServiceManager::of_environment(variable).stopping();
-            let mut heard = [0; 100];
-            let length = socket.recv(&mut heard).unwrap();
-            assert_eq!(&heard[..length], b"STOPPING=1\nSTATUS=Stopping");
+            let variable = |key: &str| (key == "NOTIFY_SOCKET").then(|| name.clone());
+            ServiceManager::of_environment(variable).notify_stopping();
+            let mut buffer = [0; 100];
+            let length = socket.recv(&mut buffer).unwrap();
+            assert_eq!(&buffer[..length], b"STOPPING=1\nSTATUS=Stopping");
         }
-        ServiceManager::of_environment(|_| None).stopping();
+        ServiceManager::of_environment(|_| None).notify_stopping();
     }
 }

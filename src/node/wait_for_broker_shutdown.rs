@@ -21,52 +21,56 @@ use crate::quorum::Quorum;
 
 /// A broker that was signalled at the same time has sent its request by then. On an overloaded machine that
 /// took half a second.
-const ASKS_WITHIN: Duration = Duration::from_millis(1_500);
+const QUIET_PERIOD: Duration = Duration::from_millis(1_500);
 /// Longest time for which brokers are served. Container engines kill a process ten seconds after their
 /// signal, and the log still has to be closed.
-const SERVED_MAX: Duration = Duration::from_secs(7);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(7);
 /// Interval between checks.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between requests to the other controllers whether they stop, too.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const PEER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits, within a limit, until no broker needs this node for its own shutdown.
 pub(super) async fn wait_for_broker_shutdown(
     published: watch::Receiver<Arc<PublishedState>>,
     quorum: &Quorum,
 ) {
-    let all_stop = AtomicBool::new(false);
-    let asking = async {
+    let is_quorum_stopping = AtomicBool::new(false);
+    let poll_peers = async {
         loop {
-            all_stop.store(quorum.stops_as_a_whole().await, Ordering::Relaxed);
-            sleep(ASK_EVERY).await;
+            is_quorum_stopping.store(quorum.stops_as_a_whole().await, Ordering::Relaxed);
+            sleep(PEER_POLL_INTERVAL).await;
         }
     };
     tokio::select! {
         biased;
-        () = wait(published, &all_stop) => {}
-        () = asking => {}
+        () = wait(published, &is_quorum_stopping) => {}
+        () = poll_peers => {}
     }
 }
 
-async fn wait(published: watch::Receiver<Arc<PublishedState>>, all_stop: &AtomicBool) {
-    let begun = Instant::now();
+async fn wait(published: watch::Receiver<Arc<PublishedState>>, is_quorum_stopping: &AtomicBool) {
+    let start = Instant::now();
     let mut wait = BrokerShutdownWait::default();
-    let mut told = false;
-    while !wait.is_over(&published.borrow(), all_stop.load(Ordering::Relaxed), begun.elapsed()) {
-        if !told && !wait.leaving.is_empty() {
-            told = true;
-            let within = SERVED_MAX.as_secs();
+    let mut is_logged = false;
+    while !wait.is_over(
+        &published.borrow(),
+        is_quorum_stopping.load(Ordering::Relaxed),
+        start.elapsed(),
+    ) {
+        if !is_logged && !wait.shutting_down.is_empty() {
+            is_logged = true;
+            let timeout_secs = WAIT_TIMEOUT.as_secs();
             tracing::info!(
-                "waiting up to {within} s for brokers to finish their controlled shutdown (signal again to skip)"
+                "waiting up to {timeout_secs} s for brokers to finish their controlled shutdown (signal again to skip)"
             );
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    if !wait.leaving.is_empty() {
+    if !wait.shutting_down.is_empty() {
         tracing::warn!(
             "brokers that did not finish their controlled shutdown in time: {}",
-            listed(wait.leaving)
+            listed(wait.shutting_down)
         );
     }
 }
@@ -77,30 +81,37 @@ struct BrokerShutdownWait {
     /// Number of unfenced brokers, including those in controlled shutdown.
     running: usize,
     /// Brokers in controlled shutdown that may not stop yet.
-    leaving: Vec<BrokerId>,
+    shutting_down: Vec<BrokerId>,
     /// Since when no broker has needed this node.
     quiet_since: Duration,
 }
 
 impl BrokerShutdownWait {
-    /// Whether this node may stop, at this time after its signal. `all_stop`: the whole quorum is shutting
+    /// Whether this node may stop, at this time after its signal. `is_quorum_stopping`: the whole quorum is shutting
     /// down.
-    fn is_over(&mut self, now: &PublishedState, all_stop: bool, at: Duration) -> bool {
+    fn is_over(
+        &mut self,
+        state: &PublishedState,
+        is_quorum_stopping: bool,
+        elapsed: Duration,
+    ) -> bool {
         // A fenced broker may stop without a request, or has stopped already.
-        let running = |it: &&BrokerRegistration| !it.fenced && !now.image.is_sessionless(it.id);
-        let running: Vec<_> = now.image.brokers().filter(running).collect();
-        let leaving = running.iter().filter(|it| it.in_controlled_shutdown);
-        self.leaving = leaving.map(|it| it.id).collect();
+        let running =
+            |broker: &&BrokerRegistration| !broker.fenced && !state.image.is_sessionless(broker.id);
+        let running: Vec<_> = state.image.brokers().filter(running).collect();
+        let shutting_down = running.iter().filter(|broker| broker.in_controlled_shutdown);
+        self.shutting_down = shutting_down.map(|broker| broker.id).collect();
         // Without a leader no leadership can move, and the other controllers may never come back.
-        let served = !self.leaving.is_empty() && now.quorum.leader.is_some();
-        if served || running.len() != self.running {
-            self.quiet_since = at;
+        let is_needed = !self.shutting_down.is_empty() && state.quorum.leader.is_some();
+        if is_needed || running.len() != self.running {
+            self.quiet_since = elapsed;
         }
         self.running = running.len();
         self.running == 0
-            || !now.quorum.votes()
-            || at >= SERVED_MAX
-            || (at >= self.quiet_since + ASKS_WITHIN && !(all_stop && now.quorum.leader.is_some()))
+            || !state.quorum.votes()
+            || elapsed >= WAIT_TIMEOUT
+            || (elapsed >= self.quiet_since + QUIET_PERIOD
+                && !(is_quorum_stopping && state.quorum.leader.is_some()))
     }
 }
 
@@ -112,26 +123,26 @@ mod tests {
     use crate::rules::broker_changes::change_of;
     use crate::rules::test_cluster::TestCluster;
 
-    /// `story`: what the brokers do; `goes_at`: when this node stops. Times are in milliseconds.
+    /// `events`: what the brokers do; `expected_stop_ms`: when this node stops. Times are in milliseconds.
     #[track_caller]
     fn check(
         brokers: i32,
-        (leader, all_stop): (bool, bool),
-        story: &[(u64, Does, i32)],
-        goes_at: u64,
+        (leader, is_quorum_stopping): (bool, bool),
+        events: &[(u64, BrokerAction, i32)],
+        expected_stop_ms: u64,
     ) {
         let mut fixture = TestCluster::new().brokers(brokers);
         let mut wait = BrokerShutdownWait::default();
-        let mut story = story.iter().peekable();
+        let mut events = events.iter().peekable();
         for ms in 0.. {
-            while let Some((_, does, id)) = story.next_if(|(at, ..)| *at == ms) {
+            while let Some((_, action, id)) = events.next_if(|(time, ..)| *time == ms) {
                 let broker = fixture.image.broker(BrokerId(*id)).expect("the fixture has it");
-                let change = match does {
-                    Ask => BrokerRegistrationChangeRecord {
+                let change = match action {
+                    RequestShutdown => BrokerRegistrationChangeRecord {
                         in_controlled_shutdown: 1,
                         ..change_of(broker)
                     },
-                    Go => BrokerRegistrationChangeRecord { fenced: 1, ..change_of(broker) },
+                    Stop => BrokerRegistrationChangeRecord { fenced: 1, ..change_of(broker) },
                 };
                 fixture.write([change]);
             }
@@ -139,58 +150,63 @@ mod tests {
                 leader: fixture.quorum.leader.filter(|_| leader),
                 ..fixture.quorum.clone()
             };
-            let now = PublishedState {
+            let state = PublishedState {
                 image: fixture.image.clone(),
                 quorum,
                 ..PublishedState::default()
             };
-            if wait.is_over(&now, all_stop, Duration::from_millis(ms)) {
-                assert_eq!(ms, goes_at);
+            if wait.is_over(&state, is_quorum_stopping, Duration::from_millis(ms)) {
+                assert_eq!(ms, expected_stop_ms);
                 return;
             }
         }
     }
 
-    enum Does {
+    enum BrokerAction {
         /// It has asked to stop, and leads partitions.
-        Ask,
+        RequestShutdown,
         /// It may stop.
-        Go,
+        Stop,
     }
-    use Does::{Ask, Go};
+    use BrokerAction::{RequestShutdown, Stop};
 
     /// There is a leader, and other controllers stay.
-    const ALONE: (bool, bool) = (true, false);
+    const NODE_STOPS: (bool, bool) = (true, false);
     /// There is a leader, and all controllers stop.
-    const WITH_ALL: (bool, bool) = (true, true);
+    const QUORUM_STOPS: (bool, bool) = (true, true);
 
     #[test]
-    fn it_goes_when_no_broker_needs_it() {
-        check(0, ALONE, &[], 0);
+    fn wait_ends_when_no_broker_is_stopping() {
+        check(0, NODE_STOPS, &[], 0);
         // A restart: the brokers stay.
-        check(3, ALONE, &[], 1_500);
+        check(3, NODE_STOPS, &[], 1_500);
         // Everything stops.
-        check(1, ALONE, &[(300, Ask, 1), (2_400, Go, 1)], 2_400);
-        let all = [(100, Ask, 1), (200, Ask, 2), (2_200, Go, 1), (2_300, Go, 2)];
-        check(2, ALONE, &all, 2_300);
+        check(1, NODE_STOPS, &[(300, RequestShutdown, 1), (2_400, Stop, 1)], 2_400);
+        let events = [
+            (100, RequestShutdown, 1),
+            (200, RequestShutdown, 2),
+            (2_200, Stop, 1),
+            (2_300, Stop, 2),
+        ];
+        check(2, NODE_STOPS, &events, 2_300);
         // A broker that leads nothing stops before a check sees its request. Others may follow.
-        check(2, ALONE, &[(900, Go, 1)], 2_400);
-        check(2, ALONE, &[(900, Go, 1), (1_800, Go, 2)], 1_800);
+        check(2, NODE_STOPS, &[(900, Stop, 1)], 2_400);
+        check(2, NODE_STOPS, &[(900, Stop, 1), (1_800, Stop, 2)], 1_800);
     }
 
     #[test]
-    fn it_waits_for_late_brokers_where_its_quorum_ends_with_it() {
-        check(0, WITH_ALL, &[], 0);
-        check(1, WITH_ALL, &[(4_000, Ask, 1), (6_100, Go, 1)], 6_100);
-        check(2, WITH_ALL, &[(900, Go, 1), (5_000, Go, 2)], 5_000);
-        check(3, WITH_ALL, &[], 7_000);
+    fn quorum_shutdown_waits_for_late_brokers() {
+        check(0, QUORUM_STOPS, &[], 0);
+        check(1, QUORUM_STOPS, &[(4_000, RequestShutdown, 1), (6_100, Stop, 1)], 6_100);
+        check(2, QUORUM_STOPS, &[(900, Stop, 1), (5_000, Stop, 2)], 5_000);
+        check(3, QUORUM_STOPS, &[], 7_000);
     }
 
     #[test]
-    fn it_goes_when_it_cannot_help() {
-        check(2, ALONE, &[(300, Ask, 1)], 7_000);
-        for all_stop in [false, true] {
-            check(2, (false, all_stop), &[(300, Ask, 1)], 1_500);
+    fn wait_ends_on_timeout_or_without_leader() {
+        check(2, NODE_STOPS, &[(300, RequestShutdown, 1)], 7_000);
+        for is_quorum_stopping in [false, true] {
+            check(2, (false, is_quorum_stopping), &[(300, RequestShutdown, 1)], 1_500);
         }
     }
 }

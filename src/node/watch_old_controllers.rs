@@ -16,7 +16,7 @@ use crate::settings::listeners::join;
 use crate::takeover::detect_returned_controller::leader_at;
 
 /// Interval between requests to each address.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between repeated errors while one of them is active.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -27,25 +27,25 @@ pub(super) async fn watch(
     published: watch::Receiver<Arc<PublishedState>>,
     metrics: Arc<Metrics>,
 ) {
-    let mut said: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let epoch = published.borrow().quorum.epoch;
         let (security, settings) = (&security, &*settings);
-        let asking = settings.earlier_controllers.iter().map(|server| async move {
+        let probes = settings.earlier_controllers.iter().map(|server| async move {
             // A controller that cannot be reached, or does not answer such requests, is not the leader.
-            let found = leader_at(security, settings, server, epoch).await.ok()??;
-            Some((server, found))
+            let leader = leader_at(security, settings, server, epoch).await.ok()??;
+            Some((server, leader))
         });
-        let leading = join_all(asking).await.into_iter().flatten().next();
-        metrics.old_controllers_active.set(i64::from(leading.is_some()));
-        match leading {
-            None if said.take().is_some() => {
+        let active = join_all(probes).await.into_iter().flatten().next();
+        metrics.old_controllers_active.set(i64::from(active.is_some()));
+        match active {
+            None if logged_at.take().is_some() => {
                 tracing::info!("the old Kafka controllers are inactive again");
             }
             Some(((host, port), (leader, old_epoch)))
-                if said.is_none_or(|said| said.elapsed() >= LOG_REPEAT_INTERVAL) =>
+                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_REPEAT_INTERVAL) =>
             {
-                said = Some(Instant::now());
+                logged_at = Some(Instant::now());
                 tracing::error!(
                     "split control plane: old Kafka controller {} at {} is active again in epoch {old_epoch}, but \
                      YAKt controls this cluster in epoch {epoch}. Stop the old controllers at once, and prevent them \
@@ -56,6 +56,6 @@ pub(super) async fn watch(
             }
             _ => {}
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -33,14 +33,15 @@ pub enum BootstrapObstacle {
 
 /// Whether the voters may begin a log. `voters` includes this node.
 pub fn may_begin(voters: &[VoterState]) -> Result<(), BootstrapObstacle> {
-    let count = |fits: fn(&VoterState) -> bool| voters.iter().filter(|it| fits(it)).count();
+    let count =
+        |predicate: fn(&VoterState) -> bool| voters.iter().filter(|voter| predicate(voter)).count();
     let is_majority = |count: usize| count > voters.len() / 2;
-    if count(|it| matches!(it, VoterState::HasLog)) > 0 {
+    if count(|voter| matches!(voter, VoterState::HasLog)) > 0 {
         Err(BootstrapObstacle::HasLog)
-    } else if !is_majority(count(|it| matches!(it, VoterState::Empty { .. }))) {
+    } else if !is_majority(count(|voter| matches!(voter, VoterState::Empty { .. }))) {
         Err(BootstrapObstacle::TooFew)
-    } else if count(|it| matches!(it, VoterState::Missing)) > 0
-        && !is_majority(count(|it| matches!(it, VoterState::Empty { is_formatted: true })))
+    } else if count(|voter| matches!(voter, VoterState::Missing)) > 0
+        && !is_majority(count(|voter| matches!(voter, VoterState::Empty { is_formatted: true })))
     {
         Err(BootstrapObstacle::Missing)
     } else {

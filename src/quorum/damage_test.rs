@@ -56,7 +56,7 @@ async fn append(log: &mut raft_log_storage::RaftLog, entries: Vec<LogEntry>) {
 }
 
 /// A store with [`ENTRIES`] entries, each synced and committed, closed in good order.
-async fn sound_store() -> tempfile::TempDir {
+async fn intact_store() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let mut log = store.log.clone();
@@ -77,38 +77,38 @@ fn journal(directory: &Path) -> PathBuf {
 }
 
 /// Where the bytes of an entry's batch begin in the journal.
-fn place_of(journal: &[u8], index: u64) -> usize {
+fn position_of(journal: &[u8], index: u64) -> usize {
     let pattern = vec![index as u8 ^ 0x5a; 3_000];
     journal.windows(pattern.len()).position(|window| window == pattern).unwrap()
 }
 
 /// Damages a sound store, and expects a refusal that says what is lost, also when it is tried again.
-async fn check(what: &str, damage: impl FnOnce(&Path, &[u8])) {
-    let directory = sound_store().await;
+async fn check(case: &str, damage: impl FnOnce(&Path, &[u8])) {
+    let directory = intact_store().await;
     let journal = journal(directory.path());
     let bytes = fs::read(&journal).unwrap();
     damage(&journal, &bytes);
     for _ in 0..2 {
         let reopened = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None);
-        let Err(error) = reopened else { panic!("{what}: the store opens as if nothing were") };
-        let sentence = format!("{error:#}");
-        assert!(sentence.contains(directory.path().to_str().unwrap()), "{what}: {sentence}");
-        assert!(sentence.contains("To let this node rejoin"), "{what}: {sentence}");
+        let Err(error) = reopened else { panic!("{case}: the store opens as if nothing were") };
+        let message = format!("{error:#}");
+        assert!(message.contains(directory.path().to_str().unwrap()), "{case}: {message}");
+        assert!(message.contains("To let this node rejoin"), "{case}: {message}");
     }
 }
 
-fn zero(journal: &Path, from: usize, length: usize) {
+fn zero_range(journal: &Path, from: usize, length: usize) {
     let file = File::options().write(true).open(journal).unwrap();
     file.write_all_at(&vec![0; length], from as u64).unwrap();
 }
 
-fn cut(journal: &Path, at: usize) {
-    File::options().write(true).open(journal).unwrap().set_len(at as u64).unwrap();
+fn truncate(journal: &Path, position: usize) {
+    File::options().write(true).open(journal).unwrap().set_len(position as u64).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sound_store_opens() {
-    let directory = sound_store().await;
+async fn intact_store_opens() {
+    let directory = intact_store().await;
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     assert_eq!(store.log.last(), Some(log_id(3, ENTRIES - 1)));
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
@@ -116,22 +116,22 @@ async fn a_sound_store_opens() {
 
 /// A power loss at the very first start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_was_never_finished_is_made_anew() {
+async fn unfinished_store_is_recreated() {
     let directory = tempfile::tempdir().unwrap();
-    let half = directory.path().join("raft.tmp");
-    fs::create_dir_all(half.join("keyspaces/1")).unwrap();
-    fs::write(half.join("0.jnl"), [0; 10]).unwrap();
+    let unfinished_dir = directory.path().join("raft.tmp");
+    fs::create_dir_all(unfinished_dir.join("keyspaces/1")).unwrap();
+    fs::write(unfinished_dir.join("0.jnl"), [0; 10]).unwrap();
     fs::write(directory.path().join("quorum-state.tmp"), "").unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
-    let left = fs::read_dir(directory.path()).unwrap();
-    let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
-    left.sort();
-    assert_eq!(left, ["quorum-state", "raft"]);
+    let files = fs::read_dir(directory.path()).unwrap();
+    let mut files: Vec<_> = files.map(|entry| entry.unwrap().file_name()).collect();
+    files.sort();
+    assert_eq!(files, ["quorum-state", "raft"]);
 }
 
 #[test]
-fn a_store_without_its_format_is_refused() {
+fn store_without_format_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     drop(fjall::Database::builder(directory.path().join(store_layout::STORE_DIR)).open().unwrap());
     let error =
@@ -143,36 +143,38 @@ fn a_store_without_its_format_is_refused() {
 async fn every_loss_of_synced_entries_is_refused() {
     let last = ENTRIES - 1;
     check("the end of the last batch is cut off", |journal, bytes| {
-        cut(journal, place_of(bytes, last) + 3_000);
+        truncate(journal, position_of(bytes, last) + 3_000);
     })
     .await;
-    check("the last batch is torn", |journal, bytes| cut(journal, place_of(bytes, last) + 100))
-        .await;
+    check("the last batch is torn", |journal, bytes| {
+        truncate(journal, position_of(bytes, last) + 100)
+    })
+    .await;
     check("a hole in the last batch", |journal, bytes| {
-        zero(journal, place_of(bytes, last) + 100, 512);
+        zero_range(journal, position_of(bytes, last) + 100, 512);
     })
     .await;
     check("the last batch but one is zeroed", |journal, bytes| {
-        let (from, to) = (place_of(bytes, last - 1), place_of(bytes, last));
-        zero(journal, from - 60, to - from - 20);
+        let (from, to) = (position_of(bytes, last - 1), position_of(bytes, last));
+        zero_range(journal, from - 60, to - from - 20);
     })
     .await;
     check("one bit in the middle", |journal, bytes| {
-        let at = place_of(bytes, ENTRIES / 2) + 1_000;
+        let position = position_of(bytes, ENTRIES / 2) + 1_000;
         let file = File::options().write(true).open(journal).unwrap();
-        file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+        file.write_all_at(&[bytes[position] ^ 1], position as u64).unwrap();
     })
     .await;
     check("a page in the middle is zeroed", |journal, bytes| {
-        zero(journal, place_of(bytes, ENTRIES / 2) / 4096 * 4096, 4096);
+        zero_range(journal, position_of(bytes, ENTRIES / 2) / 4096 * 4096, 4096);
     })
     .await;
     check("the head of a batch in the middle is zeroed", |journal, bytes| {
-        zero(journal, place_of(bytes, ENTRIES / 2) - 40, 30);
+        zero_range(journal, position_of(bytes, ENTRIES / 2) - 40, 30);
     })
     .await;
     check("the journal is cut in the middle", |journal, bytes| {
-        cut(journal, place_of(bytes, ENTRIES / 2));
+        truncate(journal, position_of(bytes, ENTRIES / 2));
     })
     .await;
     check("the journal is missing", |journal, _| fs::remove_file(journal).unwrap()).await;
@@ -189,17 +191,17 @@ async fn every_loss_of_synced_entries_is_refused() {
 
 /// A copy of the log that was taken earlier than the one of `quorum-state`; then the loss of that file alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_one_member_of_a_quorum_may_forget_what_it_promised() {
-    for (members, may) in [(1..=1, true), (1..=2, false)] {
+async fn only_single_member_may_accept_loss() {
+    for (members, is_allowed) in [(1..=1, true), (1..=2, false)] {
         let directory = tempfile::tempdir().unwrap();
-        let me = Member { directory_id: Uuid::from_u128(7), endpoints: Vec::new() };
+        let member = Member { directory_id: Uuid::from_u128(7), endpoints: Vec::new() };
         let settings = Settings {
             node_id: BrokerId(1),
-            directory_id: me.directory_id,
+            directory_id: member.directory_id,
             metadata_log_dir: directory.path().to_owned(),
             ..Settings::default()
         };
-        let members: BTreeMap<_, _> = members.map(|id| (id, me.clone())).collect();
+        let members: BTreeMap<_, _> = members.map(|id| (id, member.clone())).collect();
         let membership = Membership::new(vec![BTreeSet::from([1])], members).unwrap();
         let payload = EntryPayload::Membership(membership);
         let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
@@ -216,14 +218,14 @@ async fn only_the_one_member_of_a_quorum_may_forget_what_it_promised() {
             if is_lost {
                 fs::remove_file(directory.path().join(quorum_state::FILE)).unwrap();
             }
-            let refused = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None)
+            let error = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None)
                 .err()
                 .unwrap();
-            assert!(format!("{refused:#}").contains("yakt accept-loss"), "{refused:#}");
-            assert_eq!(accept_loss(&settings).is_ok(), may);
-            let opened = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None);
-            assert_eq!(opened.is_ok(), may);
-            if let Ok(store) = opened {
+            assert!(format!("{error:#}").contains("yakt accept-loss"), "{error:#}");
+            assert_eq!(accept_loss(&settings).is_ok(), is_allowed);
+            let result = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None);
+            assert_eq!(result.is_ok(), is_allowed);
+            if let Ok(store) = result {
                 let vote = store.log.clone().read_vote().await.unwrap();
                 assert!(vote > Some(Vote::new(9, 1)), "a term may come a second time");
                 tokio::task::spawn_blocking(|| store.close()).await.unwrap();
@@ -234,8 +236,8 @@ async fn only_the_one_member_of_a_quorum_may_forget_what_it_promised() {
 
 /// Entries that were written out of the journal into a table, of which a bit is flipped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_table_is_refused() {
-    let directory = sound_store().await;
+async fn damaged_table_is_rejected() {
+    let directory = intact_store().await;
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let flush = move || {
         store.entries.rotate_memtable_and_wait().unwrap();
@@ -244,34 +246,34 @@ async fn a_damaged_table_is_refused() {
     tokio::task::spawn_blocking(flush).await.unwrap();
     let tables = files_below(&directory.path().join(store_layout::STORE_DIR).join("keyspaces"));
     let pattern = vec![(ENTRIES / 2) as u8 ^ 0x5a; 3_000];
-    let found = tables.iter().find_map(|path| {
+    let location = tables.iter().find_map(|path| {
         let bytes = fs::read(path).unwrap();
-        let at = bytes.windows(3_000).position(|it| it == pattern)?;
-        Some((path, at))
+        let position = bytes.windows(3_000).position(|window| window == pattern)?;
+        Some((path, position))
     });
-    let (table, at) = found.expect("the entries are in a table");
+    let (table, position) = location.expect("the entries are in a table");
     let file = File::options().write(true).open(table).unwrap();
-    file.write_all_at(&[pattern[0] ^ 1], at as u64 + 1_000).unwrap();
+    file.write_all_at(&[pattern[0] ^ 1], position as u64 + 1_000).unwrap();
     let error = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).err();
-    let sentence = format!("{:#}", error.expect("the store opens as if nothing were"));
+    let message = format!("{:#}", error.expect("the store opens as if nothing were"));
     for part in [directory.path().to_str().unwrap(), "To let this node rejoin"] {
-        assert!(sentence.contains(part), "{sentence}");
+        assert!(message.contains(part), "{message}");
     }
 }
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(directory).unwrap().map(|it| it.unwrap().path());
-    let below = paths.flat_map(|path| match path.is_dir() {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.flat_map(|path| match path.is_dir() {
         true => files_below(&path),
         false => vec![path],
     });
-    below.collect()
+    files.collect()
 }
 
 /// A group whose sync the power loss overtook, with a sector missing in its middle: nobody was promised
 /// anything of it, and the node goes on without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_torn_before_its_sync_is_cut_off() {
+async fn torn_unsynced_batch_is_truncated() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let mut log = store.log.clone();
@@ -286,7 +288,7 @@ async fn what_was_torn_before_its_sync_is_cut_off() {
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
     let journal = journal(directory.path());
     let bytes = fs::read(&journal).unwrap();
-    zero(&journal, place_of(&bytes, ENTRIES - 1) + 1_000, 512);
+    zero_range(&journal, position_of(&bytes, ENTRIES - 1) + 1_000, 512);
 
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     assert_eq!(store.log.last(), Some(log_id(3, ENTRIES - 2)));
@@ -302,7 +304,7 @@ async fn what_was_torn_before_its_sync_is_cut_off() {
 
 /// Upkeep may have begun with an older snapshot than the one that is installed meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_floor_of_history_never_falls() {
+async fn history_floor_never_decreases() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let clock = Arc::new(ManualClock::default());
@@ -322,64 +324,67 @@ async fn the_floor_of_history_never_falls() {
 
 /// A node that died when it had installed a snapshot, and not yet removed its own older one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_before_a_gap_is_not_offered() {
+async fn snapshot_before_log_gap_is_not_served() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
-    let ends = |history_floor| {
+    let open_snapshots = |history_floor| {
         let clock = Arc::new(ManualClock::default());
         let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
         let publisher = Publisher::new(PublishedState::default());
         snapshots.attach(store.log.clone(), history_floor, publisher.clone()).unwrap();
         let published = publisher.current();
-        let ends = published.snapshots.iter().map(|it| it.id().end_offset).collect::<Vec<_>>();
+        let ends =
+            published.snapshots.iter().map(|snapshot| snapshot.id().end_offset).collect::<Vec<_>>();
         (snapshots, ends)
     };
-    let (snapshots, _) = ends(0);
+    let (snapshots, _) = open_snapshots(0);
     let images = [1, 2].map(|brokers| TestCluster::new().brokers(brokers).image);
     let [old_end, new_end] = images.each_ref().map(Image::end_offset);
     for (index, image) in [9, 99].into_iter().zip(images) {
-        let state = AppliedState { last: Some(log_id(1, index)), image, ..AppliedState::default() };
+        let state =
+            AppliedState { last_applied: Some(log_id(1, index)), image, ..AppliedState::default() };
         snapshots.builder(state).build_snapshot().await.unwrap();
     }
-    assert_eq!(ends(10).1, [old_end, new_end]);
-    assert_eq!(ends(100).1, [new_end]);
-    assert_eq!(ends(0).1, [new_end], "its files are gone, too");
+    assert_eq!(open_snapshots(10).1, [old_end, new_end]);
+    assert_eq!(open_snapshots(100).1, [new_end]);
+    assert_eq!(open_snapshots(0).1, [new_end], "its files are gone, too");
     drop(snapshots);
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
 }
 
 /// Raft applies entries that are still on their way to the disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_waits_for_the_log_that_it_covers() {
+async fn snapshot_waits_for_log_sync() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let clock = Arc::new(ManualClock::default());
     let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
     let publisher = Publisher::new(PublishedState::default());
     snapshots.attach(store.log.clone(), store.history_floor, publisher).unwrap();
-    let take = |index| {
+    let take_snapshot = |index| {
         let image = TestCluster::new().brokers(1).image;
-        let state = AppliedState { last: Some(log_id(1, index)), image, ..AppliedState::default() };
+        let state =
+            AppliedState { last_applied: Some(log_id(1, index)), image, ..AppliedState::default() };
         let mut builder = snapshots.builder(state);
         async move { builder.build_snapshot().await.is_ok() }
     };
-    assert!(take(1).await);
+    assert!(take_snapshot(1).await);
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
-    assert!(!take(2).await, "nothing is written to the log any more");
+    assert!(!take_snapshot(2).await, "nothing is written to the log any more");
     assert_eq!(snapshots.last(), Some(log_id(1, 1)));
 }
 
 /// A node that took a snapshot and died before the entries below it were synced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn history_begins_behind_a_hole_in_the_log() {
-    let directory = sound_store().await;
-    let [in_log, behind_hole, newer] = [ENTRIES - 1, ENTRIES + 5, ENTRIES + 6];
-    for (snapshot, floor) in [(in_log, 0), (behind_hole, newer), (newer, newer)] {
+async fn history_starts_after_log_gap() {
+    let directory = intact_store().await;
+    let [in_log, after_gap, newer] = [ENTRIES - 1, ENTRIES + 5, ENTRIES + 6];
+    for (snapshot, floor) in [(in_log, 0), (after_gap, newer), (newer, newer)] {
         let snapshot = log_id(3, snapshot);
         let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, Some(snapshot))
             .unwrap();
         assert_eq!(store.history_floor, floor, "{snapshot}");
-        if snapshot.index == behind_hole {
+        if snapshot.index == after_gap {
             let mut log = store.log.clone();
             log.purge(snapshot).await.unwrap();
             append(&mut log, vec![entry(3, newer)]).await;
@@ -407,15 +412,15 @@ impl Model {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_random_walk_with_restarts_agrees_with_the_model() {
+async fn random_operations_with_restarts_match_model() {
     for (seed, cache_bytes_max) in
         [(1, raft_log_storage::CACHE_BYTES_MAX), (2, 0), (3, 8_000), (4, 0)]
     {
-        walk(seed, cache_bytes_max).await;
+        run_random_operations(seed, cache_bytes_max).await;
     }
 }
 
-async fn walk(seed: u64, cache_bytes_max: usize) {
+async fn run_random_operations(seed: u64, cache_bytes_max: usize) {
     let directory = tempfile::tempdir().unwrap();
     let mut random = SmallRng::seed_from_u64(seed);
     let mut model = Model::default();
@@ -426,9 +431,10 @@ async fn walk(seed: u64, cache_bytes_max: usize) {
         match random.random_range(0..10) {
             0..5 => {
                 let count = random.random_range(1..5);
-                let new: Vec<_> = (model.next()..).take(count).map(|at| entry(term, at)).collect();
-                model.entries.extend(new.iter().map(|entry| (term, entry.log_id.index)));
-                append(&mut log, new).await;
+                let entries: Vec<_> =
+                    (model.next()..).take(count).map(|index| entry(term, index)).collect();
+                model.entries.extend(entries.iter().map(|entry| (term, entry.log_id.index)));
+                append(&mut log, entries).await;
             }
             5 => {
                 // Only what is not committed may be cut.
@@ -460,26 +466,25 @@ async fn walk(seed: u64, cache_bytes_max: usize) {
                 store = open_store(directory.path(), cache_bytes_max, model.purged).unwrap();
             }
         }
-        agree(&mut store.log.clone(), &model, &format!("seed {seed}, step {step}")).await;
+        assert_matches_model(&mut store.log.clone(), &model, &format!("seed {seed}, step {step}"))
+            .await;
     }
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
 }
 
-async fn agree(log: &mut raft_log_storage::RaftLog, model: &Model, at: &str) {
+async fn assert_matches_model(log: &mut raft_log_storage::RaftLog, model: &Model, context: &str) {
     let state = log.get_log_state().await.unwrap();
-    assert_eq!(state.last_log_id, model.last(), "{at}");
-    assert_eq!(state.last_purged_log_id, model.purged, "{at}");
-    assert_eq!(log.read_vote().await.unwrap(), model.vote, "{at}");
-    assert_eq!(log.read_committed().await.unwrap(), model.committed, "{at}");
+    assert_eq!(state.last_log_id, model.last(), "{context}");
+    assert_eq!(state.last_purged_log_id, model.purged, "{context}");
+    assert_eq!(log.read_vote().await.unwrap(), model.vote, "{context}");
+    assert_eq!(log.read_committed().await.unwrap(), model.committed, "{context}");
     let entries = log.try_get_log_entries(..).await.unwrap();
-    let found: Vec<_> = entries
+    let actual: Vec<_> = entries
         .iter()
         .map(|entry| (openraft_types::term_of(&entry.log_id), entry.log_id.index))
         .collect();
-    assert_eq!(found, model.entries, "{at}");
-    assert!(
-        entries.iter().all(
-            |found| *found == entry(openraft_types::term_of(&found.log_id), found.log_id.index)
-        )
-    );
+    assert_eq!(actual, model.entries, "{context}");
+    assert!(entries.iter().all(
+        |stored| *stored == entry(openraft_types::term_of(&stored.log_id), stored.log_id.index)
+    ));
 }

@@ -31,7 +31,7 @@ use crate::ids::{Epoch, Offset, Uuid};
 use crate::locks::lock;
 
 /// A diverged controller that is silent for this long has stopped. The leader contacts it every two seconds.
-const GONE_AFTER: Duration = Duration::from_secs(10);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of controllers that are remembered. A quorum has far fewer.
 const PEERS_MAX: usize = 1_000;
 
@@ -74,7 +74,7 @@ pub(super) struct LogReport {
     /// An administrator formatted its directory; it was not formatted by an unattended start.
     pub(super) is_formatted: bool,
     /// It follows the receiver but cannot connect to it.
-    pub(super) is_cut_off: bool,
+    pub(super) cannot_reach_leader: bool,
 }
 
 impl LogReport {
@@ -83,7 +83,7 @@ impl LogReport {
         out.put_i32(self.position.epoch);
         out.put_u8(self.relation as u8);
         out.put_u8(u8::from(self.is_formatted));
-        out.put_u8(u8::from(self.is_cut_off));
+        out.put_u8(u8::from(self.cannot_reach_leader));
     }
 
     /// The inverse of [`LogReport::put`]. Newer releases may add fields, and releases up to a25a17f send no
@@ -94,8 +94,8 @@ impl LogReport {
         }
         let position = LogPosition { end_offset: input.i64()?, epoch: input.u32()? as Epoch };
         let relation = Relation::from_code(input.u8()?)?;
-        let (is_formatted, is_cut_off) = (input.flag()?, input.flag()?);
-        Ok(Some(Self { position, relation, is_formatted, is_cut_off }))
+        let (is_formatted, cannot_reach_leader) = (input.flag()?, input.flag()?);
+        Ok(Some(Self { position, relation, is_formatted, cannot_reach_leader }))
     }
 }
 
@@ -105,7 +105,7 @@ pub(super) struct Divergence(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    own: OnceLock<OwnLog>,
+    local: OnceLock<LocalLog>,
     /// The leader to which this node cannot connect.
     unreachable_leader: Mutex<Option<u64>>,
     peers: Mutex<BTreeMap<u64, PeerLog>>,
@@ -113,7 +113,7 @@ struct Inner {
 
 /// This node's log, as published.
 #[derive(Debug)]
-struct OwnLog {
+struct LocalLog {
     node: u64,
     is_formatted: bool,
     publisher: Publisher,
@@ -125,19 +125,19 @@ struct PeerLog {
     relation: Relation,
     position: Option<LogPosition>,
     is_formatted: bool,
-    is_cut_off: bool,
-    heard: Instant,
+    cannot_reach_leader: bool,
+    last_contact: Instant,
 }
 
 impl Divergence {
     /// Sets the publisher and the id of this node, whose log the others are compared with.
-    pub(super) fn compare_with(&self, publisher: Publisher, node: u64, is_formatted: bool) {
-        self.0.own.get_or_init(|| OwnLog { node, is_formatted, publisher });
+    pub(super) fn set_local_log(&self, publisher: Publisher, node: u64, is_formatted: bool) {
+        self.0.local.get_or_init(|| LocalLog { node, is_formatted, publisher });
     }
 
-    fn own_log(&self) -> LogOutline {
-        let Some(own) = self.0.own.get() else { return LogOutline::default() };
-        let published = own.publisher.current();
+    fn local_log(&self) -> LogOutline {
+        let Some(local) = self.0.local.get() else { return LogOutline::default() };
+        let published = local.publisher.current();
         let image = &published.image;
         let position = LogPosition { end_offset: image.end_offset(), epoch: image.last_epoch() };
         LogOutline { position, epochs: published.log.clone() }
@@ -146,12 +146,12 @@ impl Divergence {
     /// The report to this controller.
     pub(super) fn report_to(&self, to: ReplicaKey) -> LogReport {
         let peers = lock(&self.0.peers);
-        let known = peers.get(&to.node).filter(|known| known.directory == to.directory);
+        let peer = peers.get(&to.node).filter(|peer| peer.directory == to.directory);
         LogReport {
-            position: self.own_log().position,
-            relation: known.map(|known| known.relation).unwrap_or_default(),
-            is_formatted: self.0.own.get().is_some_and(|own| own.is_formatted),
-            is_cut_off: *lock(&self.0.unreachable_leader) == Some(to.node),
+            position: self.local_log().position,
+            relation: peer.map(|peer| peer.relation).unwrap_or_default(),
+            is_formatted: self.0.local.get().is_some_and(|local| local.is_formatted),
+            cannot_reach_leader: *lock(&self.0.unreachable_leader) == Some(to.node),
         }
     }
 
@@ -165,70 +165,77 @@ impl Divergence {
         is_known: Option<bool>,
     ) -> Relation {
         let by_records = report.map_or(Relation::Unknown, |report| {
-            self.own_log().compare(report.position, report.relation)
+            self.local_log().compare(report.position, report.relation)
         });
-        let found = match (by_records, is_known) {
+        let new_relation = match (by_records, is_known) {
             (Relation::Unknown, Some(true)) => Some(Relation::Same),
             (Relation::Unknown, Some(false)) => Some(Relation::Diverged),
             // Its directory may have been deleted since.
             (Relation::Unknown, None) => {
-                report.filter(|it| it.position.end_offset == 0).map(|_| Relation::Unknown)
+                report.filter(|report| report.position.end_offset == 0).map(|_| Relation::Unknown)
             }
-            (found, _) => Some(found),
+            (new_relation, _) => Some(new_relation),
         };
-        self.set(from, found, report)
+        self.update_peer(from, new_relation, report)
     }
 
     /// Sets the leader that this node follows but cannot connect to; `None`: it can connect.
-    pub(super) fn miss_leader(&self, leader: Option<u64>) {
+    pub(super) fn set_unreachable_leader(&self, leader: Option<u64>) {
         *lock(&self.0.unreachable_leader) = leader;
     }
 
     /// Whether this node reported that it follows this one but cannot connect to it.
-    pub(super) fn is_cut_off(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|known| known.is_cut_off)
+    pub(super) fn cannot_reach_leader(&self, node: u64) -> bool {
+        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.cannot_reach_leader)
     }
 
     /// Whether this node reported that an administrator formatted its directory.
     pub(super) fn is_formatted(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|known| known.is_formatted)
+        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.is_formatted)
     }
 
     /// Notes that data from this controller contradicts what is committed here.
     pub(super) fn set_diverged(&self, from: ReplicaKey) {
-        self.set(from, Some(Relation::Diverged), None);
+        self.update_peer(from, Some(Relation::Diverged), None);
     }
 
     /// Stores new findings, if there are any, and returns the current relation.
-    fn set(
+    fn update_peer(
         &self,
         from: ReplicaKey,
-        found: Option<Relation>,
+        new_relation: Option<Relation>,
         report: Option<&LogReport>,
     ) -> Relation {
         let mut peers = lock(&self.0.peers);
-        let before = peers.get(&from.node).filter(|known| known.directory == from.directory);
+        let before = peers.get(&from.node).filter(|peer| peer.directory == from.directory);
         let relation_before = before.map(|before| before.relation);
-        let relation = found.or(relation_before).unwrap_or_default();
+        let relation = new_relation.or(relation_before).unwrap_or_default();
         let position = report.map(|report| report.position).or_else(|| before?.position);
         let is_formatted = report.is_some_and(|report| report.is_formatted);
-        let is_cut_off = report.is_some_and(|report| report.is_cut_off);
+        let cannot_reach_leader = report.is_some_and(|report| report.cannot_reach_leader);
         let has_changed = relation_before != Some(relation);
         if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node) {
             return relation;
         }
-        let (directory, heard) = (from.directory, Instant::now());
+        let (directory, last_contact) = (from.directory, Instant::now());
         peers.insert(
             from.node,
-            PeerLog { directory, relation, position, is_formatted, is_cut_off, heard },
+            PeerLog {
+                directory,
+                relation,
+                position,
+                is_formatted,
+                cannot_reach_leader,
+                last_contact,
+            },
         );
         if has_changed {
             if relation == Relation::Diverged
-                && let Some(sentence) = self.sentence(&peers)
+                && let Some(message) = self.divergence_message(&peers)
             {
-                tracing::error!("{sentence}");
+                tracing::error!("{message}");
             }
-            self.show(&peers);
+            self.publish(&peers);
         }
         relation
     }
@@ -236,63 +243,66 @@ impl Divergence {
     /// Whether this controller has a diverged log. Also notes that it is still running.
     pub(super) fn has_diverged(&self, from: ReplicaKey) -> bool {
         let mut peers = lock(&self.0.peers);
-        let known = peers.get_mut(&from.node).filter(|known| known.directory == from.directory);
-        known.is_some_and(|known| {
-            known.heard = Instant::now();
-            known.relation == Relation::Diverged
+        let peer = peers.get_mut(&from.node).filter(|peer| peer.directory == from.directory);
+        peer.is_some_and(|peer| {
+            peer.last_contact = Instant::now();
+            peer.relation == Relation::Diverged
         })
     }
 
     /// Whether a node had a diverged log at its last contact, whatever its directory.
-    pub(super) fn is_separate(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|known| known.relation == Relation::Diverged)
+    pub(super) fn is_node_diverged(&self, node: u64) -> bool {
+        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.relation == Relation::Diverged)
     }
 
     /// Whether any controller has a diverged log.
-    pub(super) fn is_any_separate(&self) -> bool {
-        lock(&self.0.peers).values().any(|known| known.relation == Relation::Diverged)
+    pub(super) fn is_any_diverged(&self) -> bool {
+        lock(&self.0.peers).values().any(|peer| peer.relation == Relation::Diverged)
     }
 
     /// Removes controllers that have stopped.
-    pub(super) fn forget_silent(&self) {
+    pub(super) fn remove_stopped_peers(&self) {
         let mut peers = lock(&self.0.peers);
-        let is_gone = |known: &PeerLog| {
-            known.relation == Relation::Diverged && known.heard.elapsed() > GONE_AFTER
+        let has_stopped = |peer: &PeerLog| {
+            peer.relation == Relation::Diverged && peer.last_contact.elapsed() > PEER_TIMEOUT
         };
-        let gone: Vec<u64> =
-            peers.iter().filter(|(_, known)| is_gone(known)).map(|(node, _)| *node).collect();
-        for node in gone {
+        let stopped_nodes: Vec<u64> =
+            peers.iter().filter(|(_, peer)| has_stopped(peer)).map(|(node, _)| *node).collect();
+        for node in stopped_nodes {
             peers.remove(&node);
             tracing::info!("controller {node}, which has a diverged metadata log, has stopped");
-            self.show(&peers);
+            self.publish(&peers);
         }
     }
 
     /// Whether the log of this snapshot lacks records that are committed here.
     pub(super) fn contradicts(&self, snapshot: &LogOutline) -> bool {
-        let own = self.own_log();
-        let by_snapshot = snapshot.compare(own.position, Relation::Unknown);
-        own.compare(snapshot.position, by_snapshot) == Relation::Diverged
+        let local = self.local_log();
+        let by_snapshot = snapshot.compare(local.position, Relation::Unknown);
+        local.compare(snapshot.position, by_snapshot) == Relation::Diverged
     }
 
     /// Publishes the findings.
-    fn show(&self, peers: &BTreeMap<u64, PeerLog>) {
-        let Some(own) = self.0.own.get() else { return };
-        let sentence = self.sentence(peers).map(Arc::from);
-        if own.publisher.current().divergence != sentence {
-            own.publisher.edit(|published| published.divergence = sentence);
+    fn publish(&self, peers: &BTreeMap<u64, PeerLog>) {
+        let Some(local) = self.0.local.get() else { return };
+        let message = self.divergence_message(peers).map(Arc::from);
+        if local.publisher.current().divergence != message {
+            local.publisher.edit(|published| published.divergence = message);
         }
     }
 
     /// The message about diverged controllers with the remedy; `None` if there are none.
-    fn sentence(&self, peers: &BTreeMap<u64, PeerLog>) -> Option<String> {
-        let own = self.0.own.get()?;
-        let ends = |position: &LogPosition| {
+    fn divergence_message(&self, peers: &BTreeMap<u64, PeerLog>) -> Option<String> {
+        let local = self.0.local.get()?;
+        let position_text = |position: &LogPosition| {
             format!(" (up to offset {}, epoch {})", position.end_offset, position.epoch)
         };
-        let others = peers.iter().filter(|(_, known)| known.relation == Relation::Diverged);
-        let others = others.map(|(node, known)| {
-            format!("controller {node}{}", known.position.as_ref().map(ends).unwrap_or_default())
+        let others = peers.iter().filter(|(_, peer)| peer.relation == Relation::Diverged);
+        let others = others.map(|(node, peer)| {
+            format!(
+                "controller {node}{}",
+                peer.position.as_ref().map(position_text).unwrap_or_default()
+            )
         });
         let others: Vec<_> = others.collect();
         (!others.is_empty()).then(|| {
@@ -300,8 +310,8 @@ impl Divergence {
                 "Controller {}{} and {} have different metadata logs of the same cluster. They do not replicate to each \
                  other or vote for each other. Keep the data directories of all. To choose the log to continue with, stop the \
                  controllers and compare their directories with yakt recover, which changes nothing until it is confirmed",
-                own.node,
-                ends(&self.own_log().position),
+                local.node,
+                position_text(&self.local_log().position),
                 others.join(" and ")
             )
         })
@@ -321,13 +331,17 @@ pub(super) struct LogOutline {
 }
 
 impl LogOutline {
-    /// The relation of this log to one that ends at this position. Only the longer log can decide it; `told`
+    /// The relation of this log to one that ends at this position. Only the longer log can decide it; `reported`
     /// is what the other controller found.
-    fn compare(&self, LogPosition { end_offset, epoch }: LogPosition, told: Relation) -> Relation {
+    fn compare(
+        &self,
+        LogPosition { end_offset, epoch }: LogPosition,
+        reported: Relation,
+    ) -> Relation {
         if end_offset == 0 || self.position.end_offset == 0 {
             Relation::Unknown
         } else if end_offset > self.position.end_offset {
-            told
+            reported
         } else if self.epochs.holds(end_offset, epoch) {
             Relation::Same
         } else {
@@ -364,7 +378,7 @@ mod tests {
 
     fn node(id: u64, epochs: &[(Epoch, Offset)]) -> (Divergence, ReplicaKey, Publisher) {
         let (divergence, publisher) = (Divergence::default(), Publisher::new(log(epochs)));
-        divergence.compare_with(publisher.clone(), id, false);
+        divergence.set_local_log(publisher.clone(), id, false);
         (divergence, ReplicaKey { node: id, directory: Uuid::from_u128(id.into()) }, publisher)
     }
 
@@ -372,25 +386,26 @@ mod tests {
     #[track_caller]
     fn check(one: &[(Epoch, Offset)], other: &[(Epoch, Offset)], expected: Relation) {
         for (one, other) in [(one, other), (other, one)] {
-            let (a, a_id, a_shows) = node(1, one);
-            let (b, b_id, b_shows) = node(3, other);
+            let (a, a_id, a_publisher) = node(1, one);
+            let (b, b_id, b_publisher) = node(3, other);
             for _ in 0..2 {
                 b.on_log_report(a_id, Some(&a.report_to(b_id)), None);
                 a.on_log_report(b_id, Some(&b.report_to(a_id)), None);
             }
-            let found = [a.report_to(b_id).relation, b.report_to(a_id).relation];
-            assert_eq!(found, [expected; 2], "{one:?} {other:?}");
+            let actual = [a.report_to(b_id).relation, b.report_to(a_id).relation];
+            assert_eq!(actual, [expected; 2], "{one:?} {other:?}");
             let diverged = expected == Relation::Diverged;
             assert_eq!([a.has_diverged(b_id), b.has_diverged(a_id)], [diverged; 2]);
-            for (shows, other) in [(a_shows, "controller 3"), (b_shows, "controller 1")] {
-                let sentence = shows.current().divergence.clone();
-                assert_eq!(sentence.is_some_and(|it| it.contains(other)), diverged);
+            for (publisher, other) in [(a_publisher, "controller 3"), (b_publisher, "controller 1")]
+            {
+                let message = publisher.current().divergence.clone();
+                assert_eq!(message.is_some_and(|message| message.contains(other)), diverged);
             }
         }
     }
 
     #[test]
-    fn both_controllers_find_out_whether_their_logs_are_one() {
+    fn both_controllers_agree_on_log_relation() {
         check(&[(100, 5)], &[(100, 5)], Relation::Same);
         check(&[(100, 5)], &[(100, 3)], Relation::Same);
         check(&[(100, 5), (120, 5)], &[(100, 5), (120, 1)], Relation::Same);
@@ -404,34 +419,35 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_with_another_directory_is_evaluated_anew() {
-        let (own, _, shows) = node(1, &[(100, 50)]);
+    fn new_directory_resets_divergence() {
+        let (divergence, _, publisher) = node(1, &[(100, 50)]);
         let (other, other_id, _) = node(3, &[(900, 5)]);
-        own.on_log_report(other_id, Some(&other.report_to(other_id)), None);
-        assert!(own.is_separate(3) && shows.current().divergence.is_some());
+        divergence.on_log_report(other_id, Some(&other.report_to(other_id)), None);
+        assert!(divergence.is_node_diverged(3) && publisher.current().divergence.is_some());
         let wiped = ReplicaKey { directory: Uuid::from_u128(9), ..other_id };
-        assert!(!own.has_diverged(wiped));
-        own.on_log_report(wiped, Some(&LogReport::default()), None);
-        assert!(!own.is_separate(3) && shows.current().divergence.is_none());
+        assert!(!divergence.has_diverged(wiped));
+        divergence.on_log_report(wiped, Some(&LogReport::default()), None);
+        assert!(!divergence.is_node_diverged(3) && publisher.current().divergence.is_none());
     }
 
     #[test]
-    fn a_snapshot_of_another_log_is_recognized() {
-        let outline = |epochs: &[(Epoch, Offset)]| node(2, epochs).0.own_log();
-        let (own, ..) = node(1, &[(100, 50)]);
+    fn snapshot_of_diverged_log_is_detected() {
+        let outline = |epochs: &[(Epoch, Offset)]| node(2, epochs).0.local_log();
+        let (divergence, ..) = node(1, &[(100, 50)]);
         for other in [&[(900, 5)][..], &[(900, 500)], &[(100, 20), (900, 500)]] {
-            assert!(own.contradicts(&outline(other)), "{other:?}");
+            assert!(divergence.contradicts(&outline(other)), "{other:?}");
         }
         for same in [&[(100, 20)][..], &[(100, 500)], &[(100, 50), (900, 1)]] {
-            assert!(!own.contradicts(&outline(same)), "{same:?}");
+            assert!(!divergence.contradicts(&outline(same)), "{same:?}");
         }
     }
 
     #[test]
-    fn a_report_is_these_bytes_for_ever_and_older_releases_send_none() {
+    fn log_report_encoding_is_stable_and_optional() {
         let position = LogPosition { end_offset: 7, epoch: 5 };
         let relation = Relation::Diverged;
-        let report = LogReport { position, relation, is_formatted: true, is_cut_off: true };
+        let report =
+            LogReport { position, relation, is_formatted: true, cannot_reach_leader: true };
         let mut bytes = Vec::new();
         report.put(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -18,16 +18,16 @@ impl FaultHandler {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    pub(super) fn raise(&self, sentence: String) {
-        let first = self.0.send_if_modified(|told| {
-            let first = told.is_none();
-            if first {
-                *told = Some(sentence.as_str().into());
+    pub(super) fn raise(&self, message: String) {
+        let is_first = self.0.send_if_modified(|fault| {
+            let is_first = fault.is_none();
+            if is_first {
+                *fault = Some(message.as_str().into());
             }
-            first
+            is_first
         });
-        if first {
-            tracing::error!("{sentence}");
+        if is_first {
+            tracing::error!("{message}");
         }
     }
 
@@ -40,7 +40,7 @@ impl FaultHandler {
     pub async fn raised(&self) -> Arc<str> {
         let mut watch = self.0.subscribe();
         match watch.wait_for(Option::is_some).await {
-            Ok(told) => told.clone().unwrap_or_else(|| "unknown".into()),
+            Ok(fault) => fault.clone().unwrap_or_else(|| "unknown".into()),
             // The sender lives as long as self.
             Err(_) => std::future::pending().await,
         }
@@ -61,9 +61,9 @@ impl FaultHandler {
         })
     }
 
-    pub(super) fn as_io(&self) -> io::Error {
+    pub(super) fn to_io_error(&self) -> io::Error {
         match self.sentence() {
-            Some(sentence) => io::Error::other(sentence.to_string()),
+            Some(message) => io::Error::other(message.to_string()),
             None => io::Error::other("the thread that writes the log has ended"),
         }
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_in_a_task_ends_the_node_and_its_end_does_not() {
+    async fn task_panic_raises_fault_but_completion_does_not() {
         let fault = FaultHandler::new();
         fault.spawn_vital("the proposer", async {}).await.unwrap();
         assert_eq!(fault.sentence(), None);

@@ -8,12 +8,12 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 
 /// Suffix of unfinished files. They are deleted at start.
-pub(super) const TEMPORARY: &str = ".tmp";
+pub(super) const TEMP_SUFFIX: &str = ".tmp";
 
 /// The temporary name for `path` until the file is complete.
-pub(super) fn unfinished(path: &Path) -> PathBuf {
+pub(super) fn temp_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(TEMPORARY);
+    name.push(TEMP_SUFFIX);
     name.into()
 }
 
@@ -25,14 +25,14 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
 
 /// Writes a file atomically: after a crash it is complete or missing.
 pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> Result<()> {
-    let unfinished = unfinished(path);
+    let temp = temp_path(path);
     let write = || -> io::Result<()> {
-        let mut file = File::create(&unfinished)?;
+        let mut file = File::create(&temp)?;
         file.write_all(bytes)?;
         file.sync_all()
     };
-    write().with_context(|| format!("cannot write {}", unfinished.display()))?;
-    rename(&unfinished, path)?;
+    write().with_context(|| format!("cannot write {}", temp.display()))?;
+    rename(&temp, path)?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 

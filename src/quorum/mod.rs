@@ -86,15 +86,15 @@ use peers::hard_states_file::PeerHardStatesFile;
 use publisher::Publisher;
 
 /// Time limit to close a store with a fault. After that the process ends anyway.
-const BROKEN_CLOSED_WITHIN: Duration = Duration::from_secs(5);
+const FAULT_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a requested snapshot.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the leader may take to ask the brokers for sizes and to plan moves.
-const PLANNED_WITHIN: Duration = Duration::from_secs(20);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a connection to a node.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval in which a snapshot is requested again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Events for the controller, in order: at most one outcome for each proposal in flight, and a few events
 /// about leadership.
@@ -108,22 +108,22 @@ struct QuorumInner {
     raft: Raft<TypeConfig, StateMachine>,
     proposer: Proposer,
     forwarder: Forwarder,
-    peer: PeerServer,
-    members: VoterManager,
+    peer_server: PeerServer,
+    voter_manager: VoterManager,
     quorum_check: QuorumCheck,
-    handover: Arc<LeadershipTransfer>,
+    leadership_transfer: Arc<LeadershipTransfer>,
     leadership: Leadership,
     publisher: Publisher,
     events: QuorumEventSender,
     fault: FaultHandler,
     settings: Arc<Settings>,
-    running: Mutex<Option<Running>>,
+    running: Mutex<Option<RunningState>>,
 }
 
 /// What [`Quorum::stop`] ends.
-struct Running {
+struct RunningState {
     store: LogStore,
-    memory: PeerHardStatesFile,
+    hard_states_file: PeerHardStatesFile,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -146,9 +146,9 @@ pub(crate) async fn send_request(
     version: i16,
     body: &[u8],
 ) -> Result<Bytes> {
-    let server = openraft_types::Member::at(&server.0, server.1);
+    let server = openraft_types::Member::from_address(&server.0, server.1);
     let mut connection =
-        peers::peer_connection::PeerConnection::open(security, &server, CONNECTED_WITHIN).await?;
+        peers::peer_connection::PeerConnection::open(security, &server, CONNECT_TIMEOUT).await?;
     let correlation =
         connection.send_version(key, version, |out| out.extend_from_slice(body)).await?;
     connection.receive(correlation).await
@@ -176,12 +176,14 @@ impl Quorum {
     pub fn own_end_points(&self) -> Vec<Endpoint> {
         let settings = &self.0.settings;
         let published = self.0.publisher.current();
-        let known = published.quorum.voters.iter().find(|voter| voter.id == settings.node_id);
-        let own = peers::configured_addresses::own_member(
+        let voter_entry = published.quorum.voters.iter().find(|voter| voter.id == settings.node_id);
+        let local = peers::configured_addresses::local_member(
             settings,
-            known.map(openraft_types::Member::from).as_ref(),
+            voter_entry.map(openraft_types::Member::from).as_ref(),
         );
-        own.map_or_else(Vec::new, |own| peers::configured_addresses::all_endpoints(settings, own))
+        local.map_or_else(Vec::new, |local| {
+            peers::configured_addresses::all_endpoints(settings, local)
+        })
     }
 
     /// Publishes the leader of the controllers that the cluster was migrated to.
@@ -200,9 +202,9 @@ impl Quorum {
         if self.0.publisher.current().is_transferred() {
             return;
         }
-        let Some(followed) = self.0.leadership.followed() else { return };
+        let Some(term_and_role) = self.0.leadership.term_with_leader() else { return };
         if let Err(error) =
-            membership::skip_used_terms::exceed_seen_epoch(&self.0.raft, followed, epoch).await
+            membership::skip_used_terms::exceed_seen_epoch(&self.0.raft, term_and_role, epoch).await
         {
             tracing::debug!(%error, "cannot raise the epoch");
         }
@@ -212,8 +214,8 @@ impl Quorum {
     /// connection must be passed in their order, each future must be polled at once, and the responses must
     /// be sent in the same order.
     pub fn answer_peer(&self, key: i16, version: i16, body: Bytes) -> BoxedFuture<Option<Bytes>> {
-        let peer = self.0.peer.clone();
-        Box::pin(async move { peer.answer(key, version, body).await })
+        let peer_server = self.0.peer_server.clone();
+        Box::pin(async move { peer_server.serve(key, version, body).await })
     }
 
     /// Takes a snapshot of the committed state and returns its id.
@@ -222,27 +224,27 @@ impl Quorum {
         Box::pin(async move {
             let mut published = inner.publisher.subscribe();
             let end = published.borrow().image.end_offset();
-            let taking = async {
+            let request_loop = async {
                 loop {
                     inner.raft.trigger().snapshot().await.context("raft has stopped")?;
-                    let taken = published.wait_for(|now| {
-                        now.latest_snapshot().is_some_and(|newest| newest.end_offset >= end)
+                    let result = published.wait_for(|state| {
+                        state.latest_snapshot().is_some_and(|newest| newest.end_offset >= end)
                     });
                     // openraft drops the request while it takes another snapshot.
-                    if let Ok(taken) = tokio::time::timeout(ASK_AGAIN_AFTER, taken).await {
-                        return taken?.latest_snapshot().context("there is no snapshot");
+                    if let Ok(result) = tokio::time::timeout(RETRY_DELAY, result).await {
+                        return result?.latest_snapshot().context("there is no snapshot");
                     }
                 }
             };
-            let taken = tokio::time::timeout(SNAPSHOT_WITHIN, taking).await;
-            taken.context("the snapshot takes too long")?
+            let result = tokio::time::timeout(SNAPSHOT_TIMEOUT, request_loop).await;
+            result.context("the snapshot takes too long")?
         })
     }
 
     /// Reports the shutdown to the other voters. Returns whether so many are shutting down that no quorum
     /// remains.
     pub async fn stops_as_a_whole(&self) -> bool {
-        self.0.peer.leaves_with_all().await
+        self.0.peer_server.is_quorum_stopping().await
     }
 
     /// Whether this node leads other voters, so that it has to transfer leadership before it stops.
@@ -259,30 +261,30 @@ impl Quorum {
             return Ok(());
         };
         self.0.proposer.close();
-        self.0.handover.transfer_leadership().await;
-        let Running { store, memory, tasks } = running;
+        self.0.leadership_transfer.transfer_leadership().await;
+        let RunningState { store, hard_states_file, tasks } = running;
         for task in tasks {
             // These tasks end before raft, since they would take its end for a fault.
             task.abort();
             task.await.ok();
         }
-        let closing = async {
+        let close = async {
             self.0.raft.shutdown().await.context("raft did not stop")?;
-            memory.write().await;
-            let closing = tokio::task::spawn_blocking(move || store.close());
-            closing.await.context("the store could not be closed")
+            hard_states_file.write().await;
+            let close = tokio::task::spawn_blocking(move || store.close());
+            close.await.context("the store could not be closed")
         };
-        let hangs = async {
+        let fault_timeout = async {
             self.0.fault.raised().await;
-            tokio::time::sleep(BROKEN_CLOSED_WITHIN).await;
+            tokio::time::sleep(FAULT_CLOSE_TIMEOUT).await;
         };
         tokio::select! {
-            closed = closing => closed?,
-            () = hangs => {}
+            result = close => result?,
+            () = fault_timeout => {}
         }
         match self.0.fault.sentence() {
             None => Ok(()),
-            Some(sentence) => Err(anyhow::anyhow!("{sentence}")),
+            Some(message) => Err(anyhow::anyhow!("{message}")),
         }
     }
 }
@@ -294,12 +296,12 @@ impl RemoteLeader for Quorum {
 
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<Result<Bytes>> {
         let settings = &self.0.settings;
-        let there = settings.controller_quorum_request_timeout_ms.unsigned_abs();
+        let request_timeout_ms = settings.controller_quorum_request_timeout_ms.unsigned_abs();
+        let time_limit = request_timeout_ms
+            .saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
         let time_limit =
-            there.saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
-        let time_limit =
-            if key == CHANGE_KEY { PLANNED_WITHIN } else { Duration::from_millis(time_limit) };
-        Box::pin(self.0.forwarder.send_apart(key, body, time_limit))
+            if key == CHANGE_KEY { PLAN_TIMEOUT } else { Duration::from_millis(time_limit) };
+        Box::pin(self.0.forwarder.send_dedicated(key, body, time_limit))
     }
 }
 
@@ -316,9 +318,9 @@ impl RaftClient for Quorum {
             return;
         }
         tokio::spawn(async move {
-            let passed = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
-                && inner.leadership.leading().map(epoch_of) == Some(epoch);
-            let image = passed.then(|| inner.publisher.committed());
+            let is_confirmed = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
+                && inner.leadership.leader_term().map(epoch_of) == Some(epoch);
+            let image = is_confirmed.then(|| inner.publisher.committed());
             inner.events.send(QuorumEvent::Barrier { epoch, image }).ok();
         });
     }
@@ -326,28 +328,28 @@ impl RaftClient for Quorum {
     fn resign(&self, epoch: Epoch) {
         let inner = Arc::clone(&self.0);
         tokio::spawn(async move {
-            if inner.leadership.leading().map(epoch_of) == Some(epoch) {
-                inner.handover.resign().await;
+            if inner.leadership.leader_term().map(epoch_of) == Some(epoch) {
+                inner.leadership_transfer.resign().await;
             }
         });
     }
 
     fn supports_quorum_transfer(&self) -> bool {
-        self.0.proposer.supports_quorum_transfer()
+        self.0.proposer.supports_migration_to_kafka()
     }
 
     fn add_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>> {
-        let members = self.0.members.clone();
-        Box::pin(async move { members.add(voter).await })
+        let voter_manager = self.0.voter_manager.clone();
+        Box::pin(async move { voter_manager.add(voter).await })
     }
 
     fn remove_voter(&self, id: BrokerId, directory_id: Uuid) -> BoxedFuture<Result<(), Refusal>> {
-        let members = self.0.members.clone();
-        Box::pin(async move { members.remove(id, directory_id).await })
+        let voter_manager = self.0.voter_manager.clone();
+        Box::pin(async move { voter_manager.remove(id, directory_id).await })
     }
 
     fn update_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>> {
-        let members = self.0.members.clone();
-        Box::pin(async move { members.update(voter).await })
+        let voter_manager = self.0.voter_manager.clone();
+        Box::pin(async move { voter_manager.update(voter).await })
     }
 }

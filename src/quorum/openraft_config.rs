@@ -10,8 +10,8 @@ use crate::settings::Settings;
 fn entries_to_keep(settings: &Settings) -> u64 {
     const TYPICAL_ENTRY_BYTES: u64 = 1024;
     const ENTRIES_MAX: u64 = 20_000;
-    let between = settings.metadata_log_max_record_bytes_between_snapshots;
-    (between / TYPICAL_ENTRY_BYTES).min(ENTRIES_MAX)
+    let snapshot_interval_bytes = settings.metadata_log_max_record_bytes_between_snapshots;
+    (snapshot_interval_bytes / TYPICAL_ENTRY_BYTES).min(ENTRIES_MAX)
 }
 
 /// Derives openraft's configuration from the settings. An error if timeouts contradict each other.

@@ -63,11 +63,11 @@ impl StoreBuilder<TypeConfig, raft_log_storage::RaftLog, StateMachine, Cleanup> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_store_is_what_openraft_asks_for() {
+async fn store_passes_openraft_suite() {
     Suite::test_all(Stores { cache_bytes_max: raft_log_storage::CACHE_BYTES_MAX }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_store_is_what_openraft_asks_for_without_a_cache() {
+async fn store_passes_openraft_suite_without_cache() {
     Suite::test_all(Stores { cache_bytes_max: 0 }).await.unwrap();
 }

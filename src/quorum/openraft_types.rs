@@ -135,13 +135,13 @@ pub(crate) struct Member {
 
 impl Member {
     /// A node of unknown identity at this address.
-    pub(crate) fn at(host: &str, port: u16) -> Self {
+    pub(crate) fn from_address(host: &str, port: u16) -> Self {
         let endpoint = Endpoint { name: String::new(), host: host.to_owned(), port };
         Self { endpoints: vec![endpoint], ..Self::default() }
     }
 
     /// Whether its metadata directory has this id, as far as is known.
-    pub(crate) fn is(&self, directory_id: Uuid) -> bool {
+    pub(crate) fn matches_directory(&self, directory_id: Uuid) -> bool {
         self.directory_id == directory_id || self.directory_id.is_nil()
     }
 

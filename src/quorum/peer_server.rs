@@ -36,9 +36,9 @@ struct PeerServerInner {
     replication: ReplicationReceiver,
     identities: PeerIdentities,
     log: RaftLog,
-    level: LogFormatVersion,
-    leaving: QuorumShutdown,
-    members: VoterManager,
+    log_format: LogFormatVersion,
+    shutdown: QuorumShutdown,
+    voter_manager: VoterManager,
     /// The configured voters, as text ([`super::membership::quorum_bootstrap`]).
     voters: String,
     fault: FaultHandler,
@@ -49,7 +49,7 @@ impl PeerServer {
         raft: Raft<TypeConfig, StateMachine>,
         identities: PeerIdentities,
         log: RaftLog,
-        members: VoterManager,
+        voter_manager: VoterManager,
         directory: PathBuf,
         voters: String,
         fault: FaultHandler,
@@ -62,34 +62,34 @@ impl PeerServer {
             ),
             raft,
             identities,
-            level: log.level().clone(),
+            log_format: log.log_format().clone(),
             log,
-            leaving: QuorumShutdown::default(),
-            members,
+            shutdown: QuorumShutdown::default(),
+            voter_manager,
             voters,
             fault,
         }))
     }
 
     /// Notes that this node is shutting down. Returns whether so many voters are that no quorum remains.
-    pub(super) async fn leaves_with_all(&self) -> bool {
-        self.0.leaving.is_of_all(&self.0.identities).await
+    pub(super) async fn is_quorum_stopping(&self) -> bool {
+        self.0.shutdown.is_quorum_stopping(&self.0.identities).await
     }
 
     /// The body of the response; `None` closes the connection.
-    pub(super) async fn answer(&self, key: i16, version: i16, body: Bytes) -> Option<Bytes> {
+    pub(super) async fn serve(&self, key: i16, version: i16, body: Bytes) -> Option<Bytes> {
         let mut input = ByteReader(body);
-        let address = peer_messages::take_address(&mut input);
-        let answered = match address {
-            Ok(address) if version != peer_messages::version_of(key) => {
-                let what = format!("request {key} of version {version}");
-                Ok(self.is_too_old(&address, &what))
+        let header = peer_messages::take_header(&mut input);
+        let result = match header {
+            Ok(header) if version != peer_messages::version_of(key) => {
+                let subject = format!("request {key} of version {version}");
+                Ok(self.refuse_as_too_old(&header, &subject))
             }
-            Ok(address) => self.handle_request(key, &address, input).await,
+            Ok(header) => self.handle_request(key, &header, input).await,
             Err(error) => Err(error),
         };
-        match answered {
-            Ok(answer) => Some(answer),
+        match result {
+            Ok(response) => Some(response),
             Err(error) => {
                 tracing::warn!("invalid request {key} of a peer: {error:#}");
                 None
@@ -100,151 +100,163 @@ impl PeerServer {
     async fn handle_request(
         &self,
         key: i16,
-        address: &PeerRequestHeader,
+        header: &PeerRequestHeader,
         mut input: ByteReader,
     ) -> Result<Bytes> {
         let shared = &*self.0;
-        let status = shared.identities.admit(address);
-        if status != PeerStatus::Fine {
-            return Ok(self.refuse(status, address));
+        let status = shared.identities.admit(header);
+        if status != PeerStatus::Accepted {
+            return Ok(self.refuse(status, header));
         }
         // With these two requests a diverged controller learns about it, and learns when it is over.
-        let may_meet = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
-        if !may_meet && shared.identities.divergence().has_diverged(address.from) {
-            return Ok(self.refuse(PeerStatus::Refused, address));
+        let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
+        if !is_status_request && shared.identities.divergence().has_diverged(header.from) {
+            return Ok(self.refuse(PeerStatus::Refused, header));
         }
         match key {
             peer_messages::APPEND => {
                 shared.identities.note_leader_contact();
-                let request =
-                    match peer_messages::take_append(&mut input, shared.level.own().newest) {
-                        Err(error) if error.is::<NewerFormatError>() => {
-                            return Ok(self.is_too_old(address, "entries of a newer format"));
-                        }
-                        request => request?,
-                    };
+                let request = match peer_messages::take_append(
+                    &mut input,
+                    shared.log_format.supported().newest,
+                ) {
+                    Err(error) if error.is::<NewerFormatError>() => {
+                        return Ok(self.refuse_as_too_old(header, "entries of a newer format"));
+                    }
+                    request => request?,
+                };
                 let term = request.vote.leader_id.term;
-                let fits = |entry: &LogEntry| term_of(&entry.log_id) <= term;
-                if !self.is_plausible(&request.vote) || !request.entries.iter().all(fits) {
-                    return Ok(self.refuse(PeerStatus::Refused, address));
+                let has_valid_term = |entry: &LogEntry| term_of(&entry.log_id) <= term;
+                if !self.is_plausible(&request.vote) || !request.entries.iter().all(has_valid_term)
+                {
+                    return Ok(self.refuse(PeerStatus::Refused, header));
                 }
                 if shared.log.contradicts(&request) {
-                    shared.identities.divergence().set_diverged(address.from);
-                    return Ok(self.refuse(PeerStatus::Refused, address));
+                    shared.identities.divergence().set_diverged(header.from);
+                    return Ok(self.refuse(PeerStatus::Refused, header));
                 }
                 let Ok(response) = shared.replication.append(request).await else {
-                    return Ok(self.refuse(PeerStatus::Stopping, address));
+                    return Ok(self.refuse(PeerStatus::Stopping, header));
                 };
-                Ok(self.fine(|out| peer_messages::put_appended(out, &response)))
+                Ok(self.accept(|out| peer_messages::put_append_response(out, &response)))
             }
             peer_messages::VOTE | peer_messages::PRE_VOTE => {
-                self.vote(key, address, &mut input).await
+                self.handle_vote(key, header, &mut input).await
             }
             peer_messages::SNAPSHOT => {
                 let step = peer_messages::take_snapshot_step(&mut input)?;
                 if let SnapshotStep::Begin { vote, meta, .. } = &step {
                     if !self.is_plausible(vote) {
-                        return Ok(self.refuse(PeerStatus::Refused, address));
+                        return Ok(self.refuse(PeerStatus::Refused, header));
                     }
                     let last = meta.last_log_id;
-                    if last.is_some_and(|last| shared.log.holds(&last) == Some(false)) {
-                        shared.identities.divergence().set_diverged(address.from);
-                        return Ok(self.refuse(PeerStatus::Refused, address));
+                    if last.is_some_and(|last| shared.log.contains_committed(&last) == Some(false))
+                    {
+                        shared.identities.divergence().set_diverged(header.from);
+                        return Ok(self.refuse(PeerStatus::Refused, header));
                     }
                 }
-                match shared.replication.receive(address.from.node, step).await {
-                    Ok(vote) => Ok(self.fine(|out| raft_values::put_vote(out, &vote))),
+                match shared.replication.receive(header.from.node, step).await {
+                    Ok(vote) => Ok(self.accept(|out| raft_values::put_vote(out, &vote))),
                     Err(error) => {
                         if error.is::<NewerFormatError>() {
-                            return Ok(self.is_too_old(address, "a snapshot of a newer format"));
+                            return Ok(
+                                self.refuse_as_too_old(header, "a snapshot of a newer format")
+                            );
                         }
                         if error.is::<OtherLog>() {
-                            shared.identities.divergence().set_diverged(address.from);
-                            return Ok(self.refuse(PeerStatus::Refused, address));
+                            shared.identities.divergence().set_diverged(header.from);
+                            return Ok(self.refuse(PeerStatus::Refused, header));
                         }
-                        let what = format!("a snapshot from node {}: {error:#}", address.from.node);
+                        let message =
+                            format!("a snapshot from node {}: {error:#}", header.from.node);
                         // A disk that refuses a snapshot refuses the log as well.
                         if error.chain().any(|cause| cause.is::<io::Error>()) {
-                            shared.fault.raise(what);
+                            shared.fault.raise(message);
                         } else {
-                            tracing::warn!("{what}");
+                            tracing::warn!("{message}");
                         }
-                        Ok(self.refuse(PeerStatus::Refused, address))
+                        Ok(self.refuse(PeerStatus::Refused, header))
                     }
                 }
             }
-            peer_messages::HAND_OVER => {
-                let request = peer_messages::take_hand_over(&mut input)?;
+            peer_messages::TRANSFER_LEADER => {
+                let request = peer_messages::take_transfer_request(&mut input)?;
                 let Ok(response) = shared.raft.handle_transfer_leader(request).await else {
-                    return Ok(self.refuse(PeerStatus::Stopping, address));
+                    return Ok(self.refuse(PeerStatus::Stopping, header));
                 };
-                Ok(self.fine(|out| peer_messages::put_handed_over(out, &response)))
+                Ok(self.accept(|out| peer_messages::put_transfer_response(out, &response)))
             }
             peer_messages::HELLO => {
                 let voters = input.string()?;
-                input.end()?;
+                input.expect_end()?;
                 let initialized = shared.raft.is_initialized().await.unwrap_or(true);
                 let membership = self.membership();
-                let alone = membership.membership().voter_ids().eq([shared.identities.me().node]);
+                let is_only_voter =
+                    membership.membership().voter_ids().eq([shared.identities.local().node]);
                 let same_voters = voters == shared.voters;
-                let hello = HelloResponse { empty: !initialized, same_voters, alone };
-                Ok(self.fine(|out| peer_messages::put_hello(out, hello)))
+                let hello = HelloResponse { empty: !initialized, same_voters, is_only_voter };
+                Ok(self.accept(|out| peer_messages::put_hello(out, hello)))
             }
-            peer_messages::MOVED => {
+            peer_messages::UPDATE_ENDPOINTS => {
                 let member = input.member()?;
-                input.end()?;
-                match shared.members.on_announcement(address.from, member.endpoints).await {
-                    PeerStatus::Fine => Ok(self.fine(|_| {})),
-                    status => Ok(self.refuse(status, address)),
+                input.expect_end()?;
+                match shared.voter_manager.on_announcement(header.from, member.endpoints).await {
+                    PeerStatus::Accepted => Ok(self.accept(|_| {})),
+                    status => Ok(self.refuse(status, header)),
                 }
             }
             peer_messages::FORMATS => {
-                let (from, me) = (address.from.node, shared.identities.me().node);
-                let (theirs, own) = (peer_messages::take_formats(&mut input)?, shared.level.own());
-                let problem =
-                    log_format_version::describe_incompatibility((from, theirs), (me, own));
-                shared.level.log_incompatibility(from, problem.as_deref());
-                let (told, report) =
+                let (from, local_id) = (header.from.node, shared.identities.local().node);
+                let (peer_formats, local_formats) =
+                    (peer_messages::take_formats(&mut input)?, shared.log_format.supported());
+                let problem = log_format_version::describe_incompatibility(
+                    (from, peer_formats),
+                    (local_id, local_formats),
+                );
+                shared.log_format.log_incompatibility(from, problem.as_deref());
+                let (hard_states, report) =
                     (HardStateMessage::take(&mut input)?, LogReport::take(&mut input)?);
                 peer_status_exchange::on_peer_hard_state(
                     &shared.identities,
                     &shared.log,
-                    address.from,
-                    &told,
+                    header.from,
+                    &hard_states,
                     report.as_ref(),
                 );
-                let told = shared.identities.hard_states().message_to(&shared.log, address.from);
-                let report = shared.identities.divergence().report_to(address.from);
-                Ok(self.fine(|out| {
-                    peer_messages::put_formats(out, own);
-                    told.put(out);
+                let hard_states =
+                    shared.identities.hard_states().message_to(&shared.log, header.from);
+                let report = shared.identities.divergence().report_to(header.from);
+                Ok(self.accept(|out| {
+                    peer_messages::put_formats(out, local_formats);
+                    hard_states.put(out);
                     report.put(out);
                 }))
             }
-            peer_messages::LEAVING => {
-                let from = address.from.node;
+            peer_messages::SHUTDOWN_NOTICE => {
+                let from = header.from.node;
                 ensure!(shared.identities.member(from).is_some(), "node {from} is not a member");
-                let leaves = shared.leaving.on_shutdown_of(from);
-                Ok(self.fine(|out| peer_messages::put_leaving(out, leaves)))
+                let is_stopping = shared.shutdown.on_shutdown_of(from);
+                Ok(self.accept(|out| peer_messages::put_shutting_down(out, is_stopping)))
             }
-            _ => Ok(self.is_too_old(address, &format!("request {key}"))),
+            _ => Ok(self.refuse_as_too_old(header, &format!("request {key}"))),
         }
     }
 
-    async fn vote(
+    async fn handle_vote(
         &self,
         key: i16,
-        address: &PeerRequestHeader,
+        header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<Bytes> {
         let shared = &*self.0;
         let request = peer_messages::take_vote_request(input)?;
         if !self.is_plausible(&request.vote) {
-            return Ok(self.refuse(PeerStatus::Refused, address));
+            return Ok(self.refuse(PeerStatus::Refused, header));
         }
-        let status = shared.identities.admit_vote(address, request.last_log_id, shared.log.last());
-        if status != PeerStatus::Fine {
-            return Ok(self.refuse(status, address));
+        let status = shared.identities.admit_vote(header, request.last_log_id, shared.log.last());
+        if status != PeerStatus::Accepted {
+            return Ok(self.refuse(status, header));
         }
         let response = if key == peer_messages::VOTE {
             shared.raft.vote(request).await
@@ -252,9 +264,9 @@ impl PeerServer {
             shared.raft.pre_vote(request).await
         };
         let Ok(response) = response else {
-            return Ok(self.refuse(PeerStatus::Stopping, address));
+            return Ok(self.refuse(PeerStatus::Stopping, header));
         };
-        Ok(self.fine(|out| peer_messages::put_voted(out, &response)))
+        Ok(self.accept(|out| peer_messages::put_vote_response(out, &response)))
     }
 
     fn is_plausible(&self, vote: &Vote) -> bool {
@@ -270,23 +282,23 @@ impl PeerServer {
         Arc::clone(&self.0.raft.server_metrics().borrow_watched().membership_config)
     }
 
-    fn fine(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
-        peer_messages::answer(PeerStatus::Fine, self.0.identities.me(), body)
+    fn accept(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+        peer_messages::encode_response(PeerStatus::Accepted, self.0.identities.local(), body)
     }
 
-    fn refuse(&self, status: PeerStatus, address: &PeerRequestHeader) -> Bytes {
-        tracing::debug!("node {} is refused: {status:?}", address.from.node);
-        peer_messages::answer(status, self.0.identities.me(), |_| {})
+    fn refuse(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
+        tracing::debug!("node {} is refused: {status:?}", header.from.node);
+        peer_messages::encode_response(status, self.0.identities.local(), |_| {})
     }
 
     /// The response to a request of a newer release.
-    fn is_too_old(&self, address: &PeerRequestHeader, what: &str) -> Bytes {
-        let (from, me) = (address.from.node, self.0.identities.me().node);
+    fn refuse_as_too_old(&self, header: &PeerRequestHeader, subject: &str) -> Bytes {
+        let (from, local_id) = (header.from.node, self.0.identities.local().node);
         let problem = format!(
-            "node {from} runs a newer release, whose data this node cannot read ({what}). Start \
-             node {me} with the release that node {from} runs"
+            "node {from} runs a newer release, whose data this node cannot read ({subject}). Start \
+             node {local_id} with the release that node {from} runs"
         );
-        self.0.level.log_incompatibility(from, Some(&problem));
-        self.refuse(PeerStatus::TooOld, address)
+        self.0.log_format.log_incompatibility(from, Some(&problem));
+        self.refuse(PeerStatus::TooOld, header)
     }
 }

@@ -16,23 +16,23 @@ pub(super) struct Publisher(Arc<PublisherInner>);
 
 #[derive(Debug)]
 struct PublisherInner {
-    outside: watch::Sender<Arc<PublishedState>>,
+    sender: watch::Sender<Arc<PublishedState>>,
     /// The committed image during an open metadata transaction. Readers must not see it, but a new leader
     /// needs it to abort the transaction.
-    open: Mutex<Option<Image>>,
+    transaction_image: Mutex<Option<Image>>,
 }
 
 impl Publisher {
-    pub(super) fn new(first: PublishedState) -> Self {
+    pub(super) fn new(initial: PublishedState) -> Self {
         Self(Arc::new(PublisherInner {
-            outside: watch::Sender::new(Arc::new(first)),
-            open: Mutex::default(),
+            sender: watch::Sender::new(Arc::new(initial)),
+            transaction_image: Mutex::default(),
         }))
     }
 
     /// Applies an edit. Readers see all of it or nothing.
     pub(super) fn edit(&self, edit: impl FnOnce(&mut PublishedState)) {
-        self.0.outside.send_modify(|published| {
+        self.0.sender.send_modify(|published| {
             let mut next = PublishedState::clone(published);
             edit(&mut next);
             next.show_transferred_leader();
@@ -42,26 +42,26 @@ impl Publisher {
 
     /// Publishes the committed state. Brokers get every batch, but readers of the image see a transaction
     /// only after its end (`MetadataBatchLoader`, 4.3.1).
-    pub(super) fn commit(&self, image: &Image, tail: &MetadataLog) {
-        let open = image.open_transaction().map(|_| image.clone());
-        *lock(&self.0.open) = open;
+    pub(super) fn commit(&self, image: &Image, log: &MetadataLog) {
+        let transaction_image = image.open_transaction().map(|_| image.clone());
+        *lock(&self.0.transaction_image) = transaction_image;
         self.edit(|published| {
             published.image.clone_from(image.visible());
-            published.log.clone_from(tail);
+            published.log.clone_from(log);
         });
     }
 
     /// The committed image for decisions.
     pub(super) fn committed(&self) -> Image {
-        let open = lock(&self.0.open).clone();
-        open.unwrap_or_else(|| self.current().image.clone())
+        let transaction_image = lock(&self.0.transaction_image).clone();
+        transaction_image.unwrap_or_else(|| self.current().image.clone())
     }
 
     pub(super) fn current(&self) -> Arc<PublishedState> {
-        Arc::clone(&self.0.outside.borrow())
+        Arc::clone(&self.0.sender.borrow())
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<PublishedState>> {
-        self.0.outside.subscribe()
+        self.0.sender.subscribe()
     }
 }

@@ -40,19 +40,19 @@ pub struct BatchBase {
 impl StaleBatchFence {
     /// Checks the next committed batch, whose entry has the term `entry_term` and whose records begin at
     /// `next_offset`. `false`: it is void, and its run is broken.
-    pub fn pass(&mut self, claim: BatchBase, entry_term: u64, next_offset: Offset) -> bool {
-        if claim.term != entry_term {
+    pub fn pass(&mut self, base: BatchBase, entry_term: u64, next_offset: Offset) -> bool {
+        if base.term != entry_term {
             // The batch is of another term, so it says nothing about the runs of this one.
             return false;
         }
-        let newer = (claim.term, claim.run) > (self.term, self.run);
-        let same = (claim.term, claim.run) == (self.term, self.run);
-        if !newer && (!same || self.broken) {
+        let is_newer = (base.term, base.run) > (self.term, self.run);
+        let is_same = (base.term, base.run) == (self.term, self.run);
+        if !is_newer && (!is_same || self.broken) {
             return false;
         }
-        let fits = claim.base_offset == next_offset;
-        *self = Self { term: claim.term, run: claim.run, broken: !fits };
-        fits
+        let offset_matches = base.base_offset == next_offset;
+        *self = Self { term: base.term, run: base.run, broken: !offset_matches };
+        offset_matches
     }
 
     /// Appends it to the Raft state file of a snapshot.
@@ -96,24 +96,24 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_breaks_its_run_but_not_the_next() {
+    fn gap_invalidates_only_its_run() {
         check(&[(1, 1, 0, 1), (1, 1, 2, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "ynny");
     }
 
     #[test]
-    fn an_offset_that_fits_again_by_chance_stays_void() {
+    fn matching_offset_in_broken_run_is_skipped() {
         // The second batch was lost. The third one has its offset again, but belongs to a new run.
         check(&[(1, 1, 0, 1), (1, 1, 9, 1), (1, 1, 1, 1), (1, 1, 2, 1)], "ynnn");
     }
 
     #[test]
-    fn an_older_run_or_another_term_stays_void() {
+    fn older_run_or_other_term_is_skipped() {
         check(&[(1, 2, 0, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "yny");
         check(&[(1, 1, 0, 2), (2, 1, 0, 2), (1, 9, 1, 2), (2, 1, 1, 2)], "nyny");
     }
 
     #[test]
-    fn it_is_kept_in_a_snapshot() {
+    fn fence_encoding_round_trips() {
         let fence = StaleBatchFence { term: 7, run: 3, broken: true };
         let mut bytes = Vec::new();
         fence.encode(&mut bytes);
@@ -128,22 +128,22 @@ mod tests {
     /// * a batch that passes was decided on exactly this history, in this term;
     /// * after a void batch no other batch of its run passes.
     #[test]
-    fn whatever_passes_was_decided_on_the_state_it_meets() {
-        let mut walked = 0;
-        World::default().walk(10, &mut walked);
-        assert!(walked > 100_000, "the model is too small to mean anything: {walked}");
+    fn accepted_batch_always_matches_applied_state() {
+        let mut visited = 0;
+        Model::default().explore(10, &mut visited);
+        assert!(visited > 100_000, "the model is too small to mean anything: {visited}");
     }
 
     #[derive(Clone)]
-    struct Proposed {
-        claim: BatchBase,
+    struct ProposedBatch {
+        base: BatchBase,
         entry_term: u64,
         batch: u32,
         decided_on: Vec<u32>,
     }
 
     #[derive(Clone, Default)]
-    struct World {
+    struct Model {
         fence: StaleBatchFence,
         /// The applied batches, in order.
         applied: Vec<u32>,
@@ -153,33 +153,33 @@ mod tests {
         run: u32,
         next_batch: u32,
         /// In the log, not applied yet.
-        log: Vec<Proposed>,
+        log: Vec<ProposedBatch>,
         /// Delayed on its way into the log.
-        held: Option<Proposed>,
+        delayed: Option<ProposedBatch>,
         /// Terms and runs with a void batch.
         broken: Vec<(u64, u32)>,
     }
 
-    impl World {
+    impl Model {
         const STEPS: [fn(&mut Self) -> bool; 7] = [
             Self::elect,
             Self::decide,
-            Self::lose,
-            Self::hold_up,
-            Self::let_go,
+            Self::lose_proposal,
+            Self::delay_proposal,
+            Self::append_delayed,
             Self::apply,
             Self::restart_run,
         ];
 
-        fn walk(&self, depth: u32, walked: &mut u64) {
-            *walked += 1;
+        fn explore(&self, depth: u32, visited: &mut u64) {
+            *visited += 1;
             if depth == 0 {
                 return;
             }
             for step in Self::STEPS {
-                let mut world = self.clone();
-                if step(&mut world) {
-                    world.walk(depth - 1, walked);
+                let mut model = self.clone();
+                if step(&mut model) {
+                    model.explore(depth - 1, visited);
                 }
             }
         }
@@ -194,36 +194,36 @@ mod tests {
 
         fn decide(&mut self) -> bool {
             let base_offset = self.ahead.len() as Offset;
-            let claim = BatchBase { term: self.term, run: self.run, base_offset };
+            let base = BatchBase { term: self.term, run: self.run, base_offset };
             let decided_on = self.ahead.clone();
             let batch = self.next_batch;
-            self.log.push(Proposed { claim, entry_term: self.term, batch, decided_on });
+            self.log.push(ProposedBatch { base, entry_term: self.term, batch, decided_on });
             self.ahead.push(batch);
             self.next_batch += 1;
             self.term > 0
         }
 
         /// The newest proposal is lost, and the leader does not know it yet.
-        fn lose(&mut self) -> bool {
+        fn lose_proposal(&mut self) -> bool {
             self.log.pop().is_some()
         }
 
         /// The newest proposal is delayed.
-        fn hold_up(&mut self) -> bool {
-            if self.held.is_none() {
-                self.held = self.log.pop();
-                return self.held.is_some();
+        fn delay_proposal(&mut self) -> bool {
+            if self.delayed.is_none() {
+                self.delayed = self.log.pop();
+                return self.delayed.is_some();
             }
             false
         }
 
         /// The delayed proposal is appended, in the current term.
-        fn let_go(&mut self) -> bool {
-            let Some(mut held) = self.held.take() else {
+        fn append_delayed(&mut self) -> bool {
+            let Some(mut delayed) = self.delayed.take() else {
                 return false;
             };
-            held.entry_term = self.term;
-            self.log.push(held);
+            delayed.entry_term = self.term;
+            self.log.push(delayed);
             true
         }
 
@@ -231,14 +231,14 @@ mod tests {
             if self.log.is_empty() {
                 return false;
             }
-            let Proposed { claim, entry_term, batch, decided_on } = self.log.remove(0);
-            let run = (claim.term, claim.run);
-            if self.fence.pass(claim, entry_term, self.applied.len() as Offset) {
-                assert_eq!(self.applied, decided_on, "{claim:?} met another state");
-                assert_eq!(claim.term, entry_term, "{claim:?} passed in another term");
-                assert!(!self.broken.contains(&run), "{claim:?} passed in a broken run");
+            let ProposedBatch { base, entry_term, batch, decided_on } = self.log.remove(0);
+            let run = (base.term, base.run);
+            if self.fence.pass(base, entry_term, self.applied.len() as Offset) {
+                assert_eq!(self.applied, decided_on, "{base:?} met another state");
+                assert_eq!(base.term, entry_term, "{base:?} passed in another term");
+                assert!(!self.broken.contains(&run), "{base:?} passed in a broken run");
                 self.applied.push(batch);
-            } else if claim.term == entry_term {
+            } else if base.term == entry_term {
                 self.broken.push(run);
             }
             true
@@ -248,7 +248,7 @@ mod tests {
         /// this wait the fence would not be sufficient: a batch of the old run could take the place of a lost
         /// one of the new run.
         fn restart_run(&mut self) -> bool {
-            if self.held.as_ref().is_some_and(|held| held.claim.term == self.term) {
+            if self.delayed.as_ref().is_some_and(|delayed| delayed.base.term == self.term) {
                 return false;
             }
             while self.apply() {}

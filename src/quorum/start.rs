@@ -36,7 +36,7 @@ use super::peers::raft_network::PeerNetwork;
 use super::peers::reachability_log::PeerReachability;
 use super::publisher::Publisher;
 use super::snapshot::SnapshotStore;
-use super::{Quorum, QuorumEvents, QuorumInner, Running, openraft_config};
+use super::{Quorum, QuorumEvents, QuorumInner, RunningState, openraft_config};
 use crate::feed::PublishedState;
 use crate::ids::{QuorumView, Voter};
 use crate::security::ConnectionSecurity;
@@ -56,44 +56,49 @@ impl Quorum {
         clock: Arc<dyn Clock>,
         voters: Vec<Voter>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
-        let (raft_environment, told, published) =
+        let (raft_environment, event_receiver, published) =
             RaftEnvironment::open(settings, security, clock).await?;
         let raft = raft_environment.start_raft().await?;
         skip_used_terms::raise_term_of_single_voter(
             &raft,
-            raft_environment.identities.me().node,
+            raft_environment.identities.local().node,
             raft_environment.clock.now(),
         )
         .await?;
-        let initial = quorum_bootstrap::initial_members(&raft_environment.settings, &voters);
-        raft_environment.know_members(&raft).await?;
+        let initial_members =
+            quorum_bootstrap::initial_members(&raft_environment.settings, &voters);
+        raft_environment.load_membership(&raft).await?;
         let log = raft_environment.store.log.clone();
-        let level = log.level().clone();
-        let members = VoterManager::new(
+        let log_format = log.log_format().clone();
+        let voter_manager = VoterManager::new(
             raft.clone(),
             raft_environment.identities.clone(),
             log,
             Arc::clone(&raft_environment.settings),
         );
-        let peer = raft_environment.peer(&raft, &members, quorum_bootstrap::voters_text(&initial));
+        let peer_server = raft_environment.peer_server(
+            &raft,
+            &voter_manager,
+            quorum_bootstrap::voters_text(&initial_members),
+        );
         let heartbeat = Duration::from_millis(raft_environment.settings.raft_heartbeat_ms);
-        let handover = Arc::new(LeadershipTransfer::new(raft.clone(), heartbeat));
-        let quorum_check = raft_environment.quorum_check(&raft, &handover);
+        let leadership_transfer = Arc::new(LeadershipTransfer::new(raft.clone(), heartbeat));
+        let quorum_check = raft_environment.quorum_check(&raft, &leadership_transfer);
         let proposer = Proposer::new(
             raft.clone(),
-            raft_environment.pending.clone(),
-            level,
+            raft_environment.proposed_images.clone(),
+            log_format,
             raft_environment.events.clone(),
         );
         let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
-        let (forwarder, forwarding) = Forwarder::start(
+        let (forwarder, forwarder_task) = Forwarder::start(
             raft_environment.publisher.clone(),
             raft_environment.identities.security().clone(),
             Duration::from_millis(time_limit_ms),
             &raft_environment.fault,
         );
-        let mut tasks = vec![forwarding];
-        tasks.extend(raft_environment.spawn_background_tasks(&raft, &members, &quorum_check));
+        let mut tasks = vec![forwarder_task];
+        tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
         if raft_environment.settings.yakt_crash_detection_enable {
             let watch = LeaderWatch {
                 raft: raft.clone(),
@@ -106,27 +111,27 @@ impl Quorum {
                     .spawn_vital("the check of the leader's process", watch.run()),
             );
         }
-        tasks.extend(raft_environment.form_or_join(&raft, initial));
+        tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
         let inner = QuorumInner {
-            handover,
+            leadership_transfer,
             raft,
             proposer,
             forwarder,
-            peer,
-            members,
+            peer_server,
+            voter_manager,
             quorum_check,
             leadership: raft_environment.leadership,
             publisher: raft_environment.publisher,
             events: raft_environment.events,
             fault: raft_environment.fault,
             settings: raft_environment.settings,
-            running: Mutex::new(Some(Running {
+            running: Mutex::new(Some(RunningState {
                 store: raft_environment.store,
-                memory: raft_environment.memory,
+                hard_states_file: raft_environment.hard_states_file,
                 tasks,
             })),
         };
-        Ok((Self(Arc::new(inner)), told, published))
+        Ok((Self(Arc::new(inner)), event_receiver, published))
     }
 }
 
@@ -138,9 +143,9 @@ pub(super) struct RaftEnvironment {
     events: QuorumEventSender,
     publisher: Publisher,
     leadership: Leadership,
-    pending: ProposedImages,
+    proposed_images: ProposedImages,
     identities: PeerIdentities,
-    memory: PeerHardStatesFile,
+    hard_states_file: PeerHardStatesFile,
     pub(super) store: LogStore,
     snapshots: SnapshotStore,
     history: StoredLogHistory,
@@ -153,22 +158,27 @@ impl RaftEnvironment {
         clock: Arc<dyn Clock>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
         let fault = FaultHandler::new();
-        let (events, told) = mpsc::unbounded_channel();
-        let publisher = Publisher::new(nothing_known(&settings));
+        let (events, event_receiver) = mpsc::unbounded_channel();
+        let publisher = Publisher::new(initial_state(&settings));
         let published = publisher.subscribe();
-        let me = ReplicaKey { node: raft_id(settings.node_id), directory: settings.directory_id };
+        let local =
+            ReplicaKey { node: raft_id(settings.node_id), directory: settings.directory_id };
         let leadership =
-            Leadership::new(me.node, Arc::clone(&clock), publisher.clone(), events.clone());
+            Leadership::new(local.node, Arc::clone(&clock), publisher.clone(), events.clone());
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault).await?;
         store.log.watch_votes(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
-        let left_behind = settings.left_behind.clone();
+        let excluded_directories = settings.left_behind.clone();
         let configured = configured_addresses::configured_members(&settings);
-        let identities = PeerIdentities::new(settings.cluster_id.clone(), me, security, configured);
+        let identities =
+            PeerIdentities::new(settings.cluster_id.clone(), local, security, configured);
         let raft_environment = Self {
-            memory: PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone()),
+            hard_states_file: PeerHardStatesFile::load(
+                &settings.metadata_log_dir,
+                identities.clone(),
+            ),
             identities,
             history: StoredLogHistory::new(store.entries.clone(), snapshots.states()),
-            pending: ProposedImages::default(),
+            proposed_images: ProposedImages::default(),
             settings,
             clock,
             fault,
@@ -182,15 +192,16 @@ impl RaftEnvironment {
             raft_environment.publisher.clone(),
             raft_environment.settings.is_formatted_by_administrator,
         );
-        raft_environment.identities.divergence().compare_with(publisher, me.node, is_formatted);
-        let left_behind = left_behind.iter().map(|(id, directory)| (raft_id(*id), *directory));
-        raft_environment.identities.set_excluded_directories(left_behind);
-        Ok((raft_environment, told, published))
+        raft_environment.identities.divergence().set_local_log(publisher, local.node, is_formatted);
+        let excluded_directories =
+            excluded_directories.iter().map(|(id, directory)| (raft_id(*id), *directory));
+        raft_environment.identities.set_excluded_directories(excluded_directories);
+        Ok((raft_environment, event_receiver, published))
     }
 
     pub(super) async fn start_raft(&self) -> Result<Raft<TypeConfig, StateMachine>> {
-        let machine = StateMachine::new(
-            self.pending.clone(),
+        let state_machine = StateMachine::new(
+            self.proposed_images.clone(),
             self.publisher.clone(),
             self.leadership.clone(),
             self.snapshots.clone(),
@@ -203,22 +214,22 @@ impl RaftEnvironment {
             PeerReachability::default(),
             ConnectionPool::default(),
         );
-        let (id, log) = (self.identities.me().node, self.store.log.clone());
-        let raft = Raft::new(id, config, network, log, machine).await;
+        let (id, log) = (self.identities.local().node, self.store.log.clone());
+        let raft = Raft::new(id, config, network, log, state_machine).await;
         raft.map_err(|error| match self.fault.sentence() {
-            Some(sentence) => anyhow::anyhow!("{sentence}"),
+            Some(message) => anyhow::anyhow!("{message}"),
             None => anyhow::anyhow!("cannot start raft: {error}"),
         })
     }
 
     /// Sets the members before any request arrives. An error if this directory belongs to another member.
-    async fn know_members(&self, raft: &Raft<TypeConfig, StateMachine>) -> Result<()> {
+    async fn load_membership(&self, raft: &Raft<TypeConfig, StateMachine>) -> Result<()> {
         let members = |state: &openraft::RaftState<TypeConfig>| {
             state.membership_state.effective().membership().clone()
         };
         let members = raft.with_raft_state(members).await.context("raft has stopped")?;
         self.identities.set_membership(&members);
-        let ReplicaKey { node, directory } = self.identities.me();
+        let ReplicaKey { node, directory } = self.identities.local();
         let is_member = self.identities.directory_of(node).is_some();
         if let Some(owner) = self.identities.owner_of(directory).filter(|_| !is_member) {
             bail!(
@@ -227,21 +238,21 @@ impl RaftEnvironment {
                 self.settings.metadata_log_dir.display()
             );
         }
-        peer_status_exchange::begin_asking(&self.identities, &self.store.log);
+        peer_status_exchange::begin_startup_check(&self.identities, &self.store.log);
         Ok(())
     }
 
-    fn peer(
+    fn peer_server(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
-        members: &VoterManager,
+        voter_manager: &VoterManager,
         voters: String,
     ) -> PeerServer {
         PeerServer::new(
             raft.clone(),
             self.identities.clone(),
             self.store.log.clone(),
-            members.clone(),
+            voter_manager.clone(),
             self.settings.metadata_log_dir.clone(),
             voters,
             self.fault.clone(),
@@ -251,19 +262,19 @@ impl RaftEnvironment {
     fn quorum_check(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
-        handover: &Arc<LeadershipTransfer>,
+        leadership_transfer: &Arc<LeadershipTransfer>,
     ) -> QuorumCheck {
         QuorumCheck {
             raft: raft.clone(),
             publisher: self.publisher.clone(),
             history: self.history.clone(),
             leadership: self.leadership.clone(),
-            handover: Arc::clone(handover),
+            leadership_transfer: Arc::clone(leadership_transfer),
             identities: self.identities.clone(),
             lease: Duration::from_millis(self.settings.raft_election_max_ms),
             fetch_timeout_ms: self.settings.controller_quorum_fetch_timeout_ms,
             clock: Arc::clone(&self.clock),
-            caught_up: Arc::default(),
+            last_caught_up: Arc::default(),
         }
     }
 
@@ -271,10 +282,10 @@ impl RaftEnvironment {
     fn spawn_background_tasks(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
-        members: &VoterManager,
+        voter_manager: &VoterManager,
         quorum_check: &QuorumCheck,
     ) -> [JoinHandle<()>; 8] {
-        let watching = raft_role::watch(
+        let role_task = raft_role::watch(
             raft.clone(),
             self.leadership.clone(),
             self.identities.clone(),
@@ -290,71 +301,74 @@ impl RaftEnvironment {
             log: self.store.log.clone(),
             entries: self.store.entries.clone(),
         };
-        let in_order = members.clone().keep_in_order();
+        let repair_task = voter_manager.clone().run_repair_loop();
         let directory = self.settings.metadata_log_dir.clone();
-        let watching_directory = deleted_directory_check::watch(directory, self.fault.clone());
-        let handover = Arc::clone(&quorum_check.handover);
+        let directory_task = deleted_directory_check::watch(directory, self.fault.clone());
+        let leadership_transfer = Arc::clone(&quorum_check.leadership_transfer);
         let resign = move || {
-            let handover = Arc::clone(&handover);
-            async move { handover.resign().await }
+            let leadership_transfer = Arc::clone(&leadership_transfer);
+            async move { leadership_transfer.resign().await }
         };
         let (identities, log) = (self.identities.clone(), self.store.log.clone());
-        let agreeing =
+        let format_task =
             peer_status_exchange::negotiate_formats(raft.clone(), identities, log, resign);
         let fault = &self.fault;
-        let keeping_word = peer_status_exchange::check_own_hard_state(
+        let hard_state_task = peer_status_exchange::check_own_hard_state(
             self.identities.clone(),
             self.store.log.clone(),
         );
         [
-            fault.spawn_vital("the check of hard states", keeping_word),
-            fault.spawn_vital("the file of hard states", self.memory.clone().write_periodically()),
-            fault.spawn_vital("the check of raft's state", watching),
+            fault.spawn_vital("the check of hard states", hard_state_task),
+            fault.spawn_vital(
+                "the file of hard states",
+                self.hard_states_file.clone().write_periodically(),
+            ),
+            fault.spawn_vital("the check of raft's state", role_task),
             fault.spawn_vital("the leader's quorum check", quorum_check.clone().run()),
             fault.spawn_vital("log retention", retention_task.run()),
-            fault.spawn_vital("the check of the voter set", in_order),
-            fault.spawn_vital("the check of the data directory", watching_directory),
-            fault.spawn_vital("log format negotiation", agreeing),
+            fault.spawn_vital("the check of the voter set", repair_task),
+            fault.spawn_vital("the check of the data directory", directory_task),
+            fault.spawn_vital("log format negotiation", format_task),
         ]
     }
 
     /// Starts the tasks that make this node a member.
-    fn form_or_join(
+    fn bootstrap_or_join(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
         members: BTreeMap<u64, Member>,
     ) -> impl Iterator<Item = JoinHandle<()>> {
         let (raft, identities, fault) = (raft.clone(), self.identities.clone(), self.fault.clone());
         let (settings, clock) = (Arc::clone(&self.settings), Arc::clone(&self.clock));
-        let is_initial = members.contains_key(&identities.me().node);
-        let joining = join::run(
+        let is_initial = members.contains_key(&identities.local().node);
+        let join_task = join::run(
             raft.clone(),
             identities.clone(),
             Arc::clone(&settings),
             is_initial,
             self.store.log.last().is_none(),
         );
-        let joining = self.fault.spawn_vital("joining the quorum", joining);
+        let join_task = self.fault.spawn_vital("joining the quorum", join_task);
         let log = self.store.log.clone();
-        let forming = is_initial.then(|| {
-            let forming = async move {
-                let formed =
-                    quorum_bootstrap::form(raft, identities, members, settings, log, || {
+        let bootstrap_task = is_initial.then(|| {
+            let bootstrap_task = async move {
+                let result =
+                    quorum_bootstrap::bootstrap(raft, identities, members, settings, log, || {
                         clock.now()
                     })
                     .await;
-                if let Err(error) = formed {
+                if let Err(error) = result {
                     fault.raise(format!("{error:#}"));
                 }
             };
-            self.fault.spawn_vital("creating the quorum", forming)
+            self.fault.spawn_vital("creating the quorum", bootstrap_task)
         });
-        std::iter::once(joining).chain(forming)
+        std::iter::once(join_task).chain(bootstrap_task)
     }
 }
 
 /// The published state before anything is known.
-fn nothing_known(settings: &Settings) -> PublishedState {
+fn initial_state(settings: &Settings) -> PublishedState {
     PublishedState {
         quorum: QuorumView { node_id: settings.node_id.0, ..QuorumView::default() },
         ..PublishedState::default()
@@ -368,14 +382,19 @@ pub(super) async fn open_store(
     publisher: &Publisher,
     fault: &FaultHandler,
 ) -> Result<(LogStore, SnapshotStore)> {
-    let (directory, newest) = (settings.metadata_log_dir.clone(), settings.log_format);
+    let (directory, newest_format) = (settings.metadata_log_dir.clone(), settings.log_format);
     let fault = fault.clone();
     let (clock, publisher) = (Arc::clone(clock), publisher.clone());
-    let opening = tokio::task::spawn_blocking(move || {
+    let task = tokio::task::spawn_blocking(move || {
         let snapshots = SnapshotStore::open(&directory, clock, fault.clone())?;
         let last = snapshots.last();
-        let store =
-            LogStore::open(&directory, last, newest, raft_log_storage::CACHE_BYTES_MAX, fault);
+        let store = LogStore::open(
+            &directory,
+            last,
+            newest_format,
+            raft_log_storage::CACHE_BYTES_MAX,
+            fault,
+        );
         let store = store.map_err(|error| match snapshots.damaged() {
             [] => error,
             damaged => error.context(damaged.join("; ")),
@@ -383,5 +402,5 @@ pub(super) async fn open_store(
         snapshots.attach(store.log.clone(), store.history_floor, publisher)?;
         Ok((store, snapshots))
     });
-    opening.await.context("opening the store panicked")?
+    task.await.context("opening the store panicked")?
 }

@@ -34,9 +34,9 @@ const MAGIC: u8 = 2;
 const CONTROL: i16 = 0x20;
 const COMPRESSION: i16 = 0x07;
 
-const EPOCH_AT: usize = 12;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
+const EPOCH_OFFSET: usize = 12;
+const CRC_OFFSET: usize = 17;
+const ATTRIBUTES_OFFSET: usize = 21;
 
 /// A whole record batch, including its header. Clone is O(1).
 ///
@@ -106,14 +106,14 @@ impl Batch {
 
     /// Splits the bytes of a file or a Fetch response into batches without copying. Checks lengths and magic
     /// only; [`Batch::verify`] checks the rest.
-    pub fn split(mut run: Bytes, cut_tail: CutTail) -> Result<Vec<Self>, DecodeError> {
+    pub fn split(mut bytes: Bytes, cut_tail: CutTail) -> Result<Vec<Self>, DecodeError> {
         let mut batches = Vec::new();
-        while !run.is_empty() {
-            match Self::size_at_start(&run)? {
-                Some(size) if size <= run.len() => batches.push(Self(run.split_to(size))),
+        while !bytes.is_empty() {
+            match Self::size_at_start(&bytes)? {
+                Some(size) if size <= bytes.len() => batches.push(Self(bytes.split_to(size))),
                 _ if cut_tail == CutTail::Ignore => break,
                 _ => {
-                    return Err(DecodeError::new(format!("{} bytes of a cut batch", run.len())));
+                    return Err(DecodeError::new(format!("{} bytes of a cut batch", bytes.len())));
                 }
             }
         }
@@ -147,7 +147,7 @@ impl Batch {
     }
     /// Epoch of the leader that wrote it.
     pub fn epoch(&self) -> Epoch {
-        i32::from_be_bytes(array_at(&self.0, EPOCH_AT))
+        i32::from_be_bytes(array_at(&self.0, EPOCH_OFFSET))
     }
     /// Log time of all its records.
     pub fn time(&self) -> Millis {
@@ -179,11 +179,11 @@ impl Batch {
                 return Err(DecodeError::new(format!("{} bytes are no batch", self.len())));
             }
         }
-        let written = u32::from_be_bytes(array_at(&self.0, CRC_AT));
-        let counted = crc32c::crc32c(self.0.get(ATTRIBUTES_AT..).unwrap_or_default());
-        if written != counted {
+        let stored_crc = u32::from_be_bytes(array_at(&self.0, CRC_OFFSET));
+        let computed_crc = crc32c::crc32c(self.0.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
+        if stored_crc != computed_crc {
             return Err(DecodeError::new(format!(
-                "checksum {counted:08x}, but {written:08x} is written"
+                "checksum {computed_crc:08x}, but {stored_crc:08x} is written"
             )));
         }
         if self.attributes() & COMPRESSION != 0 {
@@ -202,7 +202,7 @@ impl Batch {
         RawRecords {
             input: RecordReader::new(self.0.get(HEADER_BYTES..).unwrap_or_default()),
             offset: self.base_offset(),
-            left: self.record_count(),
+            remaining: self.record_count(),
             control: self.is_control(),
         }
     }
@@ -213,8 +213,8 @@ impl Batch {
             return Ok(Vec::new());
         }
         // Reserves memory for the claimed number of records, up to a limit.
-        let said = usize::try_from(self.record_count()).unwrap_or(0);
-        let mut records = Vec::with_capacity(said.min(RESERVED_MAX));
+        let declared_count = usize::try_from(self.record_count()).unwrap_or(0);
+        let mut records = Vec::with_capacity(declared_count.min(RESERVED_MAX));
         for record in self.raw_records().decoded() {
             records.push(record?);
         }
@@ -235,7 +235,7 @@ impl Batch {
     }
 
     fn attributes(&self) -> i16 {
-        i16::from_be_bytes(array_at(&self.0, ATTRIBUTES_AT))
+        i16::from_be_bytes(array_at(&self.0, ATTRIBUTES_OFFSET))
     }
     fn last_offset_delta(&self) -> i32 {
         i32::from_be_bytes(array_at(&self.0, 23))
@@ -247,7 +247,7 @@ impl Batch {
 pub struct RawRecords<'a> {
     input: RecordReader<'a>,
     offset: Offset,
-    left: i32,
+    remaining: i32,
     control: bool,
 }
 
@@ -255,15 +255,15 @@ impl<'a> Iterator for RawRecords<'a> {
     type Item = Result<RawRecord<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.left <= 0 {
-            let behind = self.input.end();
+        if self.remaining <= 0 {
+            let trailing = self.input.end();
             self.input = RecordReader::new(&[]);
-            return behind.err().map(Err);
+            return trailing.err().map(Err);
         }
-        self.left -= 1;
+        self.remaining -= 1;
         let record = self.read();
         if record.is_err() {
-            self.left = 0;
+            self.remaining = 0;
             self.input = RecordReader::new(&[]);
         }
         Some(record)
@@ -317,14 +317,14 @@ fn nullable_bytes<'a>(input: &mut RecordReader<'a>) -> Result<Option<&'a [u8]>, 
 }
 
 /// The bytes at this position; zeros if there are too few.
-fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    bytes.get(at..).and_then(|rest| rest.first_chunk::<N>()).copied().unwrap_or([0; N])
+fn array_at<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
+    bytes.get(position..).and_then(|rest| rest.first_chunk::<N>()).copied().unwrap_or([0; N])
 }
 
 /// Overwrites the bytes at an existing position.
-fn put_at<const N: usize>(bytes: &mut BytesMut, at: usize, value: [u8; N]) {
-    if let Some(place) = bytes.get_mut(at..).and_then(|rest| rest.first_chunk_mut::<N>()) {
-        *place = value;
+fn put_at<const N: usize>(bytes: &mut BytesMut, position: usize, value: [u8; N]) {
+    if let Some(target) = bytes.get_mut(position..).and_then(|rest| rest.first_chunk_mut::<N>()) {
+        *target = value;
     }
 }
 

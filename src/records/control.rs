@@ -97,24 +97,26 @@ impl ControlRecord {
             |voters: &[BrokerId]| voters.iter().map(|id| LeaderVoter { voter_id: *id }).collect();
         match self {
             Self::LeaderChange { leader, voters, granting_voters } => {
-                encoded(&LeaderChangeMessage {
+                encode_message(&LeaderChangeMessage {
                     version: 0,
                     leader_id: *leader,
                     voters: ids(voters),
                     granting_voters: ids(granting_voters),
                 })
             }
-            Self::SnapshotHeader { last_contained_log_time } => encoded(&SnapshotHeaderRecord {
-                version: 0,
-                last_contained_log_timestamp: *last_contained_log_time,
-            }),
-            Self::SnapshotFooter => encoded(&SnapshotFooterRecord { version: 0 }),
+            Self::SnapshotHeader { last_contained_log_time } => {
+                encode_message(&SnapshotHeaderRecord {
+                    version: 0,
+                    last_contained_log_timestamp: *last_contained_log_time,
+                })
+            }
+            Self::SnapshotFooter => encode_message(&SnapshotFooterRecord { version: 0 }),
             Self::KRaftVersion(level) => {
-                encoded(&KRaftVersionRecord { version: 0, k_raft_version: *level })
+                encode_message(&KRaftVersionRecord { version: 0, k_raft_version: *level })
             }
             Self::KRaftVoters(voters) => {
                 let voters = voters.iter().map(VoterOfRecord::from).collect();
-                encoded(&VotersRecord { version: 0, voters })
+                encode_message(&VotersRecord { version: 0, voters })
             }
         }
     }
@@ -126,7 +128,7 @@ impl ControlRecord {
     }
 }
 
-fn encoded<M: MessageCodec>(message: &M) -> Result<BytesMut, EncodeError> {
+fn encode_message<M: MessageCodec>(message: &M) -> Result<BytesMut, EncodeError> {
     message.check(0).map_err(|error| error.inside(M::SCHEMA.name))?;
     let mut out = BytesMut::with_capacity(message.size(0));
     message.write(0, &mut out);

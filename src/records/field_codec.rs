@@ -26,8 +26,8 @@ impl DecodeError {
         Self(text.into())
     }
     /// The same error with the name of the outer field in front.
-    pub(super) fn inside(self, place: impl fmt::Display) -> Self {
-        Self(format!("{place}: {}", self.0))
+    pub(super) fn inside(self, context: impl fmt::Display) -> Self {
+        Self(format!("{context}: {}", self.0))
     }
 }
 
@@ -41,8 +41,8 @@ impl EncodeError {
         Self(text.into())
     }
     /// The same error with the name of the outer field in front.
-    pub(super) fn inside(self, place: impl fmt::Display) -> Self {
-        Self(format!("{place}: {}", self.0))
+    pub(super) fn inside(self, context: impl fmt::Display) -> Self {
+        Self(format!("{context}: {}", self.0))
     }
 }
 
@@ -175,14 +175,14 @@ impl FieldCodec for String {
         Err(EncodeError::new(format!("a string of {length} bytes is over {STRING_BYTES_MAX}")))
     }
     fn size(&self, _: i16) -> usize {
-        counted_size(self.len()) + self.len()
+        compact_length_size(self.len()) + self.len()
     }
     fn write(&self, _: i16, out: &mut BytesMut) {
-        put_counted(out, self.len());
+        put_compact_length(out, self.len());
         out.put_slice(self.as_bytes());
     }
     fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let length = input.counted()?;
+        let length = input.compact_length()?;
         if length > STRING_BYTES_MAX {
             return Err(DecodeError::new(format!("a string of {length} bytes")));
         }
@@ -206,14 +206,14 @@ impl FieldCodec for Vec<u8> {
         Ok(())
     }
     fn size(&self, _: i16) -> usize {
-        counted_size(self.len()) + self.len()
+        compact_length_size(self.len()) + self.len()
     }
     fn write(&self, _: i16, out: &mut BytesMut) {
-        put_counted(out, self.len());
+        put_compact_length(out, self.len());
         out.put_slice(self);
     }
     fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let length = input.counted()?;
+        let length = input.compact_length()?;
         Ok(input.take(length)?.to_vec())
     }
     /// Bytes in records are always secrets.
@@ -262,19 +262,21 @@ impl<T: FieldCodec> FieldCodec for Vec<T> {
     }
     fn size(&self, version: i16) -> usize {
         let elements = self.iter().map(|element| element.size(version)).sum::<usize>();
-        counted_size(self.len()) + elements
+        compact_length_size(self.len()) + elements
     }
     fn write(&self, version: i16, out: &mut BytesMut) {
-        put_counted(out, self.len());
+        put_compact_length(out, self.len());
         for element in self {
             element.write(version, out);
         }
     }
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let count = input.counted()?;
-        if count > input.left() / T::SIZE_MIN {
-            let left = input.left();
-            return Err(DecodeError::new(format!("{count} elements, but {left} bytes are left")));
+        let count = input.compact_length()?;
+        if count > input.remaining() / T::SIZE_MIN {
+            let remaining = input.remaining();
+            return Err(DecodeError::new(format!(
+                "{count} elements, but {remaining} bytes are left"
+            )));
         }
         let mut elements = Self::with_capacity(count);
         for _ in 0..count {
@@ -336,25 +338,25 @@ impl<'a> RecordReader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         self.bytes.len()
     }
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
-        let Some((taken, rest)) = self.bytes.split_at_checked(count) else {
+        let Some((chunk, rest)) = self.bytes.split_at_checked(count) else {
             return Err(self.too_short(count));
         };
         self.bytes = rest;
-        Ok(taken)
+        Ok(chunk)
     }
     pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let Some((taken, rest)) = self.bytes.split_first_chunk::<N>() else {
+        let Some((chunk, rest)) = self.bytes.split_first_chunk::<N>() else {
             return Err(self.too_short(N));
         };
         self.bytes = rest;
-        Ok(*taken)
+        Ok(*chunk)
     }
     /// A length or count, which is stored plus one; null is refused.
-    pub(super) fn counted(&mut self) -> Result<usize, DecodeError> {
+    pub(super) fn compact_length(&mut self) -> Result<usize, DecodeError> {
         let stored = self.unsigned()?;
         let count = stored.checked_sub(1).ok_or_else(|| DecodeError::new("must not be null"))?;
         Ok(count as usize)
@@ -369,14 +371,14 @@ impl<'a> RecordReader<'a> {
     }
     /// Fails if any bytes are left.
     pub(super) fn end(&self) -> Result<(), DecodeError> {
-        match self.left() {
+        match self.remaining() {
             0 => Ok(()),
-            left => Err(DecodeError::new(format!("{left} bytes too many"))),
+            remaining => Err(DecodeError::new(format!("{remaining} bytes too many"))),
         }
     }
     /// An unsigned varint: seven bits per byte, the lowest first.
     pub(super) fn unsigned(&mut self) -> Result<u32, DecodeError> {
-        let value = self.groups(5)?;
+        let value = self.varint(5)?;
         u32::try_from(value).map_err(|_| DecodeError::new("a varint over 32 bits"))
     }
     /// A zig-zag varint, as used for lengths and deltas of records in a batch.
@@ -386,29 +388,29 @@ impl<'a> RecordReader<'a> {
     }
     /// A zig-zag varint of 64 bits.
     pub(super) fn zigzag_long(&mut self) -> Result<i64, DecodeError> {
-        let value = self.groups(10)?;
+        let value = self.varint(10)?;
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
     #[inline]
-    fn groups(&mut self, groups_max: u32) -> Result<u64, DecodeError> {
+    fn varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
         // Fast path: nearly every varint is a single byte.
         if let [byte @ ..0x80, rest @ ..] = self.bytes {
             self.bytes = rest;
             return Ok(u64::from(*byte));
         }
-        self.several_groups(groups_max)
+        self.multi_byte_varint(bytes_max)
     }
     #[cold]
-    fn several_groups(&mut self, groups_max: u32) -> Result<u64, DecodeError> {
-        varint::take(&mut self.bytes, groups_max).map_err(|why| match why {
+    fn multi_byte_varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
+        varint::take(&mut self.bytes, bytes_max).map_err(|error| match error {
             VarintError::CutShort => self.too_short(1),
             VarintError::TooLong => {
-                DecodeError::new(format!("a varint of more than {groups_max} bytes"))
+                DecodeError::new(format!("a varint of more than {bytes_max} bytes"))
             }
         })
     }
-    fn too_short(&self, wanted: usize) -> DecodeError {
-        DecodeError::new(format!("{wanted} bytes wanted, but {} are left", self.bytes.len()))
+    fn too_short(&self, needed: usize) -> DecodeError {
+        DecodeError::new(format!("{needed} bytes wanted, but {} are left", self.bytes.len()))
     }
 }
 
@@ -437,11 +439,11 @@ fn zigzag(value: i32) -> u32 {
     (value << 1 ^ value >> 31) as u32
 }
 
-fn put_counted(out: &mut BytesMut, count: usize) {
+fn put_compact_length(out: &mut BytesMut, count: usize) {
     put_unsigned(out, count as u32 + 1);
 }
 
-fn counted_size(count: usize) -> usize {
+fn compact_length_size(count: usize) -> usize {
     unsigned_size(count as u32 + 1)
 }
 
@@ -450,7 +452,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varints_have_the_size_that_was_promised_and_come_back() {
+    fn varints_round_trip_with_predicted_size() {
         for value in [0, 1, 0x7f, 0x80, 0x3fff, 0x4000, 0x1f_ffff, 0x20_0000, u32::MAX] {
             let mut out = BytesMut::new();
             put_unsigned(&mut out, value);
@@ -466,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_lies_is_refused_before_memory_is_taken() {
+    fn oversized_length_is_rejected_before_allocation() {
         let four_billion = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 2, 3];
         assert!(Vec::<Uuid>::read(&mut RecordReader::new(&four_billion), 0).is_err());
         assert!(Vec::<u8>::read(&mut RecordReader::new(&four_billion), 0).is_err());

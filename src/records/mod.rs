@@ -50,7 +50,7 @@ impl Record {
     /// newest layout, and leftover bytes are an error.
     pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
         let mut input = RecordReader::new(value);
-        let (key, version) = read_head(&mut input)?;
+        let (key, version) = read_header(&mut input)?;
         let record = Self::read_body(key, &mut input, version)?;
         input.end().map_err(|error| error.inside(record.name()))?;
         Ok(record)
@@ -58,7 +58,7 @@ impl Record {
 
     /// The version of an encoded value.
     pub fn version_of(value: &[u8]) -> Result<i16, DecodeError> {
-        read_head(&mut RecordReader::new(value)).map(|(_, version)| version)
+        read_header(&mut RecordReader::new(value)).map(|(_, version)| version)
     }
 
     /// The version in which Kafka 4.4.0 writes this record with this finalized `metadata_version`
@@ -139,7 +139,7 @@ impl Record {
 }
 
 /// The record's number and version, which precede its body.
-fn read_head(input: &mut RecordReader<'_>) -> Result<(u32, i16), DecodeError> {
+fn read_header(input: &mut RecordReader<'_>) -> Result<(u32, i16), DecodeError> {
     let frame = input.unsigned()?;
     if frame != FRAME_VERSION {
         return Err(DecodeError::new(format!("unknown frame version {frame}")));

@@ -5,8 +5,8 @@ use bytes::BytesMut;
 use super::*;
 use crate::ids::{BrokerId, STRING_BYTES_MAX, Uuid};
 
-const T: Uuid = Uuid::from_u128(0x01020304050607081112131415161718);
-const D: Uuid = Uuid::from_u128(0x21222324252627283132333435363738);
+const SAMPLE_ID: Uuid = Uuid::from_u128(0x01020304050607081112131415161718);
+const DIRECTORY_ID: Uuid = Uuid::from_u128(0x21222324252627283132333435363738);
 const UNASSIGNED: Uuid = crate::ids::directory::UNASSIGNED;
 
 pub(in crate::records) fn hex(text: &str) -> Vec<u8> {
@@ -32,7 +32,7 @@ fn check(record: impl Into<Record>, version: i16, bytes: &str) {
 }
 
 #[track_caller]
-fn refused(bytes: &str, reason: &str) {
+fn check_rejected(bytes: &str, reason: &str) {
     let error = Record::decode(&hex(bytes)).unwrap_err().to_string();
     assert!(error.contains(reason), "{error}");
 }
@@ -40,7 +40,7 @@ fn refused(bytes: &str, reason: &str) {
 fn register_broker() -> RegisterBrokerRecord {
     RegisterBrokerRecord {
         broker_id: BrokerId(5),
-        incarnation_id: T,
+        incarnation_id: SAMPLE_ID,
         broker_epoch: 16,
         end_points: vec![BrokerEndpoint {
             name: "EXT".into(),
@@ -61,7 +61,7 @@ fn register_broker() -> RegisterBrokerRecord {
 pub(in crate::records) fn partition() -> PartitionRecord {
     PartitionRecord {
         partition_id: 0,
-        topic_id: T,
+        topic_id: SAMPLE_ID,
         replicas: ids(&[5, 6]),
         isr: ids(&[5]),
         leader: BrokerId(5),
@@ -72,7 +72,7 @@ pub(in crate::records) fn partition() -> PartitionRecord {
 }
 
 fn partition_change() -> PartitionChangeRecord {
-    PartitionChangeRecord { partition_id: 0, topic_id: T, ..Default::default() }
+    PartitionChangeRecord { partition_id: 0, topic_id: SAMPLE_ID, ..Default::default() }
 }
 
 fn registration_change() -> BrokerRegistrationChangeRecord {
@@ -87,13 +87,13 @@ fn registration_change() -> BrokerRegistrationChangeRecord {
 fn broker_records_have_kafkas_bytes() {
     let body = "000000000000001002044558540268238400000002116d657461646174612e76657273696f6e0007001e00000100";
     let start = "000000050001020304050607081112131415161718";
-    let v = |version: &str, tail: &str| format!("0100{version}{start}{body}{tail}");
+    let encoded = |version: &str, tail: &str| format!("0100{version}{start}{body}{tail}");
     check(register_broker(), 1, &format!("0100010000000501020304050607081112131415161718{body}00"));
-    check(register_broker(), 2, &v("02", "00"));
-    let with_dirs = RegisterBrokerRecord { log_dirs: vec![D], ..register_broker() };
-    check(with_dirs.clone(), 3, &v("03", "0100110221222324252627283132333435363738"));
+    check(register_broker(), 2, &encoded("02", "00"));
+    let with_dirs = RegisterBrokerRecord { log_dirs: vec![DIRECTORY_ID], ..register_broker() };
+    check(with_dirs.clone(), 3, &encoded("03", "0100110221222324252627283132333435363738"));
     let cordoned = RegisterBrokerRecord { cordoned_log_dirs: Some(vec![]), ..with_dirs };
-    check(cordoned, 4, &v("04", "0200110221222324252627283132333435363738010101"));
+    check(cordoned, 4, &encoded("04", "0200110221222324252627283132333435363738010101"));
 
     let unregister = UnregisterBrokerRecord { broker_id: BrokerId(5), broker_epoch: 16 };
     check(unregister, 0, "01010000000005000000000000001000");
@@ -114,7 +114,7 @@ fn broker_records_have_kafkas_bytes() {
         "01110100000005000000000000001001010101",
     );
     check(
-        BrokerRegistrationChangeRecord { log_dirs: vec![D], ..change() },
+        BrokerRegistrationChangeRecord { log_dirs: vec![DIRECTORY_ID], ..change() },
         2,
         "0111020000000500000000000000100102110221222324252627283132333435363738",
     );
@@ -125,7 +125,7 @@ fn broker_records_have_kafkas_bytes() {
     );
     let controller = RegisterControllerRecord {
         controller_id: BrokerId(1),
-        incarnation_id: T,
+        incarnation_id: SAMPLE_ID,
         zk_migration_ready: false,
         end_points: vec![ControllerEndpoint {
             name: "CTL".into(),
@@ -149,14 +149,14 @@ fn broker_records_have_kafkas_bytes() {
 #[test]
 fn topic_records_have_kafkas_bytes() {
     check(
-        TopicRecord { name: "t1".into(), topic_id: T },
+        TopicRecord { name: "t1".into(), topic_id: SAMPLE_ID },
         0,
         "0102000374310102030405060708111213141516171800",
     );
-    check(RemoveTopicRecord { topic_id: T }, 0, "0109000102030405060708111213141516171800");
+    check(RemoveTopicRecord { topic_id: SAMPLE_ID }, 0, "0109000102030405060708111213141516171800");
     let start = "00000000010203040506070811121314151617180300000005000000060200000005010100000005";
     check(partition(), 0, &format!("010300{start}000000030000000400"));
-    let v1 = PartitionRecord { directories: vec![D, UNASSIGNED], ..partition() };
+    let v1 = PartitionRecord { directories: vec![DIRECTORY_ID, UNASSIGNED], ..partition() };
     let dirs = "032122232425262728313233343536373800000000000000000000000000000001";
     check(v1.clone(), 1, &format!("010301{start}0000000300000004{dirs}00"));
     let v2 = PartitionRecord { eligible_leader_replicas: Some(ids(&[6])), ..v1 };
@@ -165,9 +165,12 @@ fn topic_records_have_kafkas_bytes() {
     let start = "0000000001020304050607081112131415161718";
     let v0 = PartitionChangeRecord { isr: Some(ids(&[6])), leader: 6, ..partition_change() };
     check(v0, 0, &format!("010500{start}0200050200000006010400000006"));
-    let v1 = PartitionChangeRecord { directories: Some(vec![D, D]), ..partition_change() };
-    let both = "2122232425262728313233343536373821222324252627283132333435363738";
-    check(v1, 1, &format!("010501{start}01082103{both}"));
+    let v1 = PartitionChangeRecord {
+        directories: Some(vec![DIRECTORY_ID, DIRECTORY_ID]),
+        ..partition_change()
+    };
+    let dirs_hex = "2122232425262728313233343536373821222324252627283132333435363738";
+    check(v1, 1, &format!("010501{start}01082103{dirs_hex}"));
     let v2 = PartitionChangeRecord {
         leader: -1,
         isr: Some(vec![]),
@@ -178,8 +181,8 @@ fn topic_records_have_kafkas_bytes() {
     check(v2, 2, &format!("010502{start}040001010104ffffffff06050200000005070101"));
     check(ClearElrRecord { topic_name: String::new() }, 0, "011c000100");
     check(ClearElrRecord { topic_name: "t1".into() }, 0, "011c0003743100");
-    let gone = UnregisterControllerRecord { controller_id: BrokerId(3001) };
-    check(gone, 0, "011d0000000bb900");
+    let unregister = UnregisterControllerRecord { controller_id: BrokerId(3001) };
+    check(unregister, 0, "011d0000000bb900");
 }
 
 #[test]
@@ -220,10 +223,10 @@ fn the_other_records_have_kafkas_bytes() {
         server_key: vec![3].into(),
         iterations: 4096,
     };
-    let shown = format!("{scram:?}");
+    let debug_text = format!("{scram:?}");
     assert!(
-        shown.contains("salt: (hidden), stored_key: (hidden), server_key: (hidden)"),
-        "{shown}"
+        debug_text.contains("salt: (hidden), stored_key: (hidden), server_key: (hidden)"),
+        "{debug_text}"
     );
     check(scram, 0, "010b000275010201020202030000100000");
     let feature = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 30 };
@@ -250,7 +253,7 @@ fn the_other_records_have_kafkas_bytes() {
         ProducerIdsRecord { broker_id: BrokerId(5), broker_epoch: 16, next_producer_id: 1000 };
     check(ids, 0, "010f0000000005000000000000001000000000000003e800");
     let acl = AccessControlEntryRecord {
-        id: T,
+        id: SAMPLE_ID,
         resource_type: 2,
         resource_name: "t1".into(),
         pattern_type: 3,
@@ -260,7 +263,11 @@ fn the_other_records_have_kafkas_bytes() {
         permission_type: 3,
     };
     check(acl, 0, "01120001020304050607081112131415161718020374310307557365723a61022a030300");
-    check(RemoveAccessControlEntryRecord { id: T }, 0, "0113000102030405060708111213141516171800");
+    check(
+        RemoveAccessControlEntryRecord { id: SAMPLE_ID },
+        0,
+        "0113000102030405060708111213141516171800",
+    );
     check(NoOpRecord {}, 0, "01140000");
     check(ZkMigrationStateRecord { zk_migration_state: 3 }, 0, "0115000300");
     let scram = RemoveUserScramCredentialRecord { name: "u".into(), mechanism: 2 };
@@ -273,37 +280,40 @@ fn the_other_records_have_kafkas_bytes() {
 }
 
 #[test]
-fn what_kafka_refuses_is_refused() {
-    refused("", "1 bytes wanted");
-    refused("00140000", "frame version 0");
-    refused("01060000", "number 6");
-    refused("010d0000", "number 13");
-    refused("01100000", "number 16");
-    refused("011e0000", "number 30");
-    refused("0114000000", "NoOpRecord: 1 bytes too many");
-    refused("0114808004 00", "too large");
-    refused(
+fn malformed_records_are_rejected() {
+    check_rejected("", "1 bytes wanted");
+    check_rejected("00140000", "frame version 0");
+    check_rejected("01060000", "number 6");
+    check_rejected("010d0000", "number 13");
+    check_rejected("01100000", "number 16");
+    check_rejected("011e0000", "number 30");
+    check_rejected("0114000000", "NoOpRecord: 1 bytes too many");
+    check_rejected("0114808004 00", "too large");
+    check_rejected(
         "01020000010203040506070811121314151617 1800",
         "TopicRecord v0: name: must not be null",
     );
-    refused("01020003 74", "TopicRecord v0: name: 2 bytes wanted, but 1 are left");
-    refused("01020003 ffff 01020304050607081112131415161718 00", "TopicRecord v0: name: a string");
+    check_rejected("01020003 74", "TopicRecord v0: name: 2 bytes wanted, but 1 are left");
+    check_rejected(
+        "01020003 ffff 01020304050607081112131415161718 00",
+        "TopicRecord v0: name: a string",
+    );
     // PartitionChange v0 with directories, a field of version 1.
-    refused(
+    check_rejected(
         "01050000000000010203040506070811121314151617180108010100",
         "tag 8 is not valid for version 0",
     );
     // A tagged field that is longer than its value.
-    refused("011700010004036162 00", "name: 1 bytes too many");
+    check_rejected("011700010004036162 00", "name: 1 bytes too many");
     // Elements of a version that is too high, as in RegisterBroker 5 with one endpoint.
-    refused(
+    check_rejected(
         "010005000000050001020304050607081112131415161718000000000000001002044558540268238400000001000100 00",
         "can't read version 5 of BrokerEndpoint",
     );
 }
 
 #[test]
-fn the_future_is_read_as_far_as_it_fits() {
+fn newer_versions_and_unknown_tags_are_tolerated() {
     for (bytes, version) in [("01140500", 5), ("0114000163021234", 0)] {
         assert_eq!(Record::decode(&hex(bytes)), Ok(NoOpRecord {}.into()));
         assert_eq!(Record::version_of(&hex(bytes)), Ok(version));
@@ -311,19 +321,20 @@ fn the_future_is_read_as_far_as_it_fits() {
 }
 
 #[test]
-fn what_brokers_could_not_read_is_not_written() {
-    let refused = |record: Record, version: i16, reason: &str| {
+fn invalid_records_are_not_encoded() {
+    let check_rejected = |record: Record, version: i16, reason: &str| {
         let mut out = BytesMut::new();
         let error = record.encode_version(version, &mut out).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
         assert!(out.is_empty());
     };
-    let topic = TopicRecord { name: "x".repeat(STRING_BYTES_MAX + 1), topic_id: T };
-    refused(topic.into(), 0, "TopicRecord v0: name: a string of 32768 bytes is over 32767");
-    let directories = PartitionRecord { directories: vec![D, D], ..partition() };
-    refused(directories.into(), 0, "directories is set, but needs version 1");
-    refused(NoOpRecord {}.into(), 1, "no such version");
-    refused(NoOpRecord {}.into(), -1, "no such version");
+    let topic = TopicRecord { name: "x".repeat(STRING_BYTES_MAX + 1), topic_id: SAMPLE_ID };
+    check_rejected(topic.into(), 0, "TopicRecord v0: name: a string of 32768 bytes is over 32767");
+    let directories =
+        PartitionRecord { directories: vec![DIRECTORY_ID, DIRECTORY_ID], ..partition() };
+    check_rejected(directories.into(), 0, "directories is set, but needs version 1");
+    check_rejected(NoOpRecord {}.into(), 1, "no such version");
+    check_rejected(NoOpRecord {}.into(), -1, "no such version");
     let mut out = BytesMut::new();
     let error =
         Record::from(BeginTransactionRecord { name: None }).encode(12, &mut out).unwrap_err();
@@ -334,16 +345,18 @@ fn what_brokers_could_not_read_is_not_written() {
 }
 
 #[test]
-fn no_array_is_longer_than_brokers_read() {
-    let of = |replicas| PartitionRecord { replicas: ids(&vec![1; replicas]), ..partition() };
-    assert!(Record::from(of(1_000_000)).check(0).is_ok());
-    let error = Record::from(of(1_000_001)).check(0).unwrap_err().to_string();
+fn oversized_arrays_are_rejected() {
+    let with_replicas =
+        |replicas| PartitionRecord { replicas: ids(&vec![1; replicas]), ..partition() };
+    assert!(Record::from(with_replicas(1_000_000)).check(0).is_ok());
+    let error = Record::from(with_replicas(1_000_001)).check(0).unwrap_err().to_string();
     assert!(error.contains("1000001 elements are over 1000000"), "{error}");
 }
 
 #[test]
-fn a_record_waits_for_the_metadata_version_that_has_it() {
-    let log_dirs = BrokerRegistrationChangeRecord { log_dirs: vec![D], ..registration_change() };
+fn records_require_their_metadata_version() {
+    let log_dirs =
+        BrokerRegistrationChangeRecord { log_dirs: vec![DIRECTORY_ID], ..registration_change() };
     let cordoned_log_dirs = Some(vec![]);
     let cordoned = BrokerRegistrationChangeRecord { cordoned_log_dirs, ..registration_change() };
     for (record, since) in [
@@ -394,7 +407,10 @@ fn metadata_version_decides_the_version() {
         1
     );
     assert_eq!(
-        change(BrokerRegistrationChangeRecord { log_dirs: vec![D], ..registration_change() }),
+        change(BrokerRegistrationChangeRecord {
+            log_dirs: vec![DIRECTORY_ID],
+            ..registration_change()
+        }),
         2
     );
     assert_eq!(

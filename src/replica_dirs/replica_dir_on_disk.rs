@@ -25,7 +25,7 @@ pub(crate) fn partition_of(directory: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, index) = directory.rsplit_once('-')?;
     let is_replica = !topic.is_empty() && directory != LOG_DIRECTORY;
     let index =
-        Some(index).filter(|it| is_replica && it.bytes().all(|digit| digit.is_ascii_digit()));
+        Some(index).filter(|text| is_replica && text.bytes().all(|digit| digit.is_ascii_digit()));
     Some((topic, index?.parse().ok()?))
 }
 
@@ -37,7 +37,9 @@ pub(crate) fn topic_id(replica: &Path) -> Result<TopicId> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Uuid::nil()),
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
-    let id = parse_properties(&text).ok().and_then(|found| parse_base64(found.get("topic_id")?));
+    let id = parse_properties(&text)
+        .ok()
+        .and_then(|properties| parse_base64(properties.get("topic_id")?));
     id.with_context(|| format!("{} has no topic id", path.display()))
 }
 
@@ -52,7 +54,7 @@ pub(crate) fn size_of(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.path().extension().is_some_and(|it| it == "log") {
+        if entry.path().extension().is_some_and(|extension| extension == "log") {
             bytes += entry.metadata()?.len();
         }
     }
@@ -64,8 +66,8 @@ pub(crate) fn segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>
     let mut segments = BTreeMap::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|it| it.to_str()?.strip_suffix(".log"));
-        if let Some(base_offset) = name.and_then(|it| it.parse().ok()) {
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".log"));
+        if let Some(base_offset) = name.and_then(|name| name.parse().ok()) {
             segments.insert(base_offset, path);
         }
     }
@@ -76,19 +78,19 @@ pub(crate) fn segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>
 pub(crate) fn end_offset(directory: &Path) -> io::Result<Offset> {
     let Some((mut end, path)) = segments(directory)?.pop_last() else { return Ok(0) };
     let file = fs::File::open(path)?;
-    let mut left = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
+    let mut remaining = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
     let (mut file, mut header) = (BufReader::new(file), [0; LAST_DELTA_END]);
-    while left >= LAST_DELTA_END as i64 {
+    while remaining >= LAST_DELTA_END as i64 {
         file.read_exact(&mut header)?;
-        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, it| sum << 8 | i64::from(*it));
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
         let size = LENGTH_END as i64 + number(&header[8..LENGTH_END]);
         // After a power loss, a segment can end in zeros or in a part of a batch.
-        if !(LAST_DELTA_END as i64..=left).contains(&size) {
+        if !(LAST_DELTA_END as i64..=remaining).contains(&size) {
             break;
         }
         end = number(&header[..8]).saturating_add(number(&header[LAST_DELTA_END - 4..]) + 1);
         file.seek_relative(size - LAST_DELTA_END as i64)?;
-        left -= size;
+        remaining -= size;
     }
     Ok(end)
 }
@@ -98,19 +100,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_offset_follows_the_last_whole_batch() {
+    fn end_offset_follows_last_complete_batch() {
         let root = tempfile::tempdir().expect("a directory");
         let batch = |base_offset: i64, count: i32| {
             let (length, last_delta) = (49_i32.to_be_bytes(), (count - 1).to_be_bytes());
             [&base_offset.to_be_bytes()[..], &length, &[0; 11], &last_delta, &[0; 34]].concat()
         };
         fs::write(root.path().join("00000000000000000000.log"), batch(0, 10)).expect("written");
-        let whole = [batch(10, 5), batch(15, 3)].concat();
+        let complete = [batch(10, 5), batch(15, 3)].concat();
         for (last_segment, expected) in [
             (Vec::new(), 10),
-            (whole.clone(), 18),
-            (whole[..whole.len() - 1].to_vec(), 15),
-            ([&whole[..], &[0; 100]].concat(), 18),
+            (complete.clone(), 18),
+            (complete[..complete.len() - 1].to_vec(), 15),
+            ([&complete[..], &[0; 100]].concat(), 18),
         ] {
             fs::write(root.path().join("00000000000000000010.log"), last_segment).expect("written");
             assert_eq!(end_offset(root.path()).expect("readable"), expected);
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicas_count() {
+    fn only_replica_directory_names_are_parsed() {
         for (name, expected) in [
             ("a-0", Some(("a", 0))),
             ("a-b.c-12", Some(("a-b.c", 12))),

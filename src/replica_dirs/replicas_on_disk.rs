@@ -44,10 +44,11 @@ pub struct BrokerLogDirs {
 impl BrokerLogDirs {
     /// Reads the log directories that a broker's properties name. The broker must not run.
     pub fn read(properties: &BTreeMap<String, String>) -> Result<Self> {
-        let text = |key: &str| properties.get(key).map(String::as_str).filter(|it| !it.is_empty());
+        let text =
+            |key: &str| properties.get(key).map(String::as_str).filter(|value| !value.is_empty());
         let directories = text("log.dirs").or_else(|| text("log.dir")).unwrap_or(LOG_DIRS);
         let directories: Vec<_> =
-            directories.split(',').map(|it| PathBuf::from(it.trim())).collect();
+            directories.split(',').map(|path| PathBuf::from(path.trim())).collect();
         let metadata = text("metadata.log.dir").map(PathBuf::from);
         let metadata = metadata.or_else(|| directories.first().cloned()).unwrap_or_default();
         let owner = MetaProperties::read(&metadata)?;
@@ -96,14 +97,15 @@ impl BrokerLogDirs {
 
     /// The replicas without their sizes.
     pub fn held(&self) -> Vec<ReplicasOnDisk> {
-        let held = |((name, topic_id), partitions): (&(String, TopicId), &BTreeMap<_, _>)| {
-            ReplicasOnDisk {
-                name: name.clone(),
-                topic_id: *topic_id,
-                partitions: partitions.keys().copied().collect(),
-            }
-        };
-        self.topics.iter().map(held).collect()
+        let to_replicas =
+            |((name, topic_id), partitions): (&(String, TopicId), &BTreeMap<_, _>)| {
+                ReplicasOnDisk {
+                    name: name.clone(),
+                    topic_id: *topic_id,
+                    partitions: partitions.keys().copied().collect(),
+                }
+            };
+        self.topics.iter().map(to_replicas).collect()
     }
 
     /// The directory that the broker uses for this partition, on whichever disk.
@@ -112,9 +114,9 @@ impl BrokerLogDirs {
     }
 
     /// The size of these replicas on the disks.
-    pub fn bytes(&self, held: &ReplicasOnDisk) -> u64 {
-        let partitions = self.topics.get(&(held.name.clone(), held.topic_id));
-        let bytes = held.partitions.iter().filter_map(|index| partitions?.get(index));
+    pub fn bytes(&self, replicas: &ReplicasOnDisk) -> u64 {
+        let partitions = self.topics.get(&(replicas.name.clone(), replicas.topic_id));
+        let bytes = replicas.partitions.iter().filter_map(|index| partitions?.get(index));
         bytes.sum()
     }
 }
@@ -125,12 +127,12 @@ mod tests {
     use crate::ids::{Uuid, parse_base64};
 
     #[test]
-    fn the_disks_of_a_broker_say_what_it_has() {
+    fn replicas_are_read_from_all_log_dirs() {
         let root = tempfile::tempdir().expect("a directory");
-        let place = |name: &str| root.path().join(name);
+        let path = |name: &str| root.path().join(name);
         let write = |name: &str, text: &str| {
-            fs::create_dir_all(place(name).parent().expect("it has one")).expect("made");
-            fs::write(place(name), text).expect("written");
+            fs::create_dir_all(path(name).parent().expect("it has one")).expect("made");
+            fs::write(path(name), text).expect("written");
         };
         let meta = "version=1\ncluster.id=c\nnode.id=1\ndirectory.id=2Qw-k9fZRgOOLIEHUcMsnQ\n";
         write("a/meta.properties", meta);
@@ -140,18 +142,20 @@ mod tests {
         write("b/t-1/partition.metadata", "version: 0\ntopic_id: 2Qw-k9fZRgOOLIEHUcMsnQ");
         write("b/old-0/00000000000000000000.log", "01234");
         write("b/.lock", "");
-        let directories = format!("{},{}", place("a").display(), place("b").display());
+        let directories = format!("{},{}", path("a").display(), path("b").display());
         let properties = BTreeMap::from([("log.dirs".to_owned(), directories)]);
         let disks = BrokerLogDirs::read(&properties).expect("readable");
-        let held = disks.held();
+        let replicas = disks.held();
         let id = parse_base64("2Qw-k9fZRgOOLIEHUcMsnQ").expect("a uuid");
         let expected = [("old", Uuid::nil(), vec![0], 5), ("t", id, vec![0, 1], 10)];
-        let seen =
-            held.iter().map(|it| (&*it.name, it.topic_id, it.partitions.clone(), disks.bytes(it)));
-        assert_eq!(seen.collect::<Vec<_>>(), expected);
+        let actual = replicas.iter().map(|replicas| {
+            (&*replicas.name, replicas.topic_id, replicas.partitions.clone(), disks.bytes(replicas))
+        });
+        assert_eq!(actual.collect::<Vec<_>>(), expected);
 
         write("b/meta.properties", &meta.replace("node.id=1", "node.id=2"));
-        let said = format!("{:#}", BrokerLogDirs::read(&properties).expect_err("another broker's"));
-        assert!(said.contains("another broker's"), "{said}");
+        let error =
+            format!("{:#}", BrokerLogDirs::read(&properties).expect_err("another broker's"));
+        assert!(error.contains("another broker's"), "{error}");
     }
 }

@@ -65,14 +65,14 @@ impl StrayReplica {
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         let file_name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let Some((name, index, kind)) = replica_of(file_name) else { return Ok(None) };
-        let (bytes, written) = (size_of(directory)?, written(directory)?);
+        let (bytes, modified_at) = (size_of(directory)?, last_modified(directory)?);
         Ok(Some(Self {
             name: name.to_owned(),
             topic_id: topic_id(directory)?,
             index,
             leader_epoch: epochs(directory)?.last().map_or(0, |(epoch, _)| *epoch),
             bytes,
-            written,
+            written: modified_at,
             directory: directory.to_owned(),
             kind,
             is_cut: kind != StrayKind::Unassigned && file_name.len() >= NAME_BYTES_MAX,
@@ -113,7 +113,7 @@ impl StrayReplica {
     }
 
     /// Keeps the broker from deleting the replica: its directory then ends in `-stray`. Returns the replica there.
-    pub(crate) fn keep(&self) -> Result<Self> {
+    pub(crate) fn protect_from_deletion(&self) -> Result<Self> {
         let name = self.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         // A shorter name would hide that the topic's name is cut.
         let Some(unique) = name.strip_suffix(DELETED).filter(|_| !self.is_cut) else {
@@ -155,20 +155,20 @@ fn replica_of(directory: &str) -> Option<(&str, PartitionIndex, StrayKind)> {
     if let Some((name, index)) = partition_of(directory) {
         return Some((name, index, StrayKind::Unassigned));
     }
-    let ends = [(STRAY, StrayKind::Renamed), (DELETED, StrayKind::Deleted)];
-    let (renamed, kind) =
-        { ends.iter() }.find_map(|(end, kind)| Some((directory.strip_suffix(end)?, *kind)))?;
+    let suffixes = [(STRAY, StrayKind::Renamed), (DELETED, StrayKind::Deleted)];
+    let (renamed, kind) = { suffixes.iter() }
+        .find_map(|(suffix, kind)| Some((directory.strip_suffix(suffix)?, *kind)))?;
     let (replica, digits) = renamed.rsplit_once('.')?;
-    let is_unique = digits.len() == DIGITS && digits.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_unique = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     let (name, index) = partition_of(replica).filter(|_| is_unique)?;
     Some((name, index, kind))
 }
 
-fn written(directory: &Path) -> io::Result<Millis> {
+fn last_modified(directory: &Path) -> io::Result<Millis> {
     let mut newest = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.path().extension().is_some_and(|it| it == "log") {
+        if entry.path().extension().is_some_and(|extension| extension == "log") {
             newest = newest.max(entry.metadata()?.mtime().saturating_mul(1_000));
         }
     }
@@ -200,7 +200,7 @@ mod tests {
     const DIGITS: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn a_name_says_what_became_of_a_replica() {
+    fn directory_suffix_determines_stray_kind() {
         for (name, expected) in [
             (format!("a-0.{DIGITS}-stray"), Some(("a", 0, StrayKind::Renamed))),
             (format!("a-b.c-12.{DIGITS}-stray"), Some(("a-b.c", 12, StrayKind::Renamed))),
@@ -216,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_without_its_first_segment_is_partly_deleted() {
+    fn replica_without_first_segment_is_partly_deleted() {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().join(format!("a-0.{DIGITS}-delete"));
         fs::create_dir(&directory).expect("made");
         fs::write(directory.join(EPOCHS_FILE), "0\n1\n4 5\n").expect("written");
         let segments = [0, 100].map(|offset| directory.join(format!("{offset:020}.log")));
-        segments.iter().for_each(|it| fs::write(it, "records").expect("written"));
+        segments.iter().for_each(|segment| fs::write(segment, "records").expect("written"));
         let replica = StrayReplica::read(&directory).expect("readable").expect("a stray");
         assert!(!replica.is_partly_deleted().expect("readable"));
         for segment in segments {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stray_says_what_it_was_and_goes_home_once() {
+    fn stray_is_read_and_restored_once() {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().join(format!("a-3.{DIGITS}-stray"));
         fs::create_dir(&directory).expect("made");
@@ -248,11 +248,12 @@ mod tests {
         stray.restore().expect("renamed");
         assert!(root.path().join("a-3/partition.metadata").exists());
         fs::create_dir(&directory).expect("made");
-        let refused = stray.restore().expect_err("it is there").to_string();
-        assert!(refused.ends_with("a-3 already exists"), "{refused}");
+        let error = stray.restore().expect_err("it is there").to_string();
+        assert!(error.ends_with("a-3 already exists"), "{error}");
 
-        let home = StrayReplica::read(&root.path().join("a-3")).expect("readable").expect("there");
-        home.restore_as("b", TopicId::from_u128(8)).expect("renamed");
+        let restored =
+            StrayReplica::read(&root.path().join("a-3")).expect("readable").expect("there");
+        restored.restore_as("b", TopicId::from_u128(8)).expect("renamed");
         let other = StrayReplica::read(&root.path().join("b-3")).expect("readable").expect("there");
         assert_eq!((other.topic_id, other.bytes), (TopicId::from_u128(8), 10));
     }

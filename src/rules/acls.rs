@@ -83,10 +83,10 @@ pub fn check(entry: &AccessControlEntryRecord, metadata_version: i16) -> Result<
         ("operation", entry.operation, &OPERATIONS),
         ("permissionType", entry.permission_type, &PERMISSION_TYPES),
     ];
-    for (what, code, names) in codes {
+    for (field, code, names) in codes {
         let name = name(code, names);
         if ["UNKNOWN", "ANY", "MATCH"].contains(&name) {
-            return Err(refusal::invalid_request(format!("Invalid {what} {name}")));
+            return Err(refusal::invalid_request(format!("Invalid {field} {name}")));
         }
     }
     if !entry.principal.contains(':') {
@@ -104,18 +104,18 @@ pub(super) struct StandardAclText<'a>(pub(super) &'a AccessControlEntryRecord);
 
 impl fmt::Display for StandardAclText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let it = self.0;
+        let entry = self.0;
         write!(
             f,
             "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
              operation={}, permissionType={}]",
-            name(it.resource_type, &RESOURCE_TYPES),
-            it.resource_name,
-            name(it.pattern_type, &PATTERN_TYPES),
-            it.principal,
-            it.host,
-            operation_name(it.operation),
-            name(it.permission_type, &PERMISSION_TYPES),
+            name(entry.resource_type, &RESOURCE_TYPES),
+            entry.resource_name,
+            name(entry.pattern_type, &PATTERN_TYPES),
+            entry.principal,
+            entry.host,
+            operation_name(entry.operation),
+            name(entry.permission_type, &PERMISSION_TYPES),
         )
     }
 }
@@ -125,17 +125,23 @@ pub struct ReadableAcl<'a>(pub &'a AccessControlEntryRecord);
 
 impl fmt::Display for ReadableAcl<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let it = self.0;
-        let is_denied = name(it.permission_type, &PERMISSION_TYPES) == "DENY";
+        let entry = self.0;
+        let is_denied = name(entry.permission_type, &PERMISSION_TYPES) == "DENY";
         let permission = if is_denied { "Deny" } else { "Allow" };
-        let what = name(it.resource_type, &RESOURCE_TYPES).to_lowercase().replace('_', " ");
-        write!(f, "{permission} {} {} on {what}", it.principal, operation_name(it.operation))?;
-        match (it.resource_type, it.pattern_type) {
+        let resource_type =
+            name(entry.resource_type, &RESOURCE_TYPES).to_lowercase().replace('_', " ");
+        write!(
+            f,
+            "{permission} {} {} on {resource_type}",
+            entry.principal,
+            operation_name(entry.operation)
+        )?;
+        match (entry.resource_type, entry.pattern_type) {
             (CLUSTER, _) => {}
-            (_, PREFIXED) => write!(f, "s with prefix {}", it.resource_name)?,
-            (_, _) => write!(f, " {}", it.resource_name)?,
+            (_, PREFIXED) => write!(f, "s with prefix {}", entry.resource_name)?,
+            (_, _) => write!(f, " {}", entry.resource_name)?,
         }
-        if it.host == WILDCARD { Ok(()) } else { write!(f, " from {}", it.host) }
+        if entry.host == WILDCARD { Ok(()) } else { write!(f, " from {}", entry.host) }
     }
 }
 
@@ -155,8 +161,8 @@ pub(super) fn operation_name(code: i8) -> &'static str {
 }
 
 fn name(code: i8, names: &[&'static str]) -> &'static str {
-    let place = usize::try_from(code).ok();
-    place.and_then(|place| names.get(place)).copied().unwrap_or("UNKNOWN")
+    let index = usize::try_from(code).ok();
+    index.and_then(|index| names.get(index)).copied().unwrap_or("UNKNOWN")
 }
 
 /// A filter for entries. `None` matches any name, principal or host.
@@ -209,7 +215,7 @@ impl<'a> AclFilter<'a> {
         &self,
         image: &'a Image,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> + use<'_, 'a> {
-        self.candidates(image).map(|it| &it.value).filter(|it| self.matches(it))
+        self.candidates(image).map(|entry| &entry.value).filter(|entry| self.matches(entry))
     }
 
     /// Refuses unknown numbers (`AclControlManager.validateFilter`, 4.3.1).
@@ -234,39 +240,41 @@ impl<'a> AclFilter<'a> {
         &self,
         image: &'a Image,
     ) -> impl Iterator<Item = &'a Stamped<AccessControlEntryRecord>> + use<'a> {
-        let kind = Some(self.resource_type).filter(|it| *it != ANY);
+        let kind = Some(self.resource_type).filter(|kind| *kind != ANY);
         let name = self.resource_name.filter(|_| kind.is_some() && self.pattern_type != MATCH);
         let entries = image.acls_from(kind.unwrap_or(i8::MIN), name.unwrap_or_default());
-        entries.take_while(move |it| {
-            kind.is_none_or(|kind| it.resource_type == kind)
-                && name.is_none_or(|name| it.resource_name == name)
+        entries.take_while(move |entry| {
+            kind.is_none_or(|kind| entry.resource_type == kind)
+                && name.is_none_or(|name| entry.resource_name == name)
         })
     }
 
     /// Whether the filter matches this entry (`AclBindingFilter.matches`, 4.3.1).
     pub fn matches(&self, entry: &AccessControlEntryRecord) -> bool {
-        let text = |wanted: Option<&str>, found: &str| wanted.is_none_or(|it| it == found);
-        let code = |wanted, found| wanted == ANY || wanted == found;
-        code(self.resource_type, entry.resource_type)
+        let matches_text = |expected: Option<&str>, actual: &str| {
+            expected.is_none_or(|expected| expected == actual)
+        };
+        let matches_code = |expected, actual| expected == ANY || expected == actual;
+        matches_code(self.resource_type, entry.resource_type)
             && self.matches_pattern(entry)
-            && text(self.principal, &entry.principal)
-            && text(self.host, &entry.host)
-            && code(self.operation, entry.operation)
-            && code(self.permission_type, entry.permission_type)
+            && matches_text(self.principal, &entry.principal)
+            && matches_text(self.host, &entry.host)
+            && matches_code(self.operation, entry.operation)
+            && matches_code(self.permission_type, entry.permission_type)
     }
 
     fn matches_pattern(&self, entry: &AccessControlEntryRecord) -> bool {
-        let fits = self.pattern_type == entry.pattern_type;
-        if !fits && ![ANY, MATCH].contains(&self.pattern_type) {
+        let is_same_type = self.pattern_type == entry.pattern_type;
+        if !is_same_type && ![ANY, MATCH].contains(&self.pattern_type) {
             return false;
         }
-        let (Some(wanted), found) = (self.resource_name, &entry.resource_name) else {
+        let (Some(expected), actual) = (self.resource_name, &entry.resource_name) else {
             return true;
         };
         match entry.pattern_type {
-            _ if fits || self.pattern_type == ANY => wanted == found,
-            LITERAL => wanted == found || found == WILDCARD,
-            PREFIXED => wanted.starts_with(found),
+            _ if is_same_type || self.pattern_type == ANY => expected == actual,
+            LITERAL => expected == actual || actual == WILDCARD,
+            PREFIXED => expected.starts_with(actual),
             _ => false,
         }
     }
@@ -279,9 +287,9 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     /// An entry from text: `TOPIC LITERAL orders User:alice * READ ALLOW`.
-    fn entry(words: &str) -> AccessControlEntryRecord {
-        let words: Vec<&str> = words.split(' ').collect();
-        let [resource, pattern, name, principal, host, operation, permission] = words[..] else {
+    fn entry(spec: &str) -> AccessControlEntryRecord {
+        let parts: Vec<&str> = spec.split(' ').collect();
+        let [resource, pattern, name, principal, host, operation, permission] = parts[..] else {
             panic!("seven words make an entry");
         };
         AccessControlEntryRecord {
@@ -297,13 +305,13 @@ mod tests {
     }
 
     fn code(word: &str, names: &[&str]) -> i8 {
-        let place = names.iter().position(|name| *name == word);
-        place.map_or_else(|| word.parse().unwrap(), |place| place as i8)
+        let index = names.iter().position(|name| *name == word);
+        index.map_or_else(|| word.parse().unwrap(), |index| index as i8)
     }
 
     #[track_caller]
-    fn refused(words: &str, text: &str) {
-        let refusal = check(&entry(words), 30).unwrap_err();
+    fn assert_refused(spec: &str, text: &str) {
+        let refusal = check(&entry(spec), 30).unwrap_err();
         assert_eq!((refusal.code, &*refusal.text), (ResponseError::InvalidRequest, text));
     }
 
@@ -317,35 +325,36 @@ mod tests {
         ] {
             assert_eq!(check(&entry(valid), 30), Ok(()), "{valid}");
         }
-        refused(
+        assert_refused(
             "CLUSTER ANY other noone * ANY ANY",
             "The only valid name for the CLUSTER resource is kafka-cluster",
         );
-        refused("ANY ANY  noone * ANY ANY", "Invalid empty resource name");
-        refused("ANY ANY a noone * ANY ANY", "Invalid resourceType ANY");
-        refused("8 ANY a noone * ANY ANY", "Invalid resourceType UNKNOWN");
-        refused("-1 ANY a noone * ANY ANY", "Invalid resourceType UNKNOWN");
-        refused("TOPIC MATCH a noone * ANY ANY", "Invalid patternType MATCH");
-        refused("TOPIC 5 a noone * ANY ANY", "Invalid patternType UNKNOWN");
-        refused("TOPIC LITERAL a noone * 16 ANY", "Invalid operation UNKNOWN");
-        refused("TOPIC LITERAL a noone * READ ANY", "Invalid permissionType ANY");
-        refused(
+        assert_refused("ANY ANY  noone * ANY ANY", "Invalid empty resource name");
+        assert_refused("ANY ANY a noone * ANY ANY", "Invalid resourceType ANY");
+        assert_refused("8 ANY a noone * ANY ANY", "Invalid resourceType UNKNOWN");
+        assert_refused("-1 ANY a noone * ANY ANY", "Invalid resourceType UNKNOWN");
+        assert_refused("TOPIC MATCH a noone * ANY ANY", "Invalid patternType MATCH");
+        assert_refused("TOPIC 5 a noone * ANY ANY", "Invalid patternType UNKNOWN");
+        assert_refused("TOPIC LITERAL a noone * 16 ANY", "Invalid operation UNKNOWN");
+        assert_refused("TOPIC LITERAL a noone * READ ANY", "Invalid permissionType ANY");
+        assert_refused(
             "TOPIC LITERAL a noone * READ DENY",
             "Could not parse principal from `noone` (no colon is present separating the principal \
              type from the principal name)",
         );
-        refused("TOPIC LITERAL a User:a  READ DENY", "Host pattern cannot be null or empty");
+        assert_refused("TOPIC LITERAL a User:a  READ DENY", "Host pattern cannot be null or empty");
     }
 
     /// Which of five entries match a filter from this text; `-` is null.
     #[track_caller]
-    fn matched(words: &str, expected: &str) {
-        let filter = entry(words);
-        let given = |text: &'static str, found: &str| (found != text).then(|| found.to_owned());
+    fn assert_matches(spec: &str, expected: &str) {
+        let filter = entry(spec);
+        let optional =
+            |null: &'static str, actual: &str| (actual != null).then(|| actual.to_owned());
         let (name, principal, host) = (
-            given("-", &filter.resource_name),
-            given("-", &filter.principal),
-            given("-", &filter.host),
+            optional("-", &filter.resource_name),
+            optional("-", &filter.principal),
+            optional("-", &filter.host),
         );
         let filter = AclFilter {
             resource_type: filter.resource_type,
@@ -364,33 +373,35 @@ mod tests {
             "GROUP LITERAL orders User:a * READ ALLOW",
         ];
         let mut fixture = TestCluster::new();
-        fixture.write((1..).zip(entries).map(|(id, words)| AccessControlEntryRecord {
-            id: Uuid::from_u128(id),
-            ..entry(words)
-        }));
-        let found = filter.candidates(&fixture.image).filter(|it| filter.matches(it));
-        let mut found: Vec<String> = found.map(|it| it.id.as_u128().to_string()).collect();
-        found.sort();
-        assert_eq!(found.concat(), expected, "{words}");
+        fixture.write(
+            (1..).zip(entries).map(|(id, spec)| AccessControlEntryRecord {
+                id: Uuid::from_u128(id),
+                ..entry(spec)
+            }),
+        );
+        let ids = filter.candidates(&fixture.image).filter(|entry| filter.matches(entry));
+        let mut ids: Vec<String> = ids.map(|entry| entry.id.as_u128().to_string()).collect();
+        ids.sort();
+        assert_eq!(ids.concat(), expected, "{spec}");
     }
 
     #[test]
-    fn filters_find_what_kafkas_find() {
-        matched("ANY ANY - - - ANY ANY", "12345");
-        matched("TOPIC ANY orders - - ANY ANY", "14");
-        matched("TOPIC MATCH orders - - ANY ANY", "1234");
-        matched("TOPIC MATCH order - - ANY ANY", "23");
-        matched("TOPIC MATCH - - - ANY ANY", "1234");
-        matched("TOPIC LITERAL orders - - ANY ANY", "1");
-        matched("TOPIC LITERAL * - - ANY ANY", "2");
-        matched("ANY PREFIXED orders - - ANY ANY", "4");
-        matched("ANY PREFIXED - - - ANY ANY", "34");
-        matched("ANY ANY - User:b - ANY ANY", "34");
-        matched("ANY ANY - - h ANY ANY", "4");
-        matched("ANY ANY - - - READ ANY", "125");
-        matched("ANY ANY - - - ANY DENY", "3");
-        matched("99 ANY - - - ANY ANY", "");
-        matched("ANY 99 - - - ANY ANY", "");
+    fn filters_match_like_kafka() {
+        assert_matches("ANY ANY - - - ANY ANY", "12345");
+        assert_matches("TOPIC ANY orders - - ANY ANY", "14");
+        assert_matches("TOPIC MATCH orders - - ANY ANY", "1234");
+        assert_matches("TOPIC MATCH order - - ANY ANY", "23");
+        assert_matches("TOPIC MATCH - - - ANY ANY", "1234");
+        assert_matches("TOPIC LITERAL orders - - ANY ANY", "1");
+        assert_matches("TOPIC LITERAL * - - ANY ANY", "2");
+        assert_matches("ANY PREFIXED orders - - ANY ANY", "4");
+        assert_matches("ANY PREFIXED - - - ANY ANY", "34");
+        assert_matches("ANY ANY - User:b - ANY ANY", "34");
+        assert_matches("ANY ANY - - h ANY ANY", "4");
+        assert_matches("ANY ANY - - - READ ANY", "125");
+        assert_matches("ANY ANY - - - ANY DENY", "3");
+        assert_matches("99 ANY - - - ANY ANY", "");
+        assert_matches("ANY 99 - - - ANY ANY", "");
     }
 
     #[test]
@@ -405,10 +416,10 @@ mod tests {
             permission_type: ANY,
         };
         assert_eq!(any.check(), Ok(()));
-        let refused = |filter: AclFilter<'_>| filter.check().unwrap_err().text;
+        let error_text = |filter: AclFilter<'_>| filter.check().unwrap_err().text;
         let resource_type = 99;
-        assert_eq!(refused(AclFilter { resource_type, ..any }), "Unknown patternFilter.");
+        assert_eq!(error_text(AclFilter { resource_type, ..any }), "Unknown patternFilter.");
         let permission_type = 0;
-        assert_eq!(refused(AclFilter { permission_type, ..any }), "Unknown entryFilter.");
+        assert_eq!(error_text(AclFilter { permission_type, ..any }), "Unknown entryFilter.");
     }
 }

@@ -15,16 +15,16 @@ use crate::records::{
 use crate::settings::Settings;
 
 /// The records that a new leader writes on this image, in one batch; often none.
-pub fn activation(image: &Image, seeds: &[Record], settings: &Settings) -> Vec<Record> {
+pub fn activation(image: &Image, bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
     let mut records = Vec::new();
     if image.open_transaction().is_some() {
         let reason = Some("Controller failover".to_owned());
         records.push(AbortTransactionRecord { reason }.into());
     }
     // During a bootstrap transaction the metadata.version is not valid yet.
-    let is_begun = image.features().metadata_version().is_some();
-    if !is_begun || image.open_transaction() == Some(TRANSACTION) {
-        records.extend(first_records(seeds, settings));
+    let is_bootstrapped = image.features().metadata_version().is_some();
+    if !is_bootstrapped || image.open_transaction() == Some(TRANSACTION) {
+        records.extend(first_records(bootstrap, settings));
     }
     records
 }
@@ -32,9 +32,9 @@ pub fn activation(image: &Image, seeds: &[Record], settings: &Settings) -> Vec<R
 /// Kafka's name for the transaction around the first records.
 const TRANSACTION: &str = "Bootstrap records";
 
-fn first_records(seeds: &[Record], settings: &Settings) -> Vec<Record> {
-    let mut records = seeds.to_vec();
-    if level(seeds, features::ELR_VERSION) > 0 {
+fn first_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
+    let mut records = bootstrap.to_vec();
+    if level(bootstrap, features::ELR_VERSION) > 0 {
         // ELR needs a `min.insync.replicas` that all controllers agree on.
         let config = ConfigRecord {
             resource_type: ConfigKind::Broker as i8,
@@ -44,7 +44,7 @@ fn first_records(seeds: &[Record], settings: &Settings) -> Vec<Record> {
         };
         records.push(config.into());
     }
-    if level(seeds, features::METADATA_VERSION) >= gate::TRANSACTIONS {
+    if level(bootstrap, features::METADATA_VERSION) >= gate::TRANSACTIONS {
         let name = Some(TRANSACTION.to_owned());
         records.insert(0, BeginTransactionRecord { name }.into());
         records.push(EndTransactionRecord {}.into());
@@ -76,8 +76,8 @@ pub fn seeds<'a>(
     std::iter::once(first).chain(others).map(level).collect()
 }
 
-fn level(seeds: &[Record], name: &str) -> i16 {
-    let mut levels = seeds.iter().rev().filter_map(|record| match record {
+fn level(bootstrap: &[Record], name: &str) -> i16 {
+    let mut levels = bootstrap.iter().rev().filter_map(|record| match record {
         Record::FeatureLevel(level) if level.name == name => Some(level.feature_level),
         _ => None,
     });
@@ -90,14 +90,14 @@ mod tests {
     use crate::ids::Stamp;
 
     fn names(records: &[Record]) -> Vec<String> {
-        let show = |record: &Record| match record {
+        let format_record = |record: &Record| match record {
             Record::FeatureLevel(level) => format!("{}={}", level.name, level.feature_level),
             Record::Config(config) => {
                 format!("{}={}", config.name, config.value.as_deref().unwrap_or("null"))
             }
             other => other.name().to_owned(),
         };
-        records.iter().map(show).collect()
+        records.iter().map(format_record).collect()
     }
 
     fn image(records: &[Record]) -> Image {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_begins_with_the_levels_it_was_formatted_with() {
+    fn new_cluster_starts_with_formatted_feature_levels() {
         let records = activation(&Image::default(), &default_seeds(30), &Settings::default());
         let expected = [
             "BeginTransactionRecord",
@@ -127,19 +127,19 @@ mod tests {
     }
 
     #[test]
-    fn older_versions_have_no_brackets() {
+    fn older_versions_bootstrap_without_transaction() {
         let records = activation(&Image::default(), &default_seeds(12), &Settings::default());
         assert_eq!(names(&records), ["metadata.version=12"]);
     }
 
     #[test]
-    fn what_a_predecessor_left_open_is_called_off() {
-        let whole = activation(&Image::default(), &default_seeds(30), &Settings::default());
-        let records = activation(&image(&whole[..3]), &default_seeds(30), &Settings::default());
+    fn open_transaction_of_previous_leader_is_aborted() {
+        let bootstrap = activation(&Image::default(), &default_seeds(30), &Settings::default());
+        let records = activation(&image(&bootstrap[..3]), &default_seeds(30), &Settings::default());
         assert_eq!(names(&records[..1]), ["AbortTransactionRecord"]);
-        assert_eq!(names(&records[1..]), names(&whole));
+        assert_eq!(names(&records[1..]), names(&bootstrap));
 
-        let mut log = whole;
+        let mut log = bootstrap;
         log.push(BeginTransactionRecord { name: None }.into());
         let records = activation(&image(&log), &default_seeds(30), &Settings::default());
         assert_eq!(names(&records), ["AbortTransactionRecord"]);

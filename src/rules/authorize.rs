@@ -84,7 +84,7 @@ impl AclOperation {
     }
 
     /// Whether the entry applies to this operation. Only an allowed operation includes others.
-    fn is_meant_by(self, entry: &AccessControlEntryRecord) -> bool {
+    fn is_covered_by(self, entry: &AccessControlEntryRecord) -> bool {
         [ALL, self as i8].contains(&entry.operation)
             || entry.permission_type == ALLOW && self.implies(entry.operation)
     }
@@ -183,16 +183,16 @@ pub struct RequestAuthorizer<'a> {
     mode: AuthorizerMode,
     /// The caller's address, if its host is one.
     address: Option<IpAddr>,
-    answers: authorizer_log::AuthorizerAnswerCounts,
+    counts: authorizer_log::AuthorizationCounts,
 }
 
 impl Drop for RequestAuthorizer<'_> {
     fn drop(&mut self) {
-        if self.mode != AuthorizerMode::Free {
-            let counted = &self.settings.authorizations;
-            counted.allowed.add(self.answers.allowed.get());
-            counted.denied.add(self.answers.denied.get());
-            self.close();
+        if self.mode != AuthorizerMode::Disabled {
+            let metrics = &self.settings.authorizations;
+            metrics.allowed.add(self.counts.allowed.get());
+            metrics.denied.add(self.counts.denied.get());
+            self.log_omitted_count();
         }
     }
 }
@@ -201,9 +201,9 @@ impl Drop for RequestAuthorizer<'_> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AuthorizerMode {
     /// Nothing: there is no authorizer, or the caller is trusted.
-    Free,
+    Disabled,
     /// Nothing, but the result is logged.
-    Super,
+    SuperUser,
     /// Everything.
     ByAcls,
 }
@@ -213,18 +213,18 @@ impl<'a> RequestAuthorizer<'a> {
     pub fn of(view: &ReadContext<'a>, api: ApiKey) -> Self {
         let ReadContext { image, settings, caller, .. } = *view;
         let mode = if !settings.authorizer_is_set || caller.is_trusted() {
-            AuthorizerMode::Free
+            AuthorizerMode::Disabled
         } else if settings.super_users.contains(&*caller.principal) {
-            AuthorizerMode::Super
+            AuthorizerMode::SuperUser
         } else {
             AuthorizerMode::ByAcls
         };
         let address = match mode {
-            AuthorizerMode::Free => None,
-            _ => caller.host.parse::<IpAddr>().ok().map(|it| it.to_canonical()),
+            AuthorizerMode::Disabled => None,
+            _ => caller.host.parse::<IpAddr>().ok().map(|address| address.to_canonical()),
         };
-        let answers = authorizer_log::AuthorizerAnswerCounts::default();
-        Self { image, settings, caller, api, mode, address, answers }
+        let counts = authorizer_log::AuthorizationCounts::default();
+        Self { image, settings, caller, api, mode, address, counts }
     }
 
     /// Whether everything is allowed.
@@ -234,12 +234,12 @@ impl<'a> RequestAuthorizer<'a> {
 
     /// Whether the caller may do this. A denial is logged as one.
     pub fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        self.is_authorized_with_effect(operation, resource, authorizer_log::AnswerEffect::Decides)
+        self.is_authorized_with_effect(operation, resource, authorizer_log::ResultEffect::Required)
     }
 
     /// The same if a denial only changes the response: a part is omitted, or another permission is checked.
     pub fn may_also(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        self.is_authorized_with_effect(operation, resource, authorizer_log::AnswerEffect::Shapes)
+        self.is_authorized_with_effect(operation, resource, authorizer_log::ResultEffect::Filtering)
     }
 
     /// [`Self::may`] with the refusal of the resource's type.
@@ -259,8 +259,12 @@ impl<'a> RequestAuthorizer<'a> {
     /// operation (`AuthHelper.authorizedOperations`, 4.3.1).
     pub fn operations(&self, resource: AclResource<'_>) -> i32 {
         let all = resource.operations().iter();
-        let allowed = all.filter(|it| {
-            self.is_authorized_with_effect(**it, resource, authorizer_log::AnswerEffect::Tells)
+        let allowed = all.filter(|operation| {
+            self.is_authorized_with_effect(
+                **operation,
+                resource,
+                authorizer_log::ResultEffect::Informational,
+            )
         });
         allowed.fold(0, |bits, operation| bits | 1 << *operation as i32)
     }
@@ -270,55 +274,56 @@ impl<'a> RequestAuthorizer<'a> {
     pub fn may_with_some_topic(&self, operation: AclOperation) -> bool {
         // Super users, and all callers if no entry applies to all topics. Kafka checks a topic with this
         // name, too.
-        let any = AclResource::Topic("hardcode");
-        if self.may_also(operation, any) {
+        let any_topic = AclResource::Topic("hardcode");
+        if self.may_also(operation, any_topic) {
             return true;
         }
-        let topic = any.kind();
-        let entries = self.principals().flat_map(|it| self.image.all_acls_about(topic, it));
-        let is_meant = |it: &&AccessControlEntryRecord| {
-            [ALL, operation as i8].contains(&it.operation) && self.is_from_here(it)
+        let topic = any_topic.kind();
+        let entries =
+            self.principals().flat_map(|principal| self.image.all_acls_about(topic, principal));
+        let applies = |entry: &&AccessControlEntryRecord| {
+            [ALL, operation as i8].contains(&entry.operation) && self.matches_host(entry)
         };
         let (denied, allowed): (Vec<_>, Vec<_>) =
-            entries.filter(is_meant).partition(|it| it.permission_type == DENY);
+            entries.filter(applies).partition(|entry| entry.permission_type == DENY);
         let (literal, prefixed): (Vec<_>, Vec<_>) =
-            denied.into_iter().partition(|it| it.pattern_type == LITERAL);
+            denied.into_iter().partition(|entry| entry.pattern_type == LITERAL);
         let names = |entries: Vec<&'a AccessControlEntryRecord>| {
-            let names = entries.into_iter().map(|it| &*it.resource_name);
+            let names = entries.into_iter().map(|entry| &*entry.resource_name);
             names.collect::<std::collections::BTreeSet<&str>>()
         };
         let (literal, prefixed) = (names(literal), names(prefixed));
         if literal.contains(WILDCARD) {
             return false;
         }
-        let is_left = |it: &AccessControlEntryRecord| {
-            let name = &*it.resource_name;
-            let is_literal = it.pattern_type == LITERAL;
-            let mut ends = name.char_indices().map(|(at, letter)| at + letter.len_utf8());
+        let is_not_denied = |entry: &AccessControlEntryRecord| {
+            let name = &*entry.resource_name;
+            let is_literal = entry.pattern_type == LITERAL;
+            let mut ends = name.char_indices().map(|(index, c)| index + c.len_utf8());
             let is_denied = is_literal && literal.contains(name)
                 || ends.any(|end| prefixed.contains(&name[..end]));
             is_literal && name == WILDCARD || !is_denied
         };
-        allowed.into_iter().any(is_left)
+        allowed.into_iter().any(is_not_denied)
     }
 
     fn is_authorized_with_effect(
         &self,
         operation: AclOperation,
         resource: AclResource<'_>,
-        weight: authorizer_log::AnswerEffect,
+        effect: authorizer_log::ResultEffect,
     ) -> bool {
         let rule = match self.mode {
-            AuthorizerMode::Free => return true,
-            AuthorizerMode::Super => MatchingRule::SuperUser,
-            AuthorizerMode::ByAcls => self.rule(operation, resource),
+            AuthorizerMode::Disabled => return true,
+            AuthorizerMode::SuperUser => MatchingRule::SuperUser,
+            AuthorizerMode::ByAcls => self.find_rule(operation, resource),
         };
-        self.note(operation, resource, rule, weight);
+        self.log_result(operation, resource, rule, effect);
         rule.allows()
     }
 
     /// The rule for callers that are no super users.
-    fn rule<'b>(&self, operation: AclOperation, resource: AclResource<'b>) -> MatchingRule<'b>
+    fn find_rule<'b>(&self, operation: AclOperation, resource: AclResource<'b>) -> MatchingRule<'b>
     where
         'a: 'b,
     {
@@ -327,7 +332,7 @@ impl<'a> RequestAuthorizer<'a> {
         let mut allowed = None;
         for principal in self.principals() {
             for entry in image.acls_about(kind, name, principal) {
-                if !operation.is_meant_by(entry) || !self.is_from_here(entry) {
+                if !operation.is_covered_by(entry) || !self.matches_host(entry) {
                     continue;
                 }
                 match entry.permission_type {
@@ -352,7 +357,7 @@ impl<'a> RequestAuthorizer<'a> {
         [&*caller.principal, WILDCARD_PRINCIPAL].into_iter()
     }
 
-    fn is_from_here(&self, entry: &AccessControlEntryRecord) -> bool {
+    fn matches_host(&self, entry: &AccessControlEntryRecord) -> bool {
         match self.address {
             Some(address) => host::matches(&entry.host, address),
             None => entry.host == "*" || entry.host == self.caller.host,

@@ -29,9 +29,10 @@ impl BrokerLogPositions {
         broker: BrokerId,
         log_dirs: &[Uuid],
     ) -> Option<&DivergedBroker> {
-        let is_itself =
-            |it: &&DivergedBroker| it.broker == broker && log_dirs.contains(&it.directory_id);
-        self.diverged.iter().find(is_itself).or_else(|| {
+        let is_same_broker = |diverged: &&DivergedBroker| {
+            diverged.broker == broker && log_dirs.contains(&diverged.directory_id)
+        };
+        self.diverged.iter().find(is_same_broker).or_else(|| {
             let diverged_broker = self.unresolved_divergence(image)?;
             let mut agreeing = self.agreeing.iter();
             let follows =
@@ -43,10 +44,10 @@ impl BrokerLogPositions {
     /// The diverged broker that blocks registrations. `None` also if more unfenced brokers follow this log
     /// than diverge from it.
     pub fn unresolved_divergence(&self, image: &Image) -> Option<&DivergedBroker> {
-        let lives = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
-        let living = self.agreeing.iter().filter(|(id, _)| lives(*id)).count();
-        let latest = self.diverged.iter().max_by_key(|it| it.divergence_offset);
-        latest.filter(|_| living <= self.diverged.len())
+        let is_unfenced = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
+        let unfenced_count = self.agreeing.iter().filter(|(id, _)| is_unfenced(*id)).count();
+        let latest = self.diverged.iter().max_by_key(|diverged| diverged.divergence_offset);
+        latest.filter(|_| unfenced_count <= self.diverged.len())
     }
 }
 
@@ -55,58 +56,52 @@ mod tests {
     use super::*;
     use crate::rules::test_cluster::TestCluster;
 
-    fn diverged_broker(broker: i32, diverges_at: Offset) -> DivergedBroker {
+    fn diverged_broker(broker: i32, divergence_offset: Offset) -> DivergedBroker {
         let (broker, directory_id) = (BrokerId(broker), Uuid::from_u128(broker as u128));
-        DivergedBroker {
-            broker,
-            directory_id,
-            end_offset: 900,
-            last_epoch: 7,
-            divergence_offset: diverges_at,
-        }
+        DivergedBroker { broker, directory_id, end_offset: 900, last_epoch: 7, divergence_offset }
     }
 
     #[test]
-    fn during_a_divergence_only_brokers_that_followed_past_it_may_register() {
-        let fixture = TestCluster::new().brokers(2).begin();
-        let against = |heard: &BrokerLogPositions, broker: i32| {
-            let found = heard.registration_blocker(
+    fn registration_requires_fetching_past_divergence() {
+        let fixture = TestCluster::new().brokers(2).clear_records();
+        let blocker = |positions: &BrokerLogPositions, broker: i32| {
+            let blocker = positions.registration_blocker(
                 &fixture.image,
                 BrokerId(broker),
                 &[Uuid::from_u128(broker as u128)],
             );
-            found.map(|it| it.broker.0)
+            blocker.map(|diverged| diverged.broker.0)
         };
-        let nobody = BrokerLogPositions::default();
-        assert_eq!(against(&nobody, 3), None);
+        let empty = BrokerLogPositions::default();
+        assert_eq!(blocker(&empty, 3), None);
         let agreeing = vec![(BrokerId(1), 40), (BrokerId(4), 30), (BrokerId(5), 31)];
-        let heard = BrokerLogPositions {
+        let positions = BrokerLogPositions {
             diverged: vec![diverged_broker(3, 30)],
             agreeing,
             ..BrokerLogPositions::default()
         };
-        assert_eq!(against(&heard, 3), Some(3));
-        assert_eq!(against(&heard, 6), Some(3), "an empty one");
-        assert_eq!(against(&heard, 4), Some(3), "one that is older than the parting");
-        assert_eq!(against(&heard, 5), None);
-        assert_eq!(against(&heard, 1), None);
+        assert_eq!(blocker(&positions, 3), Some(3));
+        assert_eq!(blocker(&positions, 6), Some(3), "an empty one");
+        assert_eq!(blocker(&positions, 4), Some(3), "one that is older than the parting");
+        assert_eq!(blocker(&positions, 5), None);
+        assert_eq!(blocker(&positions, 1), None);
     }
 
     #[test]
-    fn a_stray_broker_stops_no_cluster_that_lives() {
-        let fixture = TestCluster::new().brokers(2).begin();
+    fn diverged_minority_does_not_block_registrations() {
+        let fixture = TestCluster::new().brokers(2).clear_records();
         let agreeing = vec![(BrokerId(1), 40), (BrokerId(2), 40), (BrokerId(7), 40)];
-        let heard = |strays: &[i32]| BrokerLogPositions {
+        let positions = |strays: &[i32]| BrokerLogPositions {
             diverged: strays.iter().map(|id| diverged_broker(*id, 0)).collect(),
             agreeing: agreeing.clone(),
             ..BrokerLogPositions::default()
         };
         let unresolved =
-            |strays: &[i32]| heard(strays).unresolved_divergence(&fixture.image).is_some();
+            |strays: &[i32]| positions(strays).unresolved_divergence(&fixture.image).is_some();
         assert_eq!([&[][..], &[8], &[8, 9]].map(unresolved), [false, false, true]);
-        let stray = heard(&[8]);
-        let own = [Uuid::from_u128(8)];
-        assert!(stray.registration_blocker(&fixture.image, BrokerId(8), &own).is_some());
+        let stray = positions(&[8]);
+        let log_dirs = [Uuid::from_u128(8)];
+        assert!(stray.registration_blocker(&fixture.image, BrokerId(8), &log_dirs).is_some());
         assert!(
             stray.registration_blocker(&fixture.image, BrokerId(8), &[]).is_none(),
             "the same id with a new disk"

@@ -35,7 +35,7 @@ pub const PARTITIONS_PER_SLICE_MAX: usize = 50_000;
 pub struct PlanCursor {
     /// The partitions where the broker is in the ELR follow those where it is in the ISR.
     eligible: bool,
-    at: image::PartitionCursor,
+    position: image::PartitionCursor,
 }
 
 /// The next slice of a plan.
@@ -87,17 +87,17 @@ pub fn slice(
 ) -> PlanSlice {
     let eligibility = plan.eligibility(ctx);
     let mut records = Vec::with_capacity(records_max.min(ctx.image.replica_count(plan.broker)));
-    let mut looked_at = 0;
+    let mut scanned = 0;
     let mut cursor = from;
     let mut partition = Partition::default();
     loop {
-        for view in ctx.image.partitions_on_broker(plan.broker, cursor.at) {
-            if records.len() >= records_max || looked_at >= PARTITIONS_PER_SLICE_MAX {
+        for view in ctx.image.partitions_on_broker(plan.broker, cursor.position) {
+            if records.len() >= records_max || scanned >= PARTITIONS_PER_SLICE_MAX {
                 return PlanSlice { records, live: Vec::new(), next: Some(cursor) };
             }
-            looked_at += 1;
-            cursor.at = view.next();
-            if plan.touches(view, cursor.eligible) {
+            scanned += 1;
+            cursor.position = view.next();
+            if plan.affects(view, cursor.eligible) {
                 view.copy_to(&mut partition);
                 if let Some(change) = plan.change(&eligibility, view.topic(), &partition) {
                     records.push(change.into());
@@ -107,7 +107,7 @@ pub fn slice(
         if cursor.eligible || !plan.kind.leaves_elr() {
             break;
         }
-        cursor = PlanCursor { eligible: true, at: image::PartitionCursor::default() };
+        cursor = PlanCursor { eligible: true, position: image::PartitionCursor::default() };
     }
     plan.finish(ctx, records)
 }
@@ -184,11 +184,12 @@ impl BrokerChangePlan {
 
     /// Whether this plan and an unfinished one both remove brokers from ISRs.
     fn waits_for_earlier_plan(&self, ctx: &DecisionContext<'_>) -> bool {
-        let live = ctx.soft_state;
-        let mut brokers = ctx.image.brokers().map(|it| it.id).chain(live.leaving_brokers());
+        let soft_state = ctx.soft_state;
+        let mut brokers =
+            ctx.image.brokers().map(|broker| broker.id).chain(soft_state.leaving_brokers());
         self.kind != PlanKind::Unfence
             && ctx.image.replica_count(self.broker) > 0
-            && brokers.any(|it| live.is_busy(it) && !live.is_unfencing(it))
+            && brokers.any(|broker| soft_state.is_busy(broker) && !soft_state.is_unfencing(broker))
     }
 
     fn eligibility<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
@@ -200,13 +201,15 @@ impl BrokerChangePlan {
 
     /// Whether this plan may change this partition. It reads only the packed row, because a broker can have
     /// very many partitions.
-    fn touches(&self, partition: PartitionView<'_>, eligible: bool) -> bool {
+    fn affects(&self, partition: PartitionView<'_>, eligible: bool) -> bool {
         match self.kind {
             PlanKind::Unfence => partition.leader().is_none(),
             PlanKind::DirectoriesOffline => {
                 let (replicas, directories) = (partition.replicas(), partition.directories());
-                let mut places = replicas.iter().zip(&*directories);
-                places.any(|(id, place)| *id == self.broker && self.directories.contains(place))
+                let mut assignments = replicas.iter().zip(&*directories);
+                assignments.any(|(id, directory)| {
+                    *id == self.broker && self.directories.contains(directory)
+                })
             }
             _ if eligible => partition.elr().contains(&self.broker),
             _ => partition.is_in_sync(self.broker),
@@ -231,9 +234,9 @@ impl BrokerChangePlan {
 
     /// The last slice, with the completing record at the position where Kafka writes it.
     fn finish(&self, ctx: &DecisionContext<'_>, changes: Vec<Record>) -> PlanSlice {
-        let first = matches!(self.kind, PlanKind::Unfence | PlanKind::Shutdown);
+        let record_first = matches!(self.kind, PlanKind::Unfence | PlanKind::Shutdown);
         let (before, after) =
-            if first { (&self.last[..], &[][..]) } else { (&[][..], &self.last[..]) };
+            if record_first { (&self.last[..], &[][..]) } else { (&[][..], &self.last[..]) };
         let mut records = before.to_vec();
         records.extend(changes);
         records.extend_from_slice(after);
@@ -241,16 +244,16 @@ impl BrokerChangePlan {
             records.extend(Demotions::of(ctx.image).remove(self.broker));
         }
 
-        let mut live = self.live.clone();
+        let mut soft_state_changes = self.live.clone();
         let broker = self.broker;
         if self.kind == PlanKind::Shutdown {
             let offset = ctx.image.end_offset() + records.len() as i64 - 1;
-            live.push(SoftStateChange::ShuttingDown { broker, offset });
+            soft_state_changes.push(SoftStateChange::ShuttingDown { broker, offset });
         }
         if ctx.soft_state.is_busy(broker) {
-            live.push(SoftStateChange::PlanOver { broker });
+            soft_state_changes.push(SoftStateChange::PlanOver { broker });
         }
-        PlanSlice { records, live, next: None }
+        PlanSlice { records, live: soft_state_changes, next: None }
     }
 }
 
@@ -293,14 +296,14 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     /// Carries out this plan for broker 1 and returns the written records.
-    fn carried_out(
+    fn run_plan(
         fixture: &mut TestCluster,
         plan: fn(&BrokerRegistration) -> BrokerChangePlan,
     ) -> Vec<String> {
         let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
         let decision = add_plan(Decision::answer(()), &fixture.ctx(0), plan(broker));
         fixture.apply(decision);
-        fixture.written()
+        fixture.take_records()
     }
 
     #[track_caller]
@@ -309,58 +312,55 @@ mod tests {
         plan: fn(&BrokerRegistration) -> BrokerChangePlan,
         expected: &[&str],
     ) {
-        assert_eq!(carried_out(&mut fixture, plan), expected);
+        assert_eq!(run_plan(&mut fixture, plan), expected);
     }
 
-    fn three() -> TestCluster {
+    fn three_brokers() -> TestCluster {
         TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 3], &[2, 1]])
     }
 
     #[test]
-    fn what_makes_it_official_stands_where_kafka_writes_it() {
+    fn registration_record_order_matches_kafka() {
         check(
-            three().begin(),
+            three_brokers().clear_records(),
             BrokerChangePlan::fence,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1 fenced=1"],
         );
         check(
-            three().begin(),
+            three_brokers().clear_records(),
             BrokerChangePlan::shut_down,
             &["broker 1 stopping", "a-0 isr=[2, 3] leader=2", "a-2 isr=[2]"],
         );
         check(
-            three().begin(),
+            three_brokers().clear_records(),
             BrokerChangePlan::unregister,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "unregister 1"],
         );
-        let back = three().fenced(&[1, 2]).partition("a", 0, &[], -1, &[1, 2]).partition(
-            "a",
-            2,
-            &[],
-            -1,
-            &[2],
-        );
+        let cluster = three_brokers()
+            .fenced(&[1, 2])
+            .partition("a", 0, &[], -1, &[1, 2])
+            .partition("a", 2, &[], -1, &[2]);
         check(
-            back.begin(),
+            cluster.clear_records(),
             BrokerChangePlan::unfence,
             &["broker 1 fenced=-1", "a-0 isr=[1] leader=1 elr=[2]"],
         );
     }
 
     #[test]
-    fn an_unregistered_broker_is_removed_from_the_elr() {
-        let eligible = three().fenced(&[1]).partition("a", 0, &[2], 2, &[1]);
+    fn unregistered_broker_is_removed_from_elr() {
+        let eligible = three_brokers().fenced(&[1]).partition("a", 0, &[2], 2, &[1]);
         check(
             eligible
                 .config(crate::ids::ConfigResource::cluster(), "min.insync.replicas", "2")
-                .begin(),
+                .clear_records(),
             BrokerChangePlan::unregister,
             &["a-2 isr=[2]", "a-0 elr=[]", "unregister 1"],
         );
     }
 
     #[test]
-    fn a_failed_directory_takes_its_replicas_along() {
+    fn failed_directory_removes_its_replicas_from_isr() {
         fn plan(broker: &BrokerRegistration) -> BrokerChangePlan {
             BrokerChangePlan::directories_offline(
                 broker,
@@ -368,62 +368,67 @@ mod tests {
             )
             .expect("it was online")
         }
-        check(three().begin(), plan, &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1"]);
+        check(
+            three_brokers().clear_records(),
+            plan,
+            &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1"],
+        );
     }
 
-    fn begun(broker: i32, kind: PlanKind, directories: &[Uuid]) -> SoftStateChange {
+    fn plan_started(broker: i32, kind: PlanKind, directories: &[Uuid]) -> SoftStateChange {
         let directories = directories.to_vec();
         SoftStateChange::PlanBegun { broker: BrokerId(broker), kind, directories }
     }
 
     /// With more partitions than one slice takes, the fence is written last.
     #[test]
-    fn a_long_plan_is_cut_into_slices() {
+    fn long_plan_is_split_into_slices() {
         let replicas: Vec<&[i32]> = vec![&[1, 2]; 2 * RECORDS_PER_SLICE_MAX + 5];
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &replicas).begin();
+        let mut fixture = TestCluster::new().brokers(2).topic("a", &replicas).clear_records();
         let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
         let decision =
             add_plan(Decision::answer(()), &fixture.ctx(0), BrokerChangePlan::fence(broker));
         assert_eq!(decision.records.len(), RECORDS_PER_SLICE_MAX);
-        assert_eq!(decision.soft_state_changes, [begun(1, PlanKind::Fence, &[])]);
+        assert_eq!(decision.soft_state_changes, [plan_started(1, PlanKind::Fence, &[])]);
         fixture.apply(decision);
-        let written = fixture.written();
+        let written = fixture.take_records();
         assert_eq!(written.len(), replicas.len() + 1);
         assert_eq!(written.last().map(String::as_str), Some("broker 1 fenced=1"));
         assert_eq!(fixture.image.leader_count(BrokerId(1)), 0);
-        assert!(!fixture.live.is_busy(BrokerId(1)));
+        assert!(!fixture.soft_state.is_busy(BrokerId(1)));
     }
 
     /// The leader of `a-0` after a decision that is no plan has removed broker 1 from its ISR.
     fn next_leader(fixture: &TestCluster) -> i32 {
         let (ctx, topic) = (fixture.ctx(0), fixture.image.topic_by_name("a").unwrap());
         let partition = topic.partition(0).unwrap().to_owned();
-        let record =
-            LeaderEligibility::of(&ctx).change(topic, &partition, |it| it.leave_isr(BrokerId(1)));
+        let record = LeaderEligibility::of(&ctx)
+            .change(topic, &partition, |change| change.leave_isr(BrokerId(1)));
         record.unwrap().leader
     }
 
     #[test]
     fn leadership_does_not_move_to_a_broker_that_is_being_fenced() {
-        let mut fixture = three().begin();
-        fixture.live.apply(begun(2, PlanKind::Fence, &[]));
+        let mut fixture = three_brokers().clear_records();
+        fixture.soft_state.apply(plan_started(2, PlanKind::Fence, &[]));
         assert_eq!(next_leader(&fixture), 3);
     }
 
     /// The slices that are already written may have skipped the partition.
     #[test]
-    fn a_broker_that_is_being_unfenced_can_be_elected_by_other_decisions() {
-        let mut fixture = three().fenced(&[2, 3]).partition("a", 0, &[1], 1, &[2, 3]).begin();
-        fixture.live.apply(begun(2, PlanKind::Unfence, &[]));
-        let written = carried_out(&mut fixture, BrokerChangePlan::fence);
+    fn unfencing_broker_is_electable_by_other_decisions() {
+        let mut fixture =
+            three_brokers().fenced(&[2, 3]).partition("a", 0, &[1], 1, &[2, 3]).clear_records();
+        fixture.soft_state.apply(plan_started(2, PlanKind::Unfence, &[]));
+        let written = run_plan(&mut fixture, BrokerChangePlan::fence);
         assert_eq!(written[0], "a-0 isr=[2] leader=2 elr=[1, 3]");
     }
 
     #[test]
     fn leadership_does_not_move_into_a_failing_directory() {
-        let mut fixture = three().partition("a", 0, &[1, 2, 3], 1, &[]).begin();
+        let mut fixture = three_brokers().partition("a", 0, &[1, 2, 3], 1, &[]).clear_records();
         let directory = crate::rules::test_cluster::directory_id(2);
-        fixture.live.apply(begun(2, PlanKind::DirectoriesOffline, &[directory]));
+        fixture.soft_state.apply(plan_started(2, PlanKind::DirectoriesOffline, &[directory]));
         assert_eq!(next_leader(&fixture), 3);
     }
 

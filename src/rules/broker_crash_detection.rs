@@ -47,15 +47,15 @@ pub struct BrokerConnections(BTreeMap<BrokerId, ConnectedBroker>);
 struct ConnectedBroker {
     epoch: BrokerEpoch,
     /// The number of open connections.
-    open: usize,
+    open_count: usize,
     /// The listeners of the broker that have accepted connections of this controller.
     listeners: Vec<SocketAddr>,
     /// When the next search for such listeners may begin.
     search_at: Ticks,
     /// When the broker closed its last connection.
-    closed: Option<Ticks>,
+    closed_at: Option<Ticks>,
     /// When the broker closed the idle connection to its listener.
-    idle_closed: Option<Ticks>,
+    idle_closed_at: Option<Ticks>,
     /// The source address and the time of its newest heartbeat.
     heartbeat: Option<(IpAddr, Ticks)>,
 }
@@ -67,8 +67,8 @@ impl BrokerConnections {
         if connected.epoch != epoch {
             *connected = ConnectedBroker::new(epoch);
         }
-        connected.open += 1;
-        connected.closed = None;
+        connected.open_count += 1;
+        connected.closed_at = None;
     }
 
     /// Notes a heartbeat on an open connection.
@@ -94,15 +94,15 @@ impl BrokerConnections {
         from: IpAddr,
         since: Ticks,
     ) -> Option<BrokerEpoch> {
-        let connected = self.0.get(&broker).filter(|connected| connected.open > 0)?;
-        let (address, at) = connected.heartbeat?;
-        (address == from && since < at).then_some(connected.epoch)
+        let connected = self.0.get(&broker).filter(|connected| connected.open_count > 0)?;
+        let (address, heartbeat_time) = connected.heartbeat?;
+        (address == from && since < heartbeat_time).then_some(connected.epoch)
     }
 
     /// Notes that the broker has closed the idle connection to its listener with FIN.
     pub fn close_idle(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) {
         if let Some(connected) = self.get_mut(broker, epoch) {
-            connected.idle_closed = Some(now);
+            connected.idle_closed_at = Some(now);
         }
     }
 
@@ -136,12 +136,12 @@ impl BrokerConnections {
         by_broker: bool,
         now: Ticks,
     ) -> bool {
-        self.0.retain(|_, connected| connected.open > 0 || connected.is_recently_closed(now));
+        self.0.retain(|_, connected| connected.open_count > 0 || connected.is_recently_closed(now));
         let Some(connected) = self.get_mut(broker, epoch) else { return false };
-        connected.open = connected.open.saturating_sub(1);
-        let is_last = connected.open == 0;
+        connected.open_count = connected.open_count.saturating_sub(1);
+        let is_last = connected.open_count == 0;
         if is_last && by_broker {
-            connected.closed = Some(now);
+            connected.closed_at = Some(now);
         } else if is_last {
             self.0.remove(&broker);
         }
@@ -149,19 +149,21 @@ impl BrokerConnections {
     }
 
     /// The listeners that show whether the process of this broker has ended. Empty if the broker has connected
-    /// again since it closed its last connection at `closed`, or if there are no such listeners.
+    /// again since it closed its last connection at `closed_at`, or if there are no such listeners.
     pub fn listeners_to_probe(
         &self,
         broker: BrokerId,
         epoch: BrokerEpoch,
-        closed: Ticks,
+        closed_at: Ticks,
     ) -> &[SocketAddr] {
-        let suspect =
-            self.0.get(&broker).filter(|it| it.epoch == epoch && it.closed == Some(closed));
+        let suspect = self
+            .0
+            .get(&broker)
+            .filter(|connected| connected.epoch == epoch && connected.closed_at == Some(closed_at));
         let listeners = suspect.map_or(&[][..], |suspect| &suspect.listeners);
         let mut others = self.0.iter().filter(|(id, _)| **id != broker);
-        let is_shared =
-            others.any(|(_, other)| other.listeners.iter().any(|it| listeners.contains(it)));
+        let is_shared = others
+            .any(|(_, other)| other.listeners.iter().any(|listener| listeners.contains(listener)));
         if is_shared { &[] } else { listeners }
     }
 
@@ -170,19 +172,19 @@ impl BrokerConnections {
         &self,
         broker: BrokerId,
         epoch: BrokerEpoch,
-        closed: Ticks,
+        closed_at: Ticks,
         now: Ticks,
     ) -> bool {
         let mut others = self.0.iter().filter(|(id, _)| **id != broker);
-        let idle_closed = self.0.get(&broker).and_then(|suspect| suspect.idle_closed);
-        !self.listeners_to_probe(broker, epoch, closed).is_empty()
-            && idle_closed.is_some_and(|at| closed.ms_since(at) <= CLOSE_SPREAD_MS)
+        let idle_closed_at = self.0.get(&broker).and_then(|suspect| suspect.idle_closed_at);
+        !self.listeners_to_probe(broker, epoch, closed_at).is_empty()
+            && idle_closed_at.is_some_and(|time| closed_at.ms_since(time) <= CLOSE_SPREAD_MS)
             && !others.any(|(_, other)| other.is_recently_closed(now))
     }
 
     /// Notes that a suspect accepts connections, so that its process has not ended.
-    pub fn forget_live_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch, closed: Ticks) {
-        if self.get_mut(broker, epoch).is_some_and(|suspect| suspect.closed == Some(closed)) {
+    pub fn forget_live_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch, closed_at: Ticks) {
+        if self.get_mut(broker, epoch).is_some_and(|suspect| suspect.closed_at == Some(closed_at)) {
             self.0.remove(&broker);
         }
     }
@@ -196,17 +198,17 @@ impl ConnectedBroker {
     fn new(epoch: BrokerEpoch) -> Self {
         Self {
             epoch,
-            open: 0,
+            open_count: 0,
             listeners: Vec::new(),
             search_at: Ticks(i64::MIN),
-            closed: None,
-            idle_closed: None,
+            closed_at: None,
+            idle_closed_at: None,
             heartbeat: None,
         }
     }
 
     fn is_recently_closed(&self, now: Ticks) -> bool {
-        self.closed.is_some_and(|closed| now.ms_since(closed) < SIMULTANEOUS_DISCONNECT_MS)
+        self.closed_at.is_some_and(|closed_at| now.ms_since(closed_at) < SIMULTANEOUS_DISCONNECT_MS)
     }
 }
 
@@ -227,7 +229,7 @@ mod tests {
     }
 
     /// Brokers 1 and 2 with one connection each. Their listeners accept connections.
-    fn two() -> BrokerConnections {
+    fn two_brokers() -> BrokerConnections {
         let mut connections = BrokerConnections::default();
         for (broker, port) in [(A, 9092), (B, 9093)] {
             connections.open(broker, EPOCH);
@@ -237,48 +239,50 @@ mod tests {
     }
 
     /// Closes both connections of a broker, as the end of its process does.
-    fn end(connections: &mut BrokerConnections, broker: BrokerId, at: i64) -> bool {
-        connections.close_idle(broker, EPOCH, ms(at));
-        connections.close(broker, EPOCH, true, ms(at))
+    fn crash(connections: &mut BrokerConnections, broker: BrokerId, time_ms: i64) -> bool {
+        connections.close_idle(broker, EPOCH, ms(time_ms));
+        connections.close(broker, EPOCH, true, ms(time_ms))
     }
 
     #[test]
-    fn the_idle_connection_must_close_with_the_heartbeat_connection() {
-        for (idle_closed, has_ended) in
+    fn crash_requires_both_connections_to_close() {
+        for (idle_closed_at, has_ended) in
             [(None, false), (Some(900), false), (Some(990), true), (Some(1_100), true)]
         {
-            let mut connections = two();
+            let mut connections = two_brokers();
             connections.close(A, EPOCH, true, ms(1_000));
-            idle_closed.into_iter().for_each(|at| connections.close_idle(A, EPOCH, ms(at)));
+            idle_closed_at
+                .into_iter()
+                .for_each(|time_ms| connections.close_idle(A, EPOCH, ms(time_ms)));
             let actual = connections.has_ended(A, EPOCH, ms(1_000), ms(1_150));
-            assert_eq!(actual, has_ended, "{idle_closed:?}");
+            assert_eq!(actual, has_ended, "{idle_closed_at:?}");
         }
     }
 
     #[test]
-    fn a_fetch_of_a_new_process_is_not_credited_to_the_registered_one() {
-        let mut connections = two();
+    fn fetch_of_new_process_has_no_broker_epoch() {
+        let mut connections = two_brokers();
         let address = listener(0).ip();
         connections.note_heartbeat(A, EPOCH, address, ms(100));
         assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), Some(EPOCH));
         assert_eq!(connections.epoch_of_fetcher(A, address, ms(101)), None);
         assert_eq!(connections.epoch_of_fetcher(A, IpAddr::from([127, 0, 0, 2]), ms(99)), None);
-        end(&mut connections, A, 200);
+        crash(&mut connections, A, 200);
         assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), None);
     }
 
     #[test]
-    fn a_broker_that_closed_its_connection_and_refuses_others_has_ended() {
-        let mut connections = two();
-        assert!(end(&mut connections, A, 0));
+    fn closed_and_refused_connections_indicate_crash() {
+        let mut connections = two_brokers();
+        assert!(crash(&mut connections, A, 0));
         assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), [listener(9092)]);
         assert!(connections.has_ended(A, EPOCH, ms(0), ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ms(0), ms(300)), "it is connected");
     }
 
     #[test]
-    fn only_the_last_connection_counts_and_only_if_the_broker_closed_it() {
-        let mut connections = two();
+    fn only_last_connection_closed_by_broker_counts() {
+        let mut connections = two_brokers();
         connections.open(A, EPOCH);
         assert!(!connections.close(A, EPOCH, true, ms(0)), "it has another one");
         assert!(!connections.close(A, EPOCH, false, ms(1)), "this controller closed it");
@@ -288,29 +292,29 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_connects_again_or_accepts_connections_lives() {
-        let mut connections = two();
-        end(&mut connections, A, 0);
+    fn reconnecting_or_listening_broker_is_alive() {
+        let mut connections = two_brokers();
+        crash(&mut connections, A, 0);
         connections.open(A, EPOCH);
         assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), []);
-        end(&mut connections, A, 5);
+        crash(&mut connections, A, 5);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)), "it has connected since");
         connections.forget_live_broker(A, EPOCH, ms(5));
         assert!(!connections.has_ended(A, EPOCH, ms(5), ms(300)));
-        end(&mut connections, B, 100);
+        crash(&mut connections, B, 100);
         assert!(connections.has_ended(B, EPOCH, ms(100), ms(400)), "the other one lives");
     }
 
     #[test]
-    fn several_brokers_at_once_are_cut_off_and_have_not_ended() {
-        let mut connections = two();
-        end(&mut connections, A, 0);
-        end(&mut connections, B, 250);
+    fn simultaneous_disconnects_are_not_crashes() {
+        let mut connections = two_brokers();
+        crash(&mut connections, A, 0);
+        crash(&mut connections, B, 250);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ms(250), ms(550)));
-        let mut connections = two();
-        end(&mut connections, A, 0);
-        end(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
+        let mut connections = two_brokers();
+        crash(&mut connections, A, 0);
+        crash(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
         assert!(connections.has_ended(
             B,
             EPOCH,
@@ -320,24 +324,24 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_proves_nothing_if_it_never_accepted_or_belongs_to_several() {
+    fn unverified_or_shared_listener_is_ignored() {
         let mut connections = BrokerConnections::default();
         connections.open(A, EPOCH);
-        end(&mut connections, A, 0);
+        crash(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
-        let mut connections = two();
+        let mut connections = two_brokers();
         connections.set_listeners(B, EPOCH, vec![listener(9093), listener(9092)]);
-        end(&mut connections, A, 0);
+        crash(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
     }
 
     #[test]
-    fn listeners_are_searched_for_seldom_and_anew_for_each_process() {
+    fn listener_search_is_rate_limited_per_epoch() {
         let mut connections = BrokerConnections::default();
         assert!(!connections.begin_search(A, EPOCH, ms(0)), "it is not connected");
         connections.open(A, EPOCH);
-        let searches =
-            [0, 2_000, SEARCH_INTERVAL_MS].map(|at| connections.begin_search(A, EPOCH, ms(at)));
+        let searches = [0, 2_000, SEARCH_INTERVAL_MS]
+            .map(|time_ms| connections.begin_search(A, EPOCH, ms(time_ms)));
         assert_eq!(searches, [true, false, true]);
         connections.set_listeners(A, EPOCH, vec![listener(9092)]);
         assert!(connections.begin_search(A, EPOCH, ms(1_000_000)), "evidence is renewed");

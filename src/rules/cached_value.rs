@@ -10,14 +10,14 @@ pub struct CachedValue<K, T>(RefCell<Option<(K, Arc<T>)>>);
 
 impl<K: PartialEq, T> CachedValue<K, T> {
     /// The value for this key, computed unless it is cached.
-    pub fn get(&self, mark: K, make: impl FnOnce() -> T) -> Arc<T> {
-        if let Some((known, value)) = &*self.0.borrow()
-            && *known == mark
+    pub fn get(&self, key: K, compute: impl FnOnce() -> T) -> Arc<T> {
+        if let Some((cached_key, value)) = &*self.0.borrow()
+            && *cached_key == key
         {
             return Arc::clone(value);
         }
-        let value = Arc::new(make());
-        *self.0.borrow_mut() = Some((mark, Arc::clone(&value)));
+        let value = Arc::new(compute());
+        *self.0.borrow_mut() = Some((key, Arc::clone(&value)));
         value
     }
 }
@@ -46,11 +46,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_made_once_for_each_mark() {
-        let memo = CachedValue::default();
-        for (mark, made, expected) in [(1, 10, 10), (1, 20, 10), (2, 30, 30), (1, 40, 40)] {
-            assert_eq!(*memo.get(mark, || made), expected);
+    fn value_is_computed_once_per_key() {
+        let cache = CachedValue::default();
+        for (key, computed, expected) in [(1, 10, 10), (1, 20, 10), (2, 30, 30), (1, 40, 40)] {
+            assert_eq!(*cache.get(key, || computed), expected);
         }
-        assert_eq!(*memo.clone().get(1, || 50), 50);
+        assert_eq!(*cache.clone().get(1, || 50), 50);
     }
 }

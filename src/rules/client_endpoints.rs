@@ -41,13 +41,14 @@ pub struct AdvertisedNode {
 /// This broker with its address for the caller; `None` if it has no endpoint for the caller's listener.
 pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Option<AdvertisedNode> {
     let reachable = |host: &str, port: u16| !host.is_empty() && port != 0;
-    let mut end_points = broker.end_points.iter().filter(|it| reachable(&it.host, it.port));
+    let mut end_points =
+        broker.end_points.iter().filter(|endpoint| reachable(&endpoint.host, endpoint.port));
     let protocol = callers_protocol(view);
     let end_point = end_points
         .clone()
-        .find(|it| it.name == view.caller.listener)
-        .or_else(|| end_points.clone().find(|it| it.security_protocol == protocol))
-        .or_else(|| end_points.clone().find(|it| it.security_protocol == PLAINTEXT))
+        .find(|endpoint| endpoint.name == view.caller.listener)
+        .or_else(|| end_points.clone().find(|endpoint| endpoint.security_protocol == protocol))
+        .or_else(|| end_points.clone().find(|endpoint| endpoint.security_protocol == PLAINTEXT))
         // `yakt status` counts all brokers and leaders, and connects to none.
         .or_else(|| {
             end_points
@@ -102,22 +103,22 @@ impl ReachableBrokers {
 /// without an endpoint of the caller's security protocol.
 pub fn controller_for_clients(
     view: &ReadContext<'_>,
-    reach: &ReachableBrokers,
+    brokers: &ReachableBrokers,
 ) -> Option<AdvertisedNode> {
     let protocol = callers_protocol(view);
     let has_protocol = |broker: &BrokerRegistration| {
-        broker.end_points.iter().any(|it| it.security_protocol == protocol)
+        broker.end_points.iter().any(|endpoint| endpoint.security_protocol == protocol)
     };
-    let is_running = |it: &&AdvertisedNode| {
-        !it.fenced
-            && !view.image.is_sessionless(it.id)
-            && view.image.broker(it.id).is_some_and(has_protocol)
+    let is_running = |node: &&AdvertisedNode| {
+        !node.fenced
+            && !view.image.is_sessionless(node.id)
+            && view.image.broker(node.id).is_some_and(has_protocol)
     };
-    let running: Vec<_> = reach.nodes().filter(is_running).collect();
+    let running: Vec<_> = brokers.nodes().filter(is_running).collect();
     match running.len() {
         0 => controller_node(view),
         1 => Some(running[0].clone()),
-        several => Some(running[(view.random)().below(several)].clone()),
+        count => Some(running[(view.random)().below(count)].clone()),
     }
 }
 
@@ -134,24 +135,26 @@ pub fn controller_node(view: &ReadContext<'_>) -> Option<AdvertisedNode> {
 
 /// The address of this node: the advertised one, or the one that the caller connected to.
 pub fn own_address(view: &ReadContext<'_>) -> Option<(String, u16)> {
-    let advertised = best(&view.settings.advertised_listeners, &view.caller.listener);
+    let advertised = select_endpoint(&view.settings.advertised_listeners, &view.caller.listener);
     let local = || {
-        let local = view.caller.local_addr.filter(|it| !it.ip().is_unspecified())?;
+        let local = view.caller.local_addr.filter(|address| !address.ip().is_unspecified())?;
         Some((local.ip().to_canonical().to_string(), local.port()))
     };
-    let bound = || best(&view.settings.listeners, &view.caller.listener);
+    let bound = || select_endpoint(&view.settings.listeners, &view.caller.listener);
     advertised.or_else(local).or_else(bound)
 }
 
 /// The address of this voter in the voter set.
 pub fn voter_address(view: &ReadContext<'_>, id: BrokerId) -> Option<(String, u16)> {
     let voter = view.quorum.voters.iter().find(|voter| voter.id == id)?;
-    best(&voter.endpoints, &view.caller.listener)
+    select_endpoint(&voter.endpoints, &view.caller.listener)
 }
 
 /// The endpoint of this listener name, or else the first one; none with a wildcard host.
-fn best(endpoints: &[Endpoint], listener: &str) -> Option<(String, u16)> {
-    let mut named = endpoints.iter().filter(|it| !it.is_wildcard() && it.port != 0);
-    let endpoint = named.clone().find(|it| it.name == listener).or_else(|| named.next())?;
+fn select_endpoint(endpoints: &[Endpoint], listener: &str) -> Option<(String, u16)> {
+    let mut usable =
+        endpoints.iter().filter(|endpoint| !endpoint.is_wildcard() && endpoint.port != 0);
+    let endpoint =
+        usable.clone().find(|endpoint| endpoint.name == listener).or_else(|| usable.next())?;
     Some((endpoint.host.clone(), endpoint.port))
 }

@@ -121,8 +121,8 @@ pub fn of(kind: ConfigKind) -> &'static [ConfigKey] {
 
 /// The row with this name, in a table ordered by name.
 pub fn find(table: &'static [ConfigKey], name: &str) -> Option<&'static ConfigKey> {
-    let place = table.binary_search_by(|key| key.name.cmp(name)).ok()?;
-    Some(&table[place])
+    let index = table.binary_search_by(|key| key.name.cmp(name)).ok()?;
+    Some(&table[index])
 }
 
 /// Whether the value of a key is secret. Unknown broker keys count as secret, except YAKt's own.
@@ -149,79 +149,91 @@ const LONG_MAX: &str = "9223372036854775807";
 pub const TOPIC: &[ConfigKey] = &[
     list("cleanup.policy", "delete")
         .check(ConfigValidator::EachOf(&["compact", "delete"]))
-        .behind(&[same("log.cleanup.policy")]),
+        .synonyms(&[synonym("log.cleanup.policy")]),
     int("compression.gzip.level", "-1")
         .check(ConfigValidator::GzipLevel)
-        .behind(&[same("compression.gzip.level")]),
-    int("compression.lz4.level", "9").between(1, 17).behind(&[same("compression.lz4.level")]),
+        .synonyms(&[synonym("compression.gzip.level")]),
+    int("compression.lz4.level", "9").between(1, 17).synonyms(&[synonym("compression.lz4.level")]),
     string("compression.type", "producer")
         .check(ConfigValidator::OneOf(COMPRESSION))
-        .behind(&[same("compression.type")]),
+        .synonyms(&[synonym("compression.type")]),
     int("compression.zstd.level", "3")
         .between(-131_072, 22)
-        .behind(&[same("compression.zstd.level")]),
+        .synonyms(&[synonym("compression.zstd.level")]),
     long("delete.retention.ms", "86400000")
         .at_least(0)
-        .behind(&[same("log.cleaner.delete.retention.ms")]),
+        .synonyms(&[synonym("log.cleaner.delete.retention.ms")]),
     boolean("errors.deadletterqueue.group.enable", "false"),
     long("file.delete.delay.ms", "60000")
         .at_least(0)
-        .behind(&[same("log.segment.delete.delay.ms")]),
-    long("flush.messages", LONG_MAX).at_least(1).behind(&[same("log.flush.interval.messages")]),
+        .synonyms(&[synonym("log.segment.delete.delay.ms")]),
+    long("flush.messages", LONG_MAX)
+        .at_least(1)
+        .synonyms(&[synonym("log.flush.interval.messages")]),
     long("flush.ms", LONG_MAX)
         .at_least(0)
-        .behind(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]),
+        .synonyms(&[synonym("log.flush.interval.ms"), synonym("log.flush.scheduler.interval.ms")]),
     list("follower.replication.throttled.replicas", "").check(ConfigValidator::Replicas),
-    int("index.interval.bytes", "4096").at_least(0).behind(&[same("log.index.interval.bytes")]),
+    int("index.interval.bytes", "4096")
+        .at_least(0)
+        .synonyms(&[synonym("log.index.interval.bytes")]),
     unset(ConfigType::Int, "internal.segment.bytes").internal(),
     list("leader.replication.throttled.replicas", "").check(ConfigValidator::Replicas),
-    long("local.retention.bytes", "-2").at_least(-2).behind(&[same("log.local.retention.bytes")]),
-    long("local.retention.ms", "-2").at_least(-2).behind(&[same("log.local.retention.ms")]),
+    long("local.retention.bytes", "-2")
+        .at_least(-2)
+        .synonyms(&[synonym("log.local.retention.bytes")]),
+    long("local.retention.ms", "-2").at_least(-2).synonyms(&[synonym("log.local.retention.ms")]),
     long("max.compaction.lag.ms", LONG_MAX)
         .at_least(1)
-        .behind(&[same("log.cleaner.max.compaction.lag.ms")]),
+        .synonyms(&[synonym("log.cleaner.max.compaction.lag.ms")]),
     int("max.decompressed.message.bytes", "2147483639")
         .between(1, 2_147_483_639)
-        .behind(&[same("max.decompressed.message.bytes")]),
-    int("max.message.bytes", "1048588").at_least(0).behind(&[same("message.max.bytes")]),
+        .synonyms(&[synonym("max.decompressed.message.bytes")]),
+    int("max.message.bytes", "1048588").at_least(0).synonyms(&[synonym("message.max.bytes")]),
     long("message.timestamp.after.max.ms", "3600000")
         .at_least(0)
-        .behind(&[same("log.message.timestamp.after.max.ms")]),
+        .synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
     long("message.timestamp.before.max.ms", LONG_MAX)
         .at_least(0)
-        .behind(&[same("log.message.timestamp.before.max.ms")]),
+        .synonyms(&[synonym("log.message.timestamp.before.max.ms")]),
     string("message.timestamp.type", "CreateTime")
         .check(ConfigValidator::OneOf(&["CreateTime", "LogAppendTime"]))
-        .behind(&[same("log.message.timestamp.type")]),
+        .synonyms(&[synonym("log.message.timestamp.type")]),
     double("min.cleanable.dirty.ratio", "0.5")
         .between(0, 1)
-        .behind(&[same("log.cleaner.min.cleanable.ratio")]),
+        .synonyms(&[synonym("log.cleaner.min.cleanable.ratio")]),
     long("min.compaction.lag.ms", "0")
         .at_least(0)
-        .behind(&[same("log.cleaner.min.compaction.lag.ms")]),
-    int("min.insync.replicas", "1").at_least(1).behind(&[same("min.insync.replicas")]),
-    boolean("preallocate", "false").behind(&[same("log.preallocate")]),
-    long("remote.copy.lag.bytes", "-1").at_least(-1).behind(&[same("log.remote.copy.lag.bytes")]),
-    long("remote.copy.lag.ms", "0").at_least(-1).behind(&[same("log.remote.copy.lag.ms")]),
+        .synonyms(&[synonym("log.cleaner.min.compaction.lag.ms")]),
+    int("min.insync.replicas", "1").at_least(1).synonyms(&[synonym("min.insync.replicas")]),
+    boolean("preallocate", "false").synonyms(&[synonym("log.preallocate")]),
+    long("remote.copy.lag.bytes", "-1")
+        .at_least(-1)
+        .synonyms(&[synonym("log.remote.copy.lag.bytes")]),
+    long("remote.copy.lag.ms", "0").at_least(-1).synonyms(&[synonym("log.remote.copy.lag.ms")]),
     boolean("remote.log.copy.disable", "false"),
     boolean("remote.log.delete.on.disable", "false"),
     boolean("remote.storage.enable", "false"),
-    long("retention.bytes", "-1").behind(&[same("log.retention.bytes")]),
-    long("retention.ms", "604800000").at_least(-1).behind(&[
-        same("log.retention.ms"),
+    long("retention.bytes", "-1").synonyms(&[synonym("log.retention.bytes")]),
+    long("retention.ms", "604800000").at_least(-1).synonyms(&[
+        synonym("log.retention.ms"),
         minutes("log.retention.minutes"),
         hours("log.retention.hours"),
     ]),
-    int("segment.bytes", "1073741824").at_least(1_048_576).behind(&[same("log.segment.bytes")]),
-    int("segment.index.bytes", "10485760").at_least(4).behind(&[same("log.index.size.max.bytes")]),
+    int("segment.bytes", "1073741824")
+        .at_least(1_048_576)
+        .synonyms(&[synonym("log.segment.bytes")]),
+    int("segment.index.bytes", "10485760")
+        .at_least(4)
+        .synonyms(&[synonym("log.index.size.max.bytes")]),
     long("segment.jitter.ms", "0")
         .at_least(0)
-        .behind(&[same("log.roll.jitter.ms"), hours("log.roll.jitter.hours")]),
+        .synonyms(&[synonym("log.roll.jitter.ms"), hours("log.roll.jitter.hours")]),
     long("segment.ms", "604800000")
         .at_least(1)
-        .behind(&[same("log.roll.ms"), hours("log.roll.hours")]),
+        .synonyms(&[synonym("log.roll.ms"), hours("log.roll.hours")]),
     boolean("unclean.leader.election.enable", "false")
-        .behind(&[same("unclean.leader.election.enable")]),
+        .synonyms(&[synonym("unclean.leader.election.enable")]),
 ];
 
 /// Keys of client-metrics subscriptions, by name.
@@ -234,7 +246,7 @@ pub const CLIENT_METRICS: &[ConfigKey] = &[
 /// A group key whose default is the broker key with `group.` before its name.
 macro_rules! with_brokers {
     ($kind:ident, $name:literal, $default:literal) => {
-        $kind($name, $default).behind(&[same(concat!("group.", $name))])
+        $kind($name, $default).synonyms(&[synonym(concat!("group.", $name))])
     };
 }
 
@@ -259,7 +271,7 @@ pub const GROUP: &[ConfigKey] = &[
     with_brokers!(int, "share.session.timeout.ms", "45000").at_least(1),
     with_brokers!(long, "streams.acceptable.recovery.lag", "10000").at_least(0).internal(),
     with_brokers!(int, "streams.assignment.interval.ms", "1000").at_least(0),
-    string("streams.assignor.name", "sticky").behind(&[same("group.streams.assignors")]),
+    string("streams.assignor.name", "sticky").synonyms(&[synonym("group.streams.assignors")]),
     with_brokers!(boolean, "streams.assignor.offload.enable", "true").internal(),
     with_brokers!(int, "streams.heartbeat.interval.ms", "5000").at_least(1),
     with_brokers!(int, "streams.initial.rebalance.delay.ms", "3000").at_least(0),
@@ -297,7 +309,7 @@ const fn password(name: &'static str) -> ConfigKey {
     unset(ConfigType::Password, name)
 }
 
-const fn same(name: &'static str) -> ConfigSynonym {
+const fn synonym(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, factor: 1 }
 }
 
@@ -313,13 +325,13 @@ impl ConfigKey {
     const fn check(self, check: ConfigValidator) -> Self {
         Self { check, ..self }
     }
-    const fn at_least(self, least: i64) -> Self {
-        self.check(ConfigValidator::AtLeast(least))
+    const fn at_least(self, min: i64) -> Self {
+        self.check(ConfigValidator::AtLeast(min))
     }
-    const fn between(self, least: i64, most: i64) -> Self {
-        self.check(ConfigValidator::Between(least, most))
+    const fn between(self, min: i64, max: i64) -> Self {
+        self.check(ConfigValidator::Between(min, max))
     }
-    const fn behind(self, behind: &'static [ConfigSynonym]) -> Self {
+    const fn synonyms(self, behind: &'static [ConfigSynonym]) -> Self {
         Self { behind, ..self }
     }
     const fn internal(self) -> Self {
@@ -338,9 +350,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_in_order_so_that_search_works() {
+    fn key_tables_are_sorted_by_name() {
         for table in [TOPIC, TOPIC_3_9.as_slice(), BROKER, GROUP, CLIENT_METRICS] {
-            assert!(table.is_sorted_by(|one, next| one.name < next.name));
+            assert!(table.is_sorted_by(|previous, next| previous.name < next.name));
             for row in table {
                 assert_eq!(find(table, row.name), Some(row));
             }
@@ -349,12 +361,12 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_a_key_is_a_broker_key() {
+    fn every_synonym_is_a_broker_key() {
         for key in TOPIC.iter().chain(GROUP) {
-            for (place, synonym) in key.behind.iter().enumerate() {
+            for (index, synonym) in key.behind.iter().enumerate() {
                 let row = find(BROKER, synonym.name).expect(synonym.name);
                 // The first synonym has the same unit; the others can have larger ones.
-                assert!(place > 0 || synonym.factor == 1, "{}", key.name);
+                assert!(index > 0 || synonym.factor == 1, "{}", key.name);
                 if key.behind.len() == 1 && row.kind == key.kind {
                     assert_eq!(row.default, key.default, "{}", key.name);
                 }
@@ -363,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_of_the_tables_are_those_of_4_4_0() {
+    fn key_counts_match_kafka_4_4_0() {
         let public = |table: &[ConfigKey]| table.iter().filter(|key| !key.internal).count();
         assert_eq!(public(TOPIC), 37);
         assert_eq!(public(BROKER), 350);

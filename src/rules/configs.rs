@@ -126,8 +126,10 @@ impl<'a> ConfigLayers<'a> {
 
     /// The value of a broker key.
     pub fn broker(&self, name: &str) -> Option<Cow<'a, str>> {
-        let set = self.layers().into_iter().find_map(|(layer, _)| layer.get(name).copied());
-        set.or_else(|| config_keys::find(config_keys::BROKER, name)?.default).map(Cow::Borrowed)
+        let configured = self.layers().into_iter().find_map(|(layer, _)| layer.get(name).copied());
+        configured
+            .or_else(|| config_keys::find(config_keys::BROKER, name)?.default)
+            .map(Cow::Borrowed)
     }
 
     /// The value of a topic key. `overrides` is the dynamic configuration of the topic.
@@ -212,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_controller_itself_reads() {
+    fn min_isr_and_unclean_election_are_resolved() {
         let check = |overrides: &[(&'static str, &'static str)], min_isr: i32, unclean: bool| {
             let overrides = overrides.iter().copied().collect();
             assert_eq!(layers().min_insync_replicas(&overrides), min_isr);

@@ -50,7 +50,7 @@ mod tests {
     /// Notes a crash, writes a record, and returns the offset of that record.
     fn crash(cluster: &mut TestCluster, id: i32) -> Offset {
         let offset = cluster.image.end_offset();
-        cluster.live.set_crash_offset(BrokerId(id), offset);
+        cluster.soft_state.set_crash_offset(BrokerId(id), offset);
         let stamp = crate::ids::Stamp { offset, time: 0 };
         cluster.image.apply(&NoOpRecord {}.into(), stamp).unwrap();
         offset
@@ -58,16 +58,16 @@ mod tests {
 
     fn fetch(cluster: &mut TestCluster, id: i32, offset: Offset) {
         let epoch = cluster.image.broker(BrokerId(id)).unwrap().epoch;
-        cluster.live.note_fetch(&BrokerFetch { broker: BrokerId(id), epoch, offset });
+        cluster.soft_state.note_fetch(&BrokerFetch { broker: BrokerId(id), epoch, offset });
     }
 
     fn next(cluster: &TestCluster) -> Option<i32> {
-        next_to_fence(&cluster.image, &cluster.live).map(|broker| broker.id.0)
+        next_to_fence(&cluster.image, &cluster.soft_state).map(|broker| broker.id.0)
     }
 
     #[test]
     fn every_unfenced_broker_must_receive_a_record_after_the_crash() {
-        let mut cluster = TestCluster::new().brokers(4).fenced(&[4]).begin();
+        let mut cluster = TestCluster::new().brokers(4).fenced(&[4]).clear_records();
         let offset = crash(&mut cluster, 1);
         fetch(&mut cluster, 2, offset + 1);
         assert_eq!(next(&cluster), None, "broker 3 is silent");
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(next(&cluster), None, "it may have sent this Fetch before the crash");
         fetch(&mut cluster, 3, offset + 2);
         assert_eq!(next(&cluster), None, "it has another log");
-        cluster.live.note_fetch(&BrokerFetch {
+        cluster.soft_state.note_fetch(&BrokerFetch {
             broker: BrokerId(3),
             epoch: -7,
             offset: offset + 1,
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn crashed_brokers_are_fenced_only_in_a_known_order() {
-        let mut cluster = TestCluster::new().brokers(3).begin();
+        let mut cluster = TestCluster::new().brokers(3).clear_records();
         let first = crash(&mut cluster, 2);
         let second = crash(&mut cluster, 1);
         fetch(&mut cluster, 3, second + 1);
@@ -97,9 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn the_only_unfenced_broker_is_fenced_at_once() {
-        let mut cluster = TestCluster::new().brokers(2).fenced(&[2]).begin();
-        cluster.live.set_crash_offset(BrokerId(1), cluster.image.end_offset());
+    fn only_unfenced_broker_is_fenced_immediately() {
+        let mut cluster = TestCluster::new().brokers(2).fenced(&[2]).clear_records();
+        cluster.soft_state.set_crash_offset(BrokerId(1), cluster.image.end_offset());
         assert_eq!(next(&cluster), Some(1));
     }
 }

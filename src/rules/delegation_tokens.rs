@@ -48,11 +48,11 @@ pub fn secret_key<'a>(view: &ReadContext<'a>) -> Result<&'a Secret, Refusal> {
 
 /// The HMAC of a token: HMAC-SHA-512 of its id.
 pub fn hmac(secret_key: &Secret, token_id: &str) -> Vec<u8> {
-    let mac = keyed(secret_key).chain_update(token_id);
+    let mac = new_mac(secret_key).chain_update(token_id);
     mac.finalize().into_bytes().to_vec()
 }
 
-fn keyed(secret_key: &Secret) -> Hmac<Sha512> {
+fn new_mac(secret_key: &Secret) -> Hmac<Sha512> {
     Hmac::new_from_slice(&secret_key.0).expect("HMAC takes keys of any length")
 }
 
@@ -63,10 +63,10 @@ pub fn find<'a>(
     hmac: &[u8],
 ) -> Result<&'a DelegationTokenRecord, Refusal> {
     let image = ctx.view.image;
-    let mac = keyed(secret_key);
-    let proves = |id: &str| mac.clone().chain_update(id).verify_slice(hmac).is_ok();
-    let found = image.delegation_tokens().find(|it| proves(&it.token_id));
-    found.map(|token| &token.value).ok_or_else(|| {
+    let mac = new_mac(secret_key);
+    let matches_hmac = |id: &str| mac.clone().chain_update(id).verify_slice(hmac).is_ok();
+    let token = image.delegation_tokens().find(|token| matches_hmac(&token.token_id));
+    token.map(|token| &token.value).ok_or_else(|| {
         let text = "Delegation Token is not found on server.";
         Refusal::new(ResponseError::DelegationTokenNotFound, text)
     })
@@ -97,7 +97,7 @@ pub fn check_renewer(token: &DelegationTokenRecord, principal: &str) -> Result<(
 
 /// Whether this principal owns the token or may renew it.
 fn is_renewer(token: &DelegationTokenRecord, principal: &str) -> bool {
-    token.owner == principal || token.renewers.iter().any(|it| it == principal)
+    token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
 /// Whether this principal may see the token without further permissions: its renewers, and the one who
@@ -112,8 +112,8 @@ pub fn remove(token: &DelegationTokenRecord) -> Record {
 }
 
 /// The shorter of the configured and the requested lifetime; 0 and less mean that none was requested.
-pub fn lifetime(configured: Millis, asked: Millis) -> Millis {
-    if asked > 0 { configured.min(asked) } else { configured }
+pub fn lifetime(configured: Millis, requested: Millis) -> Millis {
+    if requested > 0 { configured.min(requested) } else { configured }
 }
 
 #[cfg(test)]
@@ -125,7 +125,7 @@ mod tests {
 
     /// The response of Kafka 4.3.1 with this key.
     #[test]
-    fn an_hmac_is_the_one_that_kafka_makes() {
+    fn hmac_matches_kafka() {
         let secret_key = b"golden-secret".to_vec().into();
         assert_eq!(
             STANDARD.encode(hmac(&secret_key, "fQKswJHYQgeLeL_ZSLi3zA")),
@@ -134,14 +134,10 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_for_those_who_proved_who_they_are_by_other_means() {
-        let allowed = |forwarded, proven, token_authenticated| {
-            let caller = Caller {
-                forwarded,
-                authenticated: proven,
-                token_authenticated,
-                ..Caller::internal()
-            };
+    fn token_requests_need_non_token_authentication() {
+        let allowed = |forwarded, authenticated, token_authenticated| {
+            let caller =
+                Caller { forwarded, authenticated, token_authenticated, ..Caller::internal() };
             check_caller(&caller).is_ok()
         };
         assert!(allowed(true, false, false) && allowed(false, true, false));
@@ -150,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_can_only_shorten() {
+    fn requested_lifetime_is_capped() {
         assert_eq!(lifetime(100, 50), 50);
         assert_eq!(lifetime(100, 500), 100);
         assert_eq!([lifetime(100, 0), lifetime(100, -1)], [100, 100]);

@@ -65,14 +65,16 @@ impl ScramHash {
 
     /// The mechanism's HMAC.
     pub fn hmac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
-        const ANY: &str = "HMAC takes keys of any length";
+        const ANY_KEY_LENGTH: &str = "HMAC takes keys of any length";
         match self {
             Self::Sha256 => {
-                let mac = Hmac::<Sha256>::new_from_slice(key).expect(ANY).chain_update(text);
+                let mac =
+                    Hmac::<Sha256>::new_from_slice(key).expect(ANY_KEY_LENGTH).chain_update(text);
                 mac.finalize().into_bytes().to_vec()
             }
             Self::Sha512 => {
-                let mac = Hmac::<Sha512>::new_from_slice(key).expect(ANY).chain_update(text);
+                let mac =
+                    Hmac::<Sha512>::new_from_slice(key).expect(ANY_KEY_LENGTH).chain_update(text);
                 mac.finalize().into_bytes().to_vec()
             }
         }

@@ -11,20 +11,20 @@ use crate::image::Image;
 use crate::records::{ProducerIdsRecord, Record};
 
 /// More than the elections of one partition that a copy can lack.
-const EPOCHS_LEFT_OUT: Epoch = 1_000;
+const EPOCH_INCREMENT: Epoch = 1_000;
 /// More than the producer ids that a copy can lack. The range is large enough for billions of such steps.
-const PRODUCER_IDS_LEFT_OUT: i64 = 1_000_000_000;
+const PRODUCER_ID_INCREMENT: i64 = 1_000_000_000;
 
 /// The records that raise all epochs and the next producer id.
 pub fn epoch_jump_records(image: &Image) -> impl Iterator<Item = Record> + '_ {
     let partitions = image.records().filter_map(|record| {
         let Record::Partition(mut partition) = record else { return None };
-        partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCHS_LEFT_OUT);
-        partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCHS_LEFT_OUT);
+        partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_INCREMENT);
+        partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_INCREMENT);
         Some(Record::Partition(partition))
     });
     let next = image.next_producer_id().unwrap_or(0);
-    let next_producer_id = next.saturating_add(PRODUCER_IDS_LEFT_OUT);
+    let next_producer_id = next.saturating_add(PRODUCER_ID_INCREMENT);
     // As in a snapshot: without a broker.
     let ids = ProducerIdsRecord { broker_id: BrokerId(-1), broker_epoch: -1, next_producer_id };
     partitions.chain([ids.into()])
@@ -36,7 +36,7 @@ mod tests {
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     #[test]
-    fn everything_is_as_it_was_but_for_the_counters() {
+    fn jump_changes_only_epochs_and_producer_ids() {
         let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2]]);
         let state = |fixture: &TestCluster, index| {
             let partition = fixture.image.partition(topic_id("a"), index).expect("it is there");
@@ -46,11 +46,12 @@ mod tests {
         let records: Vec<_> = epoch_jump_records(&fixture.image).collect();
         fixture.write(records);
         for (index, before) in (0..).zip(before) {
-            let mut now = state(&fixture, index);
-            assert_eq!(now.leader_epoch, before.leader_epoch + 1_000);
-            assert_eq!(now.partition_epoch, before.partition_epoch + 1_000);
-            (now.leader_epoch, now.partition_epoch) = (before.leader_epoch, before.partition_epoch);
-            assert_eq!(now, before);
+            let mut after = state(&fixture, index);
+            assert_eq!(after.leader_epoch, before.leader_epoch + 1_000);
+            assert_eq!(after.partition_epoch, before.partition_epoch + 1_000);
+            (after.leader_epoch, after.partition_epoch) =
+                (before.leader_epoch, before.partition_epoch);
+            assert_eq!(after, before);
         }
         assert_eq!(fixture.image.next_producer_id(), Some(1_000_000_000));
     }

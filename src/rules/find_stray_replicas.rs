@@ -20,14 +20,19 @@ pub struct ReplicasOnDisk {
     pub partitions: Vec<PartitionIndex>,
 }
 
-/// The replicas among `holds` that become stray if the broker loads this image.
-pub fn strays(image: &Image, broker: BrokerId, holds: &[ReplicasOnDisk]) -> Vec<ReplicasOnDisk> {
+/// The replicas among `on_disk` that become stray if the broker loads this image.
+pub fn strays(image: &Image, broker: BrokerId, on_disk: &[ReplicasOnDisk]) -> Vec<ReplicasOnDisk> {
     let is_stray = |topic: &ReplicasOnDisk, index: PartitionIndex| {
         let partition = image.partition(topic.topic_id, index);
         partition.is_none_or(|partition| !partition.replicas().contains(&broker))
     };
-    let strays = holds.iter().map(|topic| ReplicasOnDisk {
-        partitions: topic.partitions.iter().copied().filter(|it| is_stray(topic, *it)).collect(),
+    let strays = on_disk.iter().map(|topic| ReplicasOnDisk {
+        partitions: topic
+            .partitions
+            .iter()
+            .copied()
+            .filter(|index| is_stray(topic, *index))
+            .collect(),
         ..topic.clone()
     });
     strays.filter(|topic| !topic.partitions.is_empty()).collect()

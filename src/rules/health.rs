@@ -25,16 +25,16 @@ use partition_problems::{PartitionProblems, failed_dirs_hint};
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
 /// A broker that has not read the metadata log for longer than this has a problem. A new leader waits as long.
-const BROKER_SILENT_MS: Millis = 30_000;
+const BROKER_FETCH_TIMEOUT_MS: Millis = 30_000;
 /// A voter that has not responded, or has lacked records, for longer than this has a problem.
-const VOTER_SILENT_MS: Millis = 5_000;
+const VOTER_FETCH_TIMEOUT_MS: Millis = 5_000;
 /// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
 /// small disks see [`low_disk_bytes`].
 pub const DISK_LOW_BYTES: u64 = 1 << 30;
 /// A disk is not nearly full while a larger part of it than one of this many is free.
-const DISK_LOW_PART: u64 = 10;
+const DISK_LOW_DIVISOR: u64 = 10;
 /// A certificate that expires within this time needs to be replaced.
-const CERTIFICATE_LEFT_MS: Millis = 14 * 86_400_000;
+const CERTIFICATE_WARNING_MS: Millis = 14 * 86_400_000;
 
 /// How bad a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -317,7 +317,7 @@ impl HealthProblem {
     fn new(name: &str, count: usize, objects: impl IntoIterator<Item = String>) -> Option<Self> {
         let kind = KINDS.iter().find(|kind| kind.name == name).filter(|_| count > 0)?;
         let noun = kind.object_type;
-        let counted = match count {
+        let subject = match count {
             1 => format!("1 {noun} is"),
             _ => format!("{count} {noun}s are"),
         };
@@ -325,14 +325,14 @@ impl HealthProblem {
             name: kind.name.into(),
             severity: kind.severity,
             count,
-            summary: kind.summary.replace("{n}", &counted),
+            summary: kind.summary.replace("{n}", &subject),
             hint: kind.hint.into(),
             object_type: noun.into(),
             objects: objects.into_iter().take(NAMED_MAX).collect(),
         })
     }
 
-    fn of_nodes(name: &str, nodes: impl IntoIterator<Item = BrokerId>) -> Option<Self> {
+    fn from_nodes(name: &str, nodes: impl IntoIterator<Item = BrokerId>) -> Option<Self> {
         let nodes: Vec<_> = nodes.into_iter().map(|id| id.0.to_string()).collect();
         Self::new(name, nodes.len(), nodes)
     }
@@ -353,14 +353,16 @@ impl ClusterHealth {
 
     /// Names failed log directories by these paths.
     pub fn add_paths(&mut self, paths: &BTreeMap<BrokerId, Vec<String>>) {
-        for problem in self.problems.iter_mut().filter(|it| it.name == "failed_log_dirs") {
+        for problem in self.problems.iter_mut().filter(|problem| problem.name == "failed_log_dirs")
+        {
             problem.hint = failed_dirs_hint(&self.failed_dirs, paths).into();
         }
     }
 
     /// Adds the state of the controller's moves. It names no topic, because not every caller may see them.
     pub fn add_moves(&mut self, report: &MovesReport, operations: &[OperationKind]) {
-        let names: Vec<_> = operations.iter().map(|it| it.noun().to_owned()).collect();
+        let names: Vec<_> =
+            operations.iter().map(|operation| operation.noun().to_owned()).collect();
         self.moves = match report.state {
             MoveState::Empty => {
                 Some("the decommissioned brokers are empty, and can be stopped".to_owned())
@@ -384,16 +386,16 @@ impl ClusterHealth {
         let rules =
             policy.unreadable.iter().map(|(key, _)| key.split('.').next().unwrap_or_default());
         let rules: BTreeSet<String> = rules.map(str::to_owned).collect();
-        let found = [
-            HealthProblem::of_nodes(
+        let problems = [
+            HealthProblem::from_nodes(
                 "policy_not_supported",
                 outdated_voters(view).unwrap_or_default(),
             ),
             HealthProblem::new("unreadable_policy", rules.len(), rules),
         ];
         let is_migrated = view.image.features().handed_over_by().is_some();
-        for problem in found.into_iter().flatten().filter(|_| !is_migrated) {
-            if self.problems.iter().all(|known| known.name != problem.name) {
+        for problem in problems.into_iter().flatten().filter(|_| !is_migrated) {
+            if self.problems.iter().all(|existing| existing.name != problem.name) {
                 self.problems.push(problem);
             }
         }
@@ -401,13 +403,17 @@ impl ClusterHealth {
 
     /// Removes the names of topics that this caller may not describe. The counts remain.
     pub fn hide_topics(&mut self, caller: &ReadContext<'_>) {
-        let judge = RequestAuthorizer::of(caller, ApiKey::Metadata);
-        let may = |topic: &str| judge.may_also(AclOperation::Describe, AclResource::Topic(topic));
-        for problem in self.problems.iter_mut().filter(|it| it.object_type == "partition") {
-            problem.objects.retain(|object| object.rsplit_once('-').is_some_and(|it| may(it.0)));
+        let authorizer = RequestAuthorizer::of(caller, ApiKey::Metadata);
+        let can_describe =
+            |topic: &str| authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
+        for problem in self.problems.iter_mut().filter(|problem| problem.object_type == "partition")
+        {
+            problem.objects.retain(|object| {
+                object.rsplit_once('-').is_some_and(|parts| can_describe(parts.0))
+            });
         }
-        for problem in self.problems.iter_mut().filter(|it| it.object_type == "topic") {
-            problem.objects.retain(|topic| may(topic));
+        for problem in self.problems.iter_mut().filter(|problem| problem.object_type == "topic") {
+            problem.objects.retain(|topic| can_describe(topic));
         }
     }
 
@@ -419,15 +425,15 @@ impl ClusterHealth {
         fenced_brokers: Vec<BrokerId>,
         lagging_controllers: Vec<BrokerId>,
     ) -> Self {
-        let found = [
+        let problems = [
             HealthProblem::new("no_leader", usize::from(leader.is_none()), []),
             HealthProblem::new("offline_partitions", offline_partitions, []),
             HealthProblem::new("under_replicated_partitions", under_replicated_partitions, []),
-            HealthProblem::of_nodes("fenced_brokers", fenced_brokers),
-            HealthProblem::of_nodes("lagging_controllers", lagging_controllers),
+            HealthProblem::from_nodes("fenced_brokers", fenced_brokers),
+            HealthProblem::from_nodes("lagging_controllers", lagging_controllers),
         ];
         let node_id = leader.map_or(-1, |leader| leader.0);
-        Self { node_id, problems: found.into_iter().flatten().collect(), ..Self::default() }
+        Self { node_id, problems: problems.into_iter().flatten().collect(), ..Self::default() }
     }
 }
 
@@ -435,7 +441,7 @@ impl ClusterHealth {
 pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let quorum = cluster.view.quorum;
     let (node_id, is_complete) = (quorum.node_id, quorum.active);
-    let partitions = PartitionProblems::of(&cluster.view);
+    let partitions = PartitionProblems::from_context(&cluster.view);
     let failed_dirs = partitions.failed_dirs.clone();
     let problems = problems(cluster, partitions);
     let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
@@ -448,11 +454,12 @@ fn problems(cluster: &ClusterCondition<'_>, partitions: PartitionProblems) -> Ve
     let ClusterCondition { view, nodes, .. } = cluster;
     let image = view.image;
     let brokers = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
-    let diverged = cluster.diverged_brokers.iter().map(|it| it.broker);
+    let diverged = cluster.diverged_brokers.iter().map(|diverged| diverged.broker);
     let is_migrated = image.features().handed_over_by().is_some();
-    let old = if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
+    let blocking_topics =
+        if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
     let no_leader = view.quorum.leader.is_none() && !is_migrated;
-    let found = [
+    let problems = [
         HealthProblem::new("no_leader", usize::from(no_leader), []),
         HealthProblem::new("diverged_controllers", usize::from(cluster.divergence.is_some()), [])
             .map(|problem| HealthProblem {
@@ -464,44 +471,50 @@ fn problems(cluster: &ClusterCondition<'_>, partitions: PartitionProblems) -> Ve
             usize::from(nodes.iter().any(|node| node.old_controller_leads)),
             [],
         ),
-        HealthProblem::of_nodes("diverged_brokers", diverged),
+        HealthProblem::from_nodes("diverged_brokers", diverged),
         cluster.refused_brokers(),
-        HealthProblem::of_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
+        HealthProblem::from_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
         partitions.offline.problem("offline_partitions"),
         partitions.under_min_isr.problem("under_min_isr_partitions"),
-        HealthProblem::of_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
+        HealthProblem::from_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
         partitions.under_replicated.problem("under_replicated_partitions").map(|mut problem| {
             if !partitions.failed_dirs.is_empty() {
                 problem.hint += " That does not help those in a failed log directory.";
             }
             problem
         }),
-        HealthProblem::of_nodes("fenced_brokers", brokers),
-        HealthProblem::of_nodes("demoted_brokers", Demotions::of(image).demoted()),
-        HealthProblem::of_nodes("offline_controllers", cluster.voters_that(is_silent)),
-        HealthProblem::of_nodes("lagging_controllers", cluster.voters_that(is_lagging)),
-        HealthProblem::of_nodes("low_disk_space", cluster.nodes_that(is_short_of_disk_space)),
-        HealthProblem::of_nodes(
+        HealthProblem::from_nodes("fenced_brokers", brokers),
+        HealthProblem::from_nodes("demoted_brokers", Demotions::of(image).demoted()),
+        HealthProblem::from_nodes("offline_controllers", cluster.filter_voters(is_unresponsive)),
+        HealthProblem::from_nodes("lagging_controllers", cluster.filter_voters(is_lagging)),
+        HealthProblem::from_nodes("low_disk_space", cluster.filter_nodes(is_short_of_disk_space)),
+        HealthProblem::from_nodes(
             "expiring_certificates",
-            cluster.nodes_that(|node| {
+            cluster.filter_nodes(|node| {
                 node.certificate_ends_ms > 0
-                    && node.certificate_ends_ms - cluster.now < CERTIFICATE_LEFT_MS
+                    && node.certificate_ends_ms - cluster.now < CERTIFICATE_WARNING_MS
             }),
         ),
-        HealthProblem::new("topics_block_upgrade", old.len(), old.into_iter().map(str::to_owned)),
+        HealthProblem::new(
+            "topics_block_upgrade",
+            blocking_topics.len(),
+            blocking_topics.into_iter().map(str::to_owned),
+        ),
         HealthProblem::new("migrated_to_kafka", usize::from(is_migrated), []),
     ];
-    found.into_iter().flatten().collect()
+    problems.into_iter().flatten().collect()
 }
 
 impl ClusterCondition<'_> {
     /// The brokers that cannot register, with the reason of the first one as the hint. Diverged brokers have a problem
     /// of their own.
     fn refused_brokers(&self) -> Option<HealthProblem> {
-        let is_diverged = |id| self.diverged_brokers.iter().any(|it| it.broker == id);
-        let mut refused = self.refused_brokers.iter().filter(|it| !is_diverged(it.0)).peekable();
+        let is_diverged = |id| self.diverged_brokers.iter().any(|diverged| diverged.broker == id);
+        let mut refused =
+            self.refused_brokers.iter().filter(|refusal| !is_diverged(refusal.0)).peekable();
         let hint = refused.peek().map(|(id, reason)| format!("Broker {}: {reason}", id.0))?;
-        let problem = HealthProblem::of_nodes("refused_brokers", refused.map(|it| it.0))?;
+        let problem =
+            HealthProblem::from_nodes("refused_brokers", refused.map(|refusal| refusal.0))?;
         Some(HealthProblem { hint: hint.into(), ..problem })
     }
 
@@ -509,47 +522,53 @@ impl ClusterCondition<'_> {
     /// never read it.
     fn brokers_without_metadata(&self) -> Vec<BrokerId> {
         let image = self.view.image;
-        if !self.view.quorum.active || self.leading_ms <= BROKER_SILENT_MS {
+        if !self.view.quorum.active || self.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
             return Vec::new();
         }
-        let reads = |id: BrokerId| {
-            let mut rows = self.replicas.iter().filter(|it| it.id == id);
-            rows.any(|it| self.now - it.last_caught_up_ms <= BROKER_SILENT_MS)
+        let is_caught_up = |id: BrokerId| {
+            let mut rows = self.replicas.iter().filter(|replica| replica.id == id);
+            rows.any(|replica| self.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
         };
-        let alive = image.brokers().filter(|it| !it.fenced && !image.is_sessionless(it.id));
-        alive.map(|it| it.id).filter(|id| !reads(*id)).collect()
+        let alive =
+            image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id));
+        alive.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
     }
 
     /// The other voters with this property. Empty on a node that does not lead, because it does not know them, and on a new
     /// leader, which has not heard from all.
-    fn voters_that(
+    fn filter_voters(
         &self,
-        is: impl Fn(Option<&ReplicaState>, Millis) -> bool,
+        predicate: impl Fn(Option<&ReplicaState>, Millis) -> bool,
     ) -> impl Iterator<Item = BrokerId> {
         let quorum = self.view.quorum;
-        let known = |voter: &Voter| self.replicas.iter().find(|it| voter.is_replica(it));
-        let knows_others = quorum.active && self.leading_ms > VOTER_SILENT_MS;
-        let others = quorum.voters.iter().filter(move |it| knows_others && it.id != quorum.node_id);
-        others.filter(move |voter| is(known(voter), self.now)).map(|voter| voter.id)
+        let replica_state =
+            |voter: &Voter| self.replicas.iter().find(|replica| voter.is_replica(replica));
+        let knows_others = quorum.active && self.leading_ms > VOTER_FETCH_TIMEOUT_MS;
+        let others =
+            quorum.voters.iter().filter(move |voter| knows_others && voter.id != quorum.node_id);
+        others.filter(move |voter| predicate(replica_state(voter), self.now)).map(|voter| voter.id)
     }
 
-    fn nodes_that(&self, is: impl Fn(&NodeCondition) -> bool) -> impl Iterator<Item = BrokerId> {
-        self.nodes.iter().filter(move |node| is(node)).map(|node| BrokerId(node.node_id))
+    fn filter_nodes(
+        &self,
+        predicate: impl Fn(&NodeCondition) -> bool,
+    ) -> impl Iterator<Item = BrokerId> {
+        self.nodes.iter().filter(move |node| predicate(node)).map(|node| BrokerId(node.node_id))
     }
 }
 
-fn is_silent(voter: Option<&ReplicaState>, now: Millis) -> bool {
-    voter.is_none_or(|voter| now - voter.last_fetch_ms > VOTER_SILENT_MS)
+fn is_unresponsive(voter: Option<&ReplicaState>, now: Millis) -> bool {
+    voter.is_none_or(|voter| now - voter.last_fetch_ms > VOTER_FETCH_TIMEOUT_MS)
 }
 
 fn is_lagging(voter: Option<&ReplicaState>, now: Millis) -> bool {
-    !is_silent(voter, now)
-        && voter.is_some_and(|voter| now - voter.last_caught_up_ms > VOTER_SILENT_MS)
+    !is_unresponsive(voter, now)
+        && voter.is_some_and(|voter| now - voter.last_caught_up_ms > VOTER_FETCH_TIMEOUT_MS)
 }
 
 /// With less free space than this a disk of this size is nearly full.
 pub fn low_disk_bytes(size: Option<u64>) -> u64 {
-    size.map_or(DISK_LOW_BYTES, |size| DISK_LOW_BYTES.min(size / DISK_LOW_PART))
+    size.map_or(DISK_LOW_BYTES, |size| DISK_LOW_BYTES.min(size / DISK_LOW_DIVISOR))
 }
 
 fn is_short_of_disk_space(node: &NodeCondition) -> bool {

@@ -18,15 +18,15 @@ const NAMED_MAX: usize = 10;
 
 /// Whether a registered broker runs Kafka 3.9. Fenced brokers count, because they can start again.
 pub fn is_any_broker(image: &Image) -> bool {
-    admits_3_9(image) && image.brokers().any(runs_3_9)
+    allows_3_9(image) && image.brokers().any(runs_3_9)
 }
 
 /// Whether brokers are registered, and all of them run Kafka 3.9.
 pub fn is_every_broker(image: &Image) -> bool {
-    admits_3_9(image) && image.brokers().len() > 0 && image.brokers().all(runs_3_9)
+    allows_3_9(image) && image.brokers().len() > 0 && image.brokers().all(runs_3_9)
 }
 
-fn admits_3_9(image: &Image) -> bool {
+fn allows_3_9(image: &Image) -> bool {
     image.features().metadata_version() <= Some(gate::KAFKA_3_9)
 }
 

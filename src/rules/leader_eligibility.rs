@@ -82,15 +82,15 @@ impl<'a> LeaderEligibility<'a> {
         partition: &Partition,
         edit: impl FnOnce(&mut PartitionChange<'_>),
     ) -> Option<PartitionChangeRecord> {
-        let terms = self.topic(topic);
+        let config = self.topic(topic);
         let mut change = PartitionChange::of(partition);
-        change.election = if terms.unclean { Election::Unclean } else { Election::Online };
+        change.election = if config.unclean { Election::Unclean } else { Election::Online };
         edit(&mut change);
         change.record(&ElectionContext {
             metadata_version: self.metadata_version,
             elr: self.elr,
-            min_isr: terms.min_isr,
-            acceptable: &|broker| self.accepts(broker, partition),
+            min_isr: config.min_isr,
+            acceptable: &|broker| self.can_lead(broker, partition),
             is_demoted: &|broker| self.demotions.is_demoted(broker),
             default_directory: &|broker| default_directory(self.ctx.image, broker),
         })
@@ -117,31 +117,31 @@ impl<'a> LeaderEligibility<'a> {
     pub fn topic(&self, topic: TopicView<'_>) -> TopicElectionConfig {
         let id = topic.id();
         match self.last_topic.get() {
-            Some((last, terms)) if last == id => terms,
+            Some((last, config)) if last == id => config,
             _ => {
                 let layers = self.layers.get_or_init(|| ConfigLayers::of(&self.ctx.view));
-                let terms = TopicElectionConfig::of(topic, self.ctx.image, layers);
-                self.last_topic.set(Some((id, terms)));
-                terms
+                let config = TopicElectionConfig::from_topic(topic, self.ctx.image, layers);
+                self.last_topic.set(Some((id, config)));
+                config
             }
         }
     }
 
-    fn accepts(&self, broker: BrokerId, partition: &Partition) -> bool {
+    fn can_lead(&self, broker: BrokerId, partition: &Partition) -> bool {
         if self.leaving == Some(broker) {
             return false;
         }
         let Some(registration) = self.ctx.image.broker(broker) else {
             return false;
         };
-        let live = self.ctx.soft_state;
-        let is_failing = |id| !self.ignores_plans && live.is_failing(broker, id);
+        let soft_state = self.ctx.soft_state;
+        let is_failing = |id| !self.ignores_plans && soft_state.is_failing(broker, id);
         let is_online = |id| is_online(registration, id) && !is_failing(id);
         let is_active = match self.ignores_plans {
             true => registration.is_active(),
-            false => is_active_as(self.ctx, registration),
+            false => is_registration_active(self.ctx, registration),
         };
-        let is_being_unfenced = self.unfencing == Some(broker) || live.is_unfencing(broker);
+        let is_being_unfenced = self.unfencing == Some(broker) || soft_state.is_unfencing(broker);
         partition.directory(broker).is_none_or(is_online) && (is_being_unfenced || is_active)
     }
 }
@@ -149,7 +149,7 @@ impl<'a> LeaderEligibility<'a> {
 impl TopicElectionConfig {
     /// Reads the configuration of this topic. The number of replicas of its first partition limits `min_isr`
     /// (`ReplicationControlManager.getTopicEffectiveMinIsr`, 4.3.1).
-    fn of(topic: TopicView<'_>, image: &Image, layers: &ConfigLayers<'_>) -> Self {
+    fn from_topic(topic: TopicView<'_>, image: &Image, layers: &ConfigLayers<'_>) -> Self {
         let replicas = topic.partition(0).or_else(|| topic.partitions().next());
         let replicas = replicas.map_or(0, |partition| partition.replicas().len());
         let resource = ConfigResource::topic(topic.name());
@@ -171,10 +171,10 @@ pub fn metadata_version(image: &Image) -> i16 {
 /// Whether this broker can lead, join an ISR and get replicas: it is registered, not fenced, and not shutting
 /// down or leaving.
 pub fn is_active(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
-    ctx.image.broker(broker).is_some_and(|registration| is_active_as(ctx, registration))
+    ctx.image.broker(broker).is_some_and(|registration| is_registration_active(ctx, registration))
 }
 
-fn is_active_as(ctx: &DecisionContext<'_>, registration: &BrokerRegistration) -> bool {
+fn is_registration_active(ctx: &DecisionContext<'_>, registration: &BrokerRegistration) -> bool {
     registration.is_active() && !ctx.soft_state.is_leaving(registration.id)
 }
 
@@ -203,11 +203,11 @@ pub(super) fn offline_replicas<'a>(
     } else {
         0
     };
-    (0..candidates).filter_map(move |place| {
-        let (id, directory) = (partition.replicas()[place], *partition.directories().get(place)?);
+    (0..candidates).filter_map(move |index| {
+        let (id, directory) = (partition.replicas()[index], *partition.directories().get(index)?);
         image
             .broker(id)
-            .filter(|it| it.is_active() && !is_online(it, directory))
+            .filter(|broker| broker.is_active() && !is_online(broker, directory))
             .map(|_| (id, directory))
     })
 }
@@ -219,7 +219,7 @@ mod tests {
     use crate::rules::test_cluster::{NODE, TestCluster, topic_id};
 
     #[test]
-    fn a_topic_obeys_the_nearest_word_about_elections() {
+    fn most_specific_election_config_applies() {
         let fixture =
             |layers: usize| {
                 let resources = [
@@ -228,8 +228,8 @@ mod tests {
                     ConfigResource::topic("a"),
                 ];
                 let mut fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[1]]);
-                let given = [(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned())];
-                fixture.settings.given = given.into();
+                let properties = [(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned())];
+                fixture.settings.given = properties.into();
                 for (resource, (min_isr, unclean)) in resources
                     .into_iter()
                     .zip([("1", "true"), ("3", "false"), ("9", "true")])
@@ -248,23 +248,23 @@ mod tests {
             let fixture = fixture(layers);
             let ctx = fixture.ctx(0);
             let topic = fixture.image.topic(topic_id("a")).expect("the fixture has it");
-            let terms = LeaderEligibility::of(&ctx).topic(topic);
-            assert_eq!(terms, TopicElectionConfig { unclean, min_isr }, "{layers} layers");
+            let config = LeaderEligibility::of(&ctx).topic(topic);
+            assert_eq!(config, TopicElectionConfig { unclean, min_isr }, "{layers} layers");
         }
     }
 
     #[test]
-    fn only_active_brokers_with_the_directory_online_are_accepted() {
+    fn only_active_brokers_with_online_directory_can_lead() {
         let fixture = TestCluster::new().brokers(4).topic("a", &[&[1, 2, 3]]).fenced(&[2]);
         let mut partition =
             fixture.image.partition(topic_id("a"), 0).expect("the fixture has it").to_owned();
         partition.directories[2] = Uuid::from_u128(777);
         let ctx = fixture.ctx(0);
         let accepted = |eligibility: &LeaderEligibility<'_>| {
-            [1, 2, 3, 4, 9].map(|id| eligibility.accepts(BrokerId(id), &partition))
+            [1, 2, 3, 4, 9].map(|id| eligibility.can_lead(BrokerId(id), &partition))
         };
-        let as_they_are = accepted(&LeaderEligibility::of(&ctx));
-        assert_eq!(as_they_are, [true, false, false, true, false]);
+        let unchanged = accepted(&LeaderEligibility::of(&ctx));
+        assert_eq!(unchanged, [true, false, false, true, false]);
         let unfencing = accepted(&LeaderEligibility::of(&ctx).with(BrokerId(2)));
         assert_eq!(unfencing, [true, true, false, true, false]);
         let leaving = accepted(&LeaderEligibility::of(&ctx).without(BrokerId(1)));

@@ -22,10 +22,10 @@ use crate::image::{BrokerRegistration, Image};
 use crate::time_and_random::Ticks;
 
 /// The last contact of a broker that has sent no heartbeat.
-const LONG_AGO: Ticks = Ticks(i64::MIN);
+const NO_CONTACT: Ticks = Ticks(i64::MIN);
 
 /// No log is this long. Brokers that do not read the log report such an offset.
-const OFFSET_OF_NO_LOG_MIN: Offset = 1 << 50;
+const SENTINEL_OFFSET_MIN: Offset = 1 << 50;
 
 /// The state of the brokers that the records do not contain.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ pub struct LeaderSoftState {
     crash_offsets: BTreeMap<BrokerId, Offset>,
     /// Total time in microseconds for which the controller was paused. Heartbeat times use a clock that
     /// excludes these pauses, so a pause extends all sessions without updating them.
-    away: i64,
+    paused_us: i64,
     /// Brokers with an unfinished plan, with or without a session, and the failed directories if the plan is
     /// about those.
     plans: BTreeMap<BrokerId, (PlanKind, Vec<Uuid>)>,
@@ -194,55 +194,59 @@ impl LeaderSoftState {
     /// brokers that lead partitions: the previous leader failed while it was unfencing them, and if they
     /// failed too, their new session must expire.
     pub fn begin(image: &Image, now: Ticks) -> Self {
-        let mut live = Self::default();
+        let mut state = Self::default();
         for broker in image.brokers().filter(|broker| !image.is_sessionless(broker.id)) {
-            live.register(broker.id, broker.epoch);
+            state.register(broker.id, broker.epoch);
             if !broker.fenced || image.leader_count(broker.id) > 0 {
-                live.touch(broker.id, broker.epoch, now);
+                state.touch(broker.id, broker.epoch, now);
             }
         }
-        live
+        state
     }
 
     /// The soft state after a resync. As [`begin`](Self::begin), but the times of the heartbeats remain. The
     /// session of a broker whose fencing had begun expires again, in the same order.
     pub fn resync(&self, image: &Image, now: Ticks) -> Self {
-        let mut live = Self { away: self.away, ..Self::begin(image, Ticks(now.0 - self.away)) };
+        let mut state =
+            Self { paused_us: self.paused_us, ..Self::begin(image, Ticks(now.0 - self.paused_us)) };
         for (broker, session) in &self.brokers {
-            let begun = live.brokers.get(broker).filter(|begun| begun.epoch == session.epoch);
-            if begun.is_some_and(|begun| begun.contact.is_some()) {
-                live.set_contact(*broker, Some(session.last_contact));
-                live.edit(*broker, |begun| begun.has_crashed = session.has_crashed);
+            let new_session =
+                state.brokers.get(broker).filter(|new_session| new_session.epoch == session.epoch);
+            if new_session.is_some_and(|new_session| new_session.contact.is_some()) {
+                state.set_contact(*broker, Some(session.last_contact));
+                state.update_session(*broker, |new_session| {
+                    new_session.has_crashed = session.has_crashed
+                });
                 if let Some(offset) = self.crash_offsets.get(broker) {
-                    live.set_crash_offset(*broker, *offset);
+                    state.set_crash_offset(*broker, *offset);
                 }
             }
         }
-        live
+        state
     }
 
     /// Applies one change.
     pub fn apply(&mut self, change: SoftStateChange) {
         match change {
             SoftStateChange::Registered { broker, epoch } => self.register(broker, epoch),
-            SoftStateChange::Forgotten { broker } => self.forget(broker),
+            SoftStateChange::Forgotten { broker } => self.remove_session(broker),
             SoftStateChange::Heartbeat { broker, epoch, at, metadata_offset } => {
                 // The decision saw the registration, so an unknown broker is added.
                 if self.brokers.get(&broker).is_none_or(|session| session.epoch != epoch) {
                     self.register(broker, epoch);
                 }
-                self.edit(broker, |session| session.metadata_offset = metadata_offset);
+                self.update_session(broker, |session| session.metadata_offset = metadata_offset);
                 self.touch(broker, epoch, at);
             }
             SoftStateChange::SessionOver { broker } => self.set_contact(broker, None),
             SoftStateChange::MayStop { broker } => {
-                self.edit(broker, |session| session.may_stop = true)
+                self.update_session(broker, |session| session.may_stop = true)
             }
             SoftStateChange::Fenced { broker } => {
-                self.edit(broker, |session| session.shutdown_offset = None);
+                self.update_session(broker, |session| session.shutdown_offset = None);
             }
             SoftStateChange::ShuttingDown { broker, offset } => {
-                self.edit(broker, |session| {
+                self.update_session(broker, |session| {
                     session.shutdown_offset.get_or_insert(offset);
                 });
             }
@@ -263,16 +267,16 @@ impl LeaderSoftState {
         }
     }
 
-    /// Records a heartbeat of this broker in this epoch that arrived at `at`. Ignored for unknown brokers and
+    /// Records a heartbeat of this broker in this epoch that arrived at `time`. Ignored for unknown brokers and
     /// epochs, and if a newer one was recorded.
-    pub fn touch(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Ticks) {
+    pub fn touch(&mut self, broker: BrokerId, epoch: BrokerEpoch, time: Ticks) {
         let Some(session) = self.brokers.get(&broker) else {
             return;
         };
-        let at = Ticks(at.0.saturating_sub(self.away));
-        if session.epoch == epoch && session.contact.is_none_or(|contact| contact < at) {
-            self.set_contact(broker, Some(at));
-            self.edit(broker, |session| {
+        let time = Ticks(time.0.saturating_sub(self.paused_us));
+        if session.epoch == epoch && session.contact.is_none_or(|contact| contact < time) {
+            self.set_contact(broker, Some(time));
+            self.update_session(broker, |session| {
                 session.may_stop = false;
                 session.is_stopping = false;
                 session.has_crashed = false;
@@ -282,14 +286,15 @@ impl LeaderSoftState {
 
     /// Notes that a broker has closed its connections: after it was allowed to stop, or because its process has
     /// ended. Its session remains. Ignored if the broker has sent a heartbeat since.
-    pub fn disconnect(&mut self, gone: &DisconnectedBroker) {
-        let at = Ticks(gone.at.0.saturating_sub(self.away));
-        let session = self.brokers.get_mut(&gone.broker).filter(|session| {
-            session.epoch == gone.epoch && session.contact.is_some_and(|contact| contact <= at)
+    pub fn disconnect(&mut self, disconnected: &DisconnectedBroker) {
+        let time = Ticks(disconnected.at.0.saturating_sub(self.paused_us));
+        let session = self.brokers.get_mut(&disconnected.broker).filter(|session| {
+            session.epoch == disconnected.epoch
+                && session.contact.is_some_and(|contact| contact <= time)
         });
         if let Some(session) = session {
             session.is_stopping = session.may_stop;
-            session.has_crashed |= gone.refuses && !session.may_stop;
+            session.has_crashed |= disconnected.refuses && !session.may_stop;
         }
     }
 
@@ -336,7 +341,7 @@ impl LeaderSoftState {
 
     /// Extends all sessions, because the controller was paused for `ms`.
     pub fn extend_sessions(&mut self, ms: i64) {
-        self.away = self.away.saturating_add(ms.saturating_mul(1000));
+        self.paused_us = self.paused_us.saturating_add(ms.saturating_mul(1000));
     }
 
     /// When the next session expires. Brokers with an unfinished plan are excluded, because they cannot be
@@ -344,7 +349,7 @@ impl LeaderSoftState {
     pub fn next_expiry(&self, timeout_ms: i64) -> Option<Ticks> {
         let (contact, _) = self.contacts.iter().find(|(_, broker)| !self.is_busy(*broker))?;
         // A session includes its last microsecond.
-        Some(Ticks(contact.plus_ms(timeout_ms).0.saturating_add(self.away).saturating_add(1)))
+        Some(Ticks(contact.plus_ms(timeout_ms).0.saturating_add(self.paused_us).saturating_add(1)))
     }
 
     /// The broker that has been silent longest, with its epoch, if its session has expired.
@@ -366,9 +371,9 @@ impl LeaderSoftState {
         timeout_ms: i64,
     ) -> bool {
         let session = self.brokers.get(&broker).filter(|session| session.epoch == epoch);
-        session
-            .and_then(|session| session.contact)
-            .is_some_and(|contact| contact.plus_ms(timeout_ms).0.saturating_add(self.away) >= now.0)
+        session.and_then(|session| session.contact).is_some_and(|contact| {
+            contact.plus_ms(timeout_ms).0.saturating_add(self.paused_us) >= now.0
+        })
     }
 
     /// The offset of the last record that moved this broker's leaderships, if this leader granted its
@@ -392,13 +397,13 @@ impl LeaderSoftState {
     /// Whether brokers follow this log, as far as this leader knows: at least one unfenced broker has
     /// reported its offset or has no session, and no broker has read more than the log contains.
     pub fn is_followed(&self, image: &Image) -> bool {
-        let read = |id| self.brokers.get(&id).map(|session| session.metadata_offset);
-        let follows = |broker: &BrokerRegistration| match read(broker.id) {
+        let reported_offset = |id| self.brokers.get(&id).map(|session| session.metadata_offset);
+        let follows = |broker: &BrokerRegistration| match reported_offset(broker.id) {
             Some(offset) => offset >= 0,
             None => image.is_sessionless(broker.id),
         };
         let is_ahead_of_leader = |session: &BrokerSession| {
-            (image.end_offset()..OFFSET_OF_NO_LOG_MIN).contains(&session.metadata_offset)
+            (image.end_offset()..SENTINEL_OFFSET_MIN).contains(&session.metadata_offset)
         };
         image.brokers().any(|broker| !broker.fenced && follows(broker))
             && !self.brokers.values().any(is_ahead_of_leader)
@@ -454,14 +459,14 @@ impl LeaderSoftState {
     fn register(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         let same_epoch = self.brokers.get(&broker).is_some_and(|session| session.epoch == epoch);
         let contact = self.brokers.get(&broker).and_then(|session| session.contact);
-        self.forget(broker);
+        self.remove_session(broker);
         self.brokers.insert(broker, BrokerSession::new(epoch));
         if same_epoch {
             self.set_contact(broker, contact);
         }
     }
 
-    fn forget(&mut self, broker: BrokerId) {
+    fn remove_session(&mut self, broker: BrokerId) {
         self.set_contact(broker, None);
         self.brokers.remove(&broker);
     }
@@ -480,7 +485,7 @@ impl LeaderSoftState {
         }
     }
 
-    fn edit(&mut self, broker: BrokerId, edit: impl FnOnce(&mut BrokerSession)) {
+    fn update_session(&mut self, broker: BrokerId, edit: impl FnOnce(&mut BrokerSession)) {
         if let Some(session) = self.brokers.get_mut(&broker) {
             edit(session);
         }
@@ -492,7 +497,7 @@ impl BrokerSession {
         Self {
             epoch,
             contact: None,
-            last_contact: LONG_AGO,
+            last_contact: NO_CONTACT,
             metadata_offset: -1,
             fetch_offset: 0,
             shutdown_offset: None,
@@ -516,167 +521,173 @@ mod tests {
     }
 
     /// Brokers 1 and 2 in epochs 10 and 20. Both sent a heartbeat at 0.
-    fn two() -> LeaderSoftState {
-        let mut live = LeaderSoftState::default();
-        live.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
-        live.apply(SoftStateChange::Registered { broker: B, epoch: 20 });
-        live.touch(A, 10, ms(0));
-        live.touch(B, 20, ms(0));
-        live
+    fn two_brokers() -> LeaderSoftState {
+        let mut state = LeaderSoftState::default();
+        state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
+        state.apply(SoftStateChange::Registered { broker: B, epoch: 20 });
+        state.touch(A, 10, ms(0));
+        state.touch(B, 20, ms(0));
+        state
     }
 
     #[test]
-    fn a_session_ends_just_after_its_timeout() {
-        let mut live = two();
-        live.touch(B, 20, ms(500));
-        let over = Ticks(ms(9_000).0 + 1);
-        assert_eq!(live.next_expiry(TIMEOUT_MS), Some(over));
-        assert_eq!(live.expired(ms(9_000), TIMEOUT_MS), None);
-        assert!(live.has_session(A, 10, ms(9_000), TIMEOUT_MS));
-        assert_eq!(live.expired(over, TIMEOUT_MS), Some((A, 10)));
-        assert!(!live.has_session(A, 10, over, TIMEOUT_MS));
-        live.apply(SoftStateChange::SessionOver { broker: A });
-        assert_eq!(live.expired(over, TIMEOUT_MS), None);
-        assert_eq!(live.expired(ms(9_501), TIMEOUT_MS), Some((B, 20)));
+    fn session_expires_just_after_timeout() {
+        let mut state = two_brokers();
+        state.touch(B, 20, ms(500));
+        let expiry = Ticks(ms(9_000).0 + 1);
+        assert_eq!(state.next_expiry(TIMEOUT_MS), Some(expiry));
+        assert_eq!(state.expired(ms(9_000), TIMEOUT_MS), None);
+        assert!(state.has_session(A, 10, ms(9_000), TIMEOUT_MS));
+        assert_eq!(state.expired(expiry, TIMEOUT_MS), Some((A, 10)));
+        assert!(!state.has_session(A, 10, expiry, TIMEOUT_MS));
+        state.apply(SoftStateChange::SessionOver { broker: A });
+        assert_eq!(state.expired(expiry, TIMEOUT_MS), None);
+        assert_eq!(state.expired(ms(9_501), TIMEOUT_MS), Some((B, 20)));
     }
 
     #[test]
-    fn only_the_newest_touch_in_the_right_epoch_counts() {
-        let mut live = two();
-        live.touch(A, 11, ms(8_000));
-        live.touch(BrokerId(9), 1, ms(8_000));
-        assert_eq!(live.expired(ms(9_001), TIMEOUT_MS), Some((A, 10)));
-        live.touch(A, 10, ms(7_000));
-        live.touch(A, 10, ms(6_000));
-        assert!(live.has_session(A, 10, ms(16_000), TIMEOUT_MS));
-        assert!(!live.is_tracked(BrokerId(9)));
+    fn only_newest_heartbeat_in_current_epoch_counts() {
+        let mut state = two_brokers();
+        state.touch(A, 11, ms(8_000));
+        state.touch(BrokerId(9), 1, ms(8_000));
+        assert_eq!(state.expired(ms(9_001), TIMEOUT_MS), Some((A, 10)));
+        state.touch(A, 10, ms(7_000));
+        state.touch(A, 10, ms(6_000));
+        assert!(state.has_session(A, 10, ms(16_000), TIMEOUT_MS));
+        assert!(!state.is_tracked(BrokerId(9)));
     }
 
     #[test]
-    fn a_crash_is_noted_until_the_next_heartbeat_and_keeps_the_session() {
-        let gone = |at, refuses| DisconnectedBroker { broker: A, epoch: 10, at: ms(at), refuses };
-        let mut live = two();
-        live.disconnect(&gone(1_000, false));
-        live.disconnect(&DisconnectedBroker { epoch: 9, ..gone(1_000, true) });
-        assert!(!live.is_ending(A), "its listener may accept connections");
-        live.touch(A, 10, ms(1_500));
-        live.disconnect(&gone(1_000, true));
-        assert!(!live.has_crashed(A), "it has sent a heartbeat since");
-        live.disconnect(&gone(1_600, true));
-        live.set_crash_offset(A, 7);
-        assert!(live.has_crashed(A) && live.has_session(A, 10, ms(2_000), TIMEOUT_MS));
-        assert_eq!(live.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)), "B was silent first");
-        live.touch(A, 10, ms(1_700));
-        assert!(!live.has_crashed(A) && live.crash_offsets().is_empty(), "it is alive");
-        live.extend_sessions(50_000);
-        live.disconnect(&gone(51_700, true));
-        live.set_crash_offset(A, 8);
-        assert!(live.has_crashed(A));
-        live.apply(SoftStateChange::SessionOver { broker: A });
-        assert!(live.crash_offsets().is_empty());
+    fn crash_keeps_session_and_heartbeat_clears_it() {
+        let disconnected = |time_ms, refuses| DisconnectedBroker {
+            broker: A,
+            epoch: 10,
+            at: ms(time_ms),
+            refuses,
+        };
+        let mut state = two_brokers();
+        state.disconnect(&disconnected(1_000, false));
+        state.disconnect(&DisconnectedBroker { epoch: 9, ..disconnected(1_000, true) });
+        assert!(!state.is_ending(A), "its listener may accept connections");
+        state.touch(A, 10, ms(1_500));
+        state.disconnect(&disconnected(1_000, true));
+        assert!(!state.has_crashed(A), "it has sent a heartbeat since");
+        state.disconnect(&disconnected(1_600, true));
+        state.set_crash_offset(A, 7);
+        assert!(state.has_crashed(A) && state.has_session(A, 10, ms(2_000), TIMEOUT_MS));
+        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)), "B was silent first");
+        state.touch(A, 10, ms(1_700));
+        assert!(!state.has_crashed(A) && state.crash_offsets().is_empty(), "it is alive");
+        state.extend_sessions(50_000);
+        state.disconnect(&disconnected(51_700, true));
+        state.set_crash_offset(A, 8);
+        assert!(state.has_crashed(A));
+        state.apply(SoftStateChange::SessionOver { broker: A });
+        assert!(state.crash_offsets().is_empty());
     }
 
     /// A broker closes its heartbeat connection before it stops its listeners and flushes its logs.
     #[test]
-    fn a_stopping_broker_keeps_its_session_after_it_disconnects() {
-        let gone = DisconnectedBroker { broker: A, epoch: 10, at: ms(1_000), refuses: false };
-        let mut live = two();
-        live.apply(SoftStateChange::MayStop { broker: A });
-        assert!(!live.is_ending(A));
-        live.disconnect(&gone);
-        live.disconnect(&DisconnectedBroker { refuses: true, ..gone });
-        assert!(live.is_ending(A) && !live.has_crashed(A));
-        assert!(live.has_session(A, 10, ms(1_000), TIMEOUT_MS));
+    fn stopping_broker_keeps_session_after_disconnect() {
+        let disconnected =
+            DisconnectedBroker { broker: A, epoch: 10, at: ms(1_000), refuses: false };
+        let mut state = two_brokers();
+        state.apply(SoftStateChange::MayStop { broker: A });
+        assert!(!state.is_ending(A));
+        state.disconnect(&disconnected);
+        state.disconnect(&DisconnectedBroker { refuses: true, ..disconnected });
+        assert!(state.is_ending(A) && !state.has_crashed(A));
+        assert!(state.has_session(A, 10, ms(1_000), TIMEOUT_MS));
     }
 
     #[test]
-    fn a_pause_of_the_controller_moves_every_deadline() {
-        let mut live = two();
-        live.extend_sessions(5_000);
-        assert_eq!(live.expired(ms(14_000), TIMEOUT_MS), None);
-        live.touch(B, 20, ms(6_000));
-        assert_eq!(live.expired(ms(14_001), TIMEOUT_MS), Some((A, 10)));
-        live.apply(SoftStateChange::SessionOver { broker: A });
-        assert_eq!(live.next_expiry(TIMEOUT_MS), Some(Ticks(ms(15_000).0 + 1)));
+    fn controller_pause_extends_all_sessions() {
+        let mut state = two_brokers();
+        state.extend_sessions(5_000);
+        assert_eq!(state.expired(ms(14_000), TIMEOUT_MS), None);
+        state.touch(B, 20, ms(6_000));
+        assert_eq!(state.expired(ms(14_001), TIMEOUT_MS), Some((A, 10)));
+        state.apply(SoftStateChange::SessionOver { broker: A });
+        assert_eq!(state.next_expiry(TIMEOUT_MS), Some(Ticks(ms(15_000).0 + 1)));
     }
 
     #[test]
-    fn a_new_epoch_has_no_session_and_an_amended_one_keeps_it() {
-        let mut live = two();
-        live.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
-        live.apply(SoftStateChange::Registered { broker: B, epoch: 21 });
-        assert!(live.has_session(A, 10, ms(1), TIMEOUT_MS));
-        assert!(!live.has_session(B, 21, ms(1), TIMEOUT_MS));
-        live.apply(SoftStateChange::Forgotten { broker: A });
-        assert_eq!(live.next_expiry(TIMEOUT_MS), None);
+    fn reregistration_keeps_session_only_in_same_epoch() {
+        let mut state = two_brokers();
+        state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
+        state.apply(SoftStateChange::Registered { broker: B, epoch: 21 });
+        assert!(state.has_session(A, 10, ms(1), TIMEOUT_MS));
+        assert!(!state.has_session(B, 21, ms(1), TIMEOUT_MS));
+        state.apply(SoftStateChange::Forgotten { broker: A });
+        assert_eq!(state.next_expiry(TIMEOUT_MS), None);
     }
 
     #[test]
-    fn a_broker_under_a_plan_is_left_alone() {
-        let mut live = two();
-        live.touch(B, 20, ms(1_000));
-        live.apply(SoftStateChange::PlanBegun {
+    fn session_does_not_expire_during_plan() {
+        let mut state = two_brokers();
+        state.touch(B, 20, ms(1_000));
+        state.apply(SoftStateChange::PlanBegun {
             broker: A,
             kind: PlanKind::Fence,
             directories: vec![],
         });
-        assert!(live.is_busy(A) && live.is_leaving(A) && !live.is_leaving(B));
-        assert_eq!(live.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)));
-        live.apply(SoftStateChange::PlanOver { broker: A });
-        assert_eq!(live.expired(ms(60_000), TIMEOUT_MS), Some((A, 10)));
-        live.apply(SoftStateChange::PlanBegun {
+        assert!(state.is_busy(A) && state.is_leaving(A) && !state.is_leaving(B));
+        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)));
+        state.apply(SoftStateChange::PlanOver { broker: A });
+        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((A, 10)));
+        state.apply(SoftStateChange::PlanBegun {
             broker: A,
             kind: PlanKind::Unfence,
             directories: vec![],
         });
-        assert!(live.is_busy(A) && !live.is_leaving(A));
+        assert!(state.is_busy(A) && !state.is_leaving(A));
     }
 
     #[test]
-    fn the_slowest_active_broker_is_waited_for() {
-        let mut live = two();
+    fn lowest_active_offset_tracks_slowest_broker() {
+        let mut state = two_brokers();
         let heartbeat = |broker: BrokerId, metadata_offset| SoftStateChange::Heartbeat {
             broker,
             epoch: i64::from(broker.0) * 10,
             at: ms(1),
             metadata_offset,
         };
-        live.apply(heartbeat(A, 100));
-        assert_eq!(live.lowest_active_offset(|_| true), -1, "nothing heard from 2 yet");
-        live.apply(heartbeat(B, 70));
-        assert_eq!(live.lowest_active_offset(|_| true), 70);
-        assert_eq!(live.lowest_active_offset(|broker| broker == A), 100);
-        live.apply(SoftStateChange::ShuttingDown { broker: B, offset: 90 });
-        live.apply(SoftStateChange::ShuttingDown { broker: B, offset: 95 });
-        assert_eq!(live.shutdown_offset(B), Some(90), "set once, on entry");
-        assert_eq!(live.lowest_active_offset(|_| true), 100);
-        live.apply(SoftStateChange::Fenced { broker: B });
-        assert_eq!(live.shutdown_offset(B), None);
-        assert_eq!(live.lowest_active_offset(|_| false), Offset::MAX);
+        state.apply(heartbeat(A, 100));
+        assert_eq!(state.lowest_active_offset(|_| true), -1, "nothing heard from 2 yet");
+        state.apply(heartbeat(B, 70));
+        assert_eq!(state.lowest_active_offset(|_| true), 70);
+        assert_eq!(state.lowest_active_offset(|broker| broker == A), 100);
+        state.apply(SoftStateChange::ShuttingDown { broker: B, offset: 90 });
+        state.apply(SoftStateChange::ShuttingDown { broker: B, offset: 95 });
+        assert_eq!(state.shutdown_offset(B), Some(90), "set once, on entry");
+        assert_eq!(state.lowest_active_offset(|_| true), 100);
+        state.apply(SoftStateChange::Fenced { broker: B });
+        assert_eq!(state.shutdown_offset(B), None);
+        assert_eq!(state.lowest_active_offset(|_| false), Offset::MAX);
     }
 
     #[test]
-    fn fences_that_were_not_committed_are_repeated_in_the_same_order() {
+    fn uncommitted_fences_repeat_in_same_order() {
         let fixture = crate::rules::test_cluster::TestCluster::new().brokers(2);
         let epoch = |id| fixture.image.broker(id).expect("the fixture has it").epoch;
-        let mut live = LeaderSoftState::begin(&fixture.image, ms(0));
-        live.touch(A, epoch(A), ms(3_000));
-        live.apply(SoftStateChange::SessionOver { broker: B });
-        live.apply(SoftStateChange::SessionOver { broker: A });
-        let live = live.resync(&fixture.image, ms(12_001));
-        assert_eq!(live.expired(ms(12_001), TIMEOUT_MS), Some((B, epoch(B))));
+        let mut state = LeaderSoftState::begin(&fixture.image, ms(0));
+        state.touch(A, epoch(A), ms(3_000));
+        state.apply(SoftStateChange::SessionOver { broker: B });
+        state.apply(SoftStateChange::SessionOver { broker: A });
+        let state = state.resync(&fixture.image, ms(12_001));
+        assert_eq!(state.expired(ms(12_001), TIMEOUT_MS), Some((B, epoch(B))));
     }
 
     /// After a failover every unfenced broker has a full session, and fenced ones have none.
     #[test]
-    fn a_new_leader_fences_no_broker() {
+    fn new_leader_fences_no_broker() {
         let fixture = crate::rules::test_cluster::TestCluster::new().brokers(3).fenced(&[2]);
-        let live = LeaderSoftState::begin(&fixture.image, ms(100_000));
+        let state = LeaderSoftState::begin(&fixture.image, ms(100_000));
         let sessions = [1, 2, 3].map(|id| {
             let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
-            live.has_session(broker.id, broker.epoch, ms(109_000), TIMEOUT_MS)
+            state.has_session(broker.id, broker.epoch, ms(109_000), TIMEOUT_MS)
         });
         assert_eq!(sessions, [true, false, true]);
-        assert!(live.is_tracked(BrokerId(2)), "its next heartbeat gives it one");
+        assert!(state.is_tracked(BrokerId(2)), "its next heartbeat gives it one");
     }
 }

@@ -24,7 +24,7 @@ use demotions::{DemotionState, Demotions};
 
 /// A broker counts as silent after half of its session, but not before this time: Kafka's default heartbeat interval
 /// and a second.
-const SILENCE_MS_MIN: i64 = 3_000;
+const HEARTBEAT_TIMEOUT_MS_MIN: i64 = 3_000;
 
 /// Whether this broker is active, and its heartbeats show that its process runs. A broker that has failed stays in the ISR
 /// until it is fenced, so the ISR alone does not show that.
@@ -41,9 +41,9 @@ pub(super) fn is_responsive(
         DemotionState::Returning => demotions.last_change_offset(),
         DemotionState::None | DemotionState::Demoted => 0,
     };
-    let silence_ms = (ctx.settings.broker_session_timeout_ms / 2).max(SILENCE_MS_MIN);
+    let timeout_ms = (ctx.settings.broker_session_timeout_ms / 2).max(HEARTBEAT_TIMEOUT_MS_MIN);
     let sessions = ctx.soft_state;
-    let sends_heartbeats = sessions.has_session(id, broker.epoch, ctx.ticks, silence_ms)
+    let sends_heartbeats = sessions.has_session(id, broker.epoch, ctx.ticks, timeout_ms)
         && sessions.metadata_offset(id) >= Some(required_offset)
         && !sessions.is_ending(id);
     sends_heartbeats || ctx.image.is_sessionless(id)
@@ -52,5 +52,9 @@ pub(super) fn is_responsive(
 /// The registered brokers that must not be counted on, although they may be in ISRs.
 pub fn unresponsive_brokers(ctx: &DecisionContext<'_>) -> Vec<BrokerId> {
     let demotions = Demotions::of(ctx.image);
-    ctx.image.brokers().map(|it| it.id).filter(|id| !is_responsive(ctx, demotions, *id)).collect()
+    ctx.image
+        .brokers()
+        .map(|broker| broker.id)
+        .filter(|id| !is_responsive(ctx, demotions, *id))
+        .collect()
 }

@@ -82,12 +82,13 @@ pub struct MoveContext<'a> {
 impl MoveContext<'_> {
     /// Whether moves no longer wait for this broker: it is unregistered, sessionless, or has been down for
     /// `yakt.moves.broker.timeout.ms`. The time is that of its last record, so it survives a change of leader.
-    fn is_given_up(&self, broker: BrokerId) -> bool {
+    fn is_lost(&self, broker: BrokerId) -> bool {
         let timeout_ms = self.view.settings.yakt_moves_broker_timeout_ms;
         let registration = self.view.image.broker(broker);
         self.view.image.is_sessionless(broker)
-            || registration
-                .is_none_or(|it| !it.is_active() && self.now - it.stamp.time >= timeout_ms)
+            || registration.is_none_or(|broker| {
+                !broker.is_active() && self.now - broker.stamp.time >= timeout_ms
+            })
     }
 }
 
@@ -127,8 +128,11 @@ impl<'a> ConfigsWithoutMoves<'a> {
     pub fn of(image: &'a Image) -> Self {
         let mut changes = BTreeMap::<_, Vec<_>>::new();
         for record in removal_records(image) {
-            if let Record::Config(it) = record {
-                changes.entry((it.resource_type, it.resource_name.clone())).or_default().push(it);
+            if let Record::Config(config) = record {
+                changes
+                    .entry((config.resource_type, config.resource_name.clone()))
+                    .or_default()
+                    .push(config);
             }
         }
         Self { image, changes }
@@ -136,7 +140,7 @@ impl<'a> ConfigsWithoutMoves<'a> {
 
     /// The keys and values of this resource.
     pub fn get(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
-        let stored = self.image.config(resource).into_iter().flat_map(|it| it.iter());
+        let stored = self.image.config(resource).into_iter().flat_map(|config| config.iter());
         let mut keys: BTreeMap<_, _> = stored.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
         let changes = self.changes.get(&(resource.kind as i8, resource.name.clone()));
         for ConfigRecord { name, value, .. } in changes.into_iter().flatten() {
@@ -149,12 +153,12 @@ impl<'a> ConfigsWithoutMoves<'a> {
     }
 }
 
-fn key_of(partition: PartitionView<'_>) -> PartitionKey {
+fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
     (partition.topic_id(), partition.index())
 }
 
 /// `orders-3`.
-fn name_of(partition: PartitionView<'_>) -> String {
+fn partition_name(partition: PartitionView<'_>) -> String {
     format!("{}-{}", partition.topic_name(), partition.index())
 }
 

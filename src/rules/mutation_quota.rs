@@ -34,12 +34,12 @@ pub struct QuotaOwner {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct QuotaBucket {
     tokens: f64,
-    at: Ticks,
+    updated_at: Ticks,
     /// The rate in tokens per second, and the largest number of tokens, at the last request.
     rate: f64,
-    most: f64,
+    capacity: f64,
     /// Recently taken tokens, with a weight that decreases over time and is small after the quota's windows.
-    lately: f64,
+    recent_mutations: f64,
 }
 
 /// The remaining quota of a user or client, for operators (`kafka.server:type=ControllerMutation`).
@@ -58,25 +58,31 @@ pub struct QuotaBalance {
 }
 
 impl QuotaBucket {
-    fn full(rate: f64, most: f64, at: Ticks) -> Self {
-        Self { tokens: most, at, rate, most, lately: 0.0 }
+    fn full(rate: f64, capacity: f64, now: Ticks) -> Self {
+        Self { tokens: capacity, updated_at: now, rate, capacity, recent_mutations: 0.0 }
     }
 
     /// The bucket at a later time, with a quota that may have changed.
-    fn refilled(self, rate: f64, most: f64, at: Ticks) -> Self {
-        let seconds = at.ms_since(self.at).max(0) as f64 / 1000.0;
-        let lately = self.lately * (-seconds / self.window_s()).exp();
-        Self { tokens: (self.tokens + rate * seconds).min(most), at, rate, most, lately }
+    fn refilled(self, rate: f64, capacity: f64, now: Ticks) -> Self {
+        let seconds = now.ms_since(self.updated_at).max(0) as f64 / 1000.0;
+        let recent_mutations = self.recent_mutations * (-seconds / self.window_s()).exp();
+        Self {
+            tokens: (self.tokens + rate * seconds).min(capacity),
+            updated_at: now,
+            rate,
+            capacity,
+            recent_mutations,
+        }
     }
 
     fn take(&mut self, partitions: usize) {
-        self.tokens = (self.tokens - partitions as f64).min(self.most);
-        self.lately += partitions as f64;
+        self.tokens = (self.tokens - partitions as f64).min(self.capacity);
+        self.recent_mutations += partitions as f64;
     }
 
     /// The seconds that it takes to fill.
     fn window_s(&self) -> f64 {
-        if self.rate > 0.0 { self.most / self.rate } else { 1.0 }
+        if self.rate > 0.0 { self.capacity / self.rate } else { 1.0 }
     }
 
     /// Milliseconds until the balance is no longer below zero; 0 if it is not.
@@ -93,25 +99,27 @@ pub struct QuotaBuckets(BTreeMap<QuotaOwner, QuotaBucket>);
 impl QuotaBuckets {
     /// The remaining quotas at this time.
     pub fn balances(&self, now: Ticks) -> Vec<QuotaBalance> {
-        let left = self.0.iter().map(|(owner, bucket)| {
-            let bucket = bucket.refilled(bucket.rate, bucket.most, now);
+        let balances = self.0.iter().map(|(owner, bucket)| {
+            let bucket = bucket.refilled(bucket.rate, bucket.capacity, now);
             QuotaBalance {
                 user: owner.user.clone(),
                 client_id: owner.client_id.clone(),
                 tokens: bucket.tokens,
                 wait_ms: bucket.wait_ms(),
-                mutations_per_s: bucket.lately / bucket.window_s(),
+                mutations_per_s: bucket.recent_mutations / bucket.window_s(),
             }
         });
-        left.collect()
+        balances.collect()
     }
 
     /// Stores the bucket of a user or client.
     pub(crate) fn put(&mut self, owner: QuotaOwner, bucket: QuotaBucket) {
         let buckets = &mut self.0;
         if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&owner) {
-            let now = bucket.at;
-            buckets.retain(|_, it| it.refilled(it.rate, it.most, now).tokens < it.most);
+            let now = bucket.updated_at;
+            buckets.retain(|_, bucket| {
+                bucket.refilled(bucket.rate, bucket.capacity, now).tokens < bucket.capacity
+            });
         }
         buckets.insert(owner, bucket);
         if buckets.len() > BUCKETS_MAX {
@@ -134,16 +142,16 @@ pub struct MutationQuota {
 impl MutationQuota {
     /// The quota for a request whose versions are strict from `strict_since` on.
     pub fn of(ctx: &DecisionContext<'_>, strict_since: i16) -> Self {
-        let bucket = find(ctx).map(|(owner, rate)| {
+        let bucket = find_quota(ctx).map(|(owner, rate)| {
             let settings = ctx.settings;
             let seconds = settings.controller_quota_window_num
                 * settings.controller_quota_window_size_seconds;
-            let most = rate * seconds as f64;
-            let left = match ctx.soft_state.mutations().0.get(&owner) {
-                Some(left) => left.refilled(rate, most, ctx.ticks),
-                None => QuotaBucket::full(rate, most, ctx.ticks),
+            let capacity = rate * seconds as f64;
+            let bucket = match ctx.soft_state.mutations().0.get(&owner) {
+                Some(stored) => stored.refilled(rate, capacity, ctx.ticks),
+                None => QuotaBucket::full(rate, capacity, ctx.ticks),
             };
-            (owner, left)
+            (owner, bucket)
         });
         Self { strict: ctx.version >= strict_since, bucket, changed: false, wait_ms: 0 }
     }
@@ -188,7 +196,7 @@ impl MutationQuota {
 /// The most specific quota of the caller, and the owner of its bucket. Quotas for user and client id come
 /// first, then those for users, then those for client ids; within each, names come before defaults
 /// (`ClientQuotaManager.DefaultQuotaCallback.quotaLimit`, 4.3.1).
-fn find(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
+fn find_quota(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
     // Most clusters have no quotas; then no keys need to be created.
     ctx.image.quotas().next()?;
     let principal = &ctx.caller.principal;
@@ -258,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strict_request_is_refused_until_nothing_is_owed() {
+    fn strict_request_is_refused_while_balance_negative() {
         let mut fixture = quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
         // The bucket begins with 22 tokens. One request may take all of them, and more.
         assert_eq!(request_partitions(&mut fixture, 6, 22), (0, 0));
@@ -272,23 +280,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_reported() {
+    fn remaining_quota_is_reported() {
         let mut fixture = quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
         assert_eq!(request_partitions(&mut fixture, 6, 33), (0, 0));
-        let told =
-            |fixture: &TestCluster| fixture.live.mutations().balances(fixture.ticks)[0].clone();
-        let left = told(&fixture);
-        assert_eq!((left.user.as_deref(), left.client_id), (Some("ANONYMOUS"), None));
-        assert_eq!((left.tokens, left.wait_ms, left.mutations_per_s), (-11.0, 5_500, 3.0));
+        let current_balance = |fixture: &TestCluster| {
+            fixture.soft_state.mutations().balances(fixture.ticks)[0].clone()
+        };
+        let balance = current_balance(&fixture);
+        assert_eq!((balance.user.as_deref(), balance.client_id), (Some("ANONYMOUS"), None));
+        assert_eq!((balance.tokens, balance.wait_ms, balance.mutations_per_s), (-11.0, 5_500, 3.0));
         fixture.advance_ms(5_500);
-        assert_eq!((told(&fixture).tokens, told(&fixture).wait_ms), (0.0, 0));
+        assert_eq!((current_balance(&fixture).tokens, current_balance(&fixture).wait_ms), (0.0, 0));
         fixture.advance_ms(60_000);
-        assert_eq!(told(&fixture).tokens, 22.0);
-        assert!(told(&fixture).mutations_per_s < 0.01);
+        assert_eq!(current_balance(&fixture).tokens, 22.0);
+        assert!(current_balance(&fixture).mutations_per_s < 0.01);
     }
 
     #[test]
-    fn a_permissive_request_is_done_and_has_to_wait() {
+    fn permissive_request_succeeds_and_is_throttled() {
         let mut fixture = quota(TestCluster::new(), &[("client-id", "*")], 2.0);
         assert_eq!(request_partitions(&mut fixture, 5, 22), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 5, 4), (0, 2_000));
@@ -296,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_quota_counts() {
+    fn most_specific_quota_applies() {
         let mut fixture = TestCluster::new();
         fixture.caller.client_id = Some("c".into());
         let mut limits: Vec<Vec<(&str, &str)>> = Vec::new();
@@ -310,13 +319,13 @@ mod tests {
             }
         }
         limits.push(vec![("client-id", "other"), ("user", "ANONYMOUS")]);
-        assert!(find(&fixture.ctx(6)).is_none());
+        assert!(find_quota(&fixture.ctx(6)).is_none());
         // Each quota is more specific than the one before, except the last one, which is for another user.
         for (rate, parts) in (1..).zip(&limits) {
             fixture = quota(fixture, parts, f64::from(rate));
-            let (owner, found) = find(&fixture.ctx(6)).expect("one counts");
-            assert_eq!(found, f64::from(rate.min(8)), "{parts:?}");
-            let has = |kind: &str| parts.iter().any(|(it, _)| *it == kind);
+            let (owner, actual) = find_quota(&fixture.ctx(6)).expect("one counts");
+            assert_eq!(actual, f64::from(rate.min(8)), "{parts:?}");
+            let has = |kind: &str| parts.iter().any(|(entity_type, _)| *entity_type == kind);
             assert_eq!(owner.user.is_some(), has("user"), "{parts:?}");
             assert_eq!(owner.client_id.is_some(), has("client-id"), "{parts:?}");
         }

@@ -32,7 +32,7 @@ pub struct RacksMark {
 /// unfenced, because it remains after a change of leader, and leaves out brokers that are being decommissioned.
 pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     let leaving_ids = ctx.soft_state.leaving_brokers();
-    let mark = RacksMark {
+    let cache_key = RacksMark {
         registrations: ctx.image.registrations(),
         leaving_ids: leaving_ids.clone(),
         decommissions: [stored_decommissions(ctx.image), stored_epochs(ctx.image)]
@@ -40,7 +40,7 @@ pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     };
     ctx.soft_state
         .racks
-        .get(mark, || racks_of(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
+        .get(cache_key, || racks_of(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
 }
 
 /// The brokers whose new replicas are in sync at once: [`racks`] without fenced brokers.
@@ -53,10 +53,11 @@ pub(crate) fn count_usable_with_session(image: &Image) -> usize {
     racks_of(image, |broker| !image.is_sessionless(broker.id)).brokers()
 }
 
-fn racks_of(image: &Image, is_wanted: impl Fn(&BrokerRegistration) -> bool) -> Racks {
+fn racks_of(image: &Image, is_included: impl Fn(&BrokerRegistration) -> bool) -> Racks {
     let intent = MoveIntent::of(image);
-    let brokers =
-        image.brokers().filter(|it| is_usable(it) && is_wanted(it) && !intent.is_leaving(it.id));
+    let brokers = image
+        .brokers()
+        .filter(|broker| is_usable(broker) && is_included(broker) && !intent.is_leaving(broker.id));
     Racks::of(brokers.map(|broker| UsableBroker {
         id: broker.id,
         rack: broker.rack.as_deref(),
@@ -187,7 +188,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn a_manual_assignment_to_a_fully_cordoned_broker_is_refused() {
+    fn manual_assignment_to_cordoned_broker_is_refused() {
         let mut fixture = TestCluster::new().brokers(2);
         let broker = fixture.image.broker(BrokerId(2)).expect("it is there").clone();
         let cordoned = |cordoned_log_dirs| BrokerRegistrationChangeRecord {
@@ -196,22 +197,22 @@ mod tests {
             cordoned_log_dirs,
             ..BrokerRegistrationChangeRecord::default()
         };
-        let refused = |fixture: &TestCluster, replicas: [i32; 2]| {
+        let error_text = |fixture: &TestCluster, replicas: [i32; 2]| {
             let checked = check_assignment(&fixture.ctx(0), &replicas.map(BrokerId), None);
             checked.err().map(|refusal| refusal.text.into_owned())
         };
         fixture.write([cordoned(Some(vec![]))]);
-        assert_eq!(refused(&fixture, [1, 2]), None);
+        assert_eq!(error_text(&fixture, [1, 2]), None);
         assert!(!broker.log_dirs.is_empty());
         fixture.write([cordoned(Some(broker.log_dirs.clone()))]);
         let text = "The manual partition assignment includes broker 2, but all its log directories are \
                     cordoned.";
-        assert_eq!(refused(&fixture, [1, 2]).as_deref(), Some(text));
-        assert_eq!(refused(&fixture, [2, 2]).as_deref(), Some(text));
+        assert_eq!(error_text(&fixture, [1, 2]).as_deref(), Some(text));
+        assert_eq!(error_text(&fixture, [2, 2]).as_deref(), Some(text));
     }
 
     #[test]
-    fn a_broker_that_is_stopping_gets_nothing_new_until_it_is_fenced() {
+    fn stopping_broker_gets_no_replicas_until_fenced() {
         let mut fixture = TestCluster::new().brokers(3);
         let stopping = BrokerRegistrationChangeRecord {
             broker_id: BrokerId(2),
@@ -220,18 +221,18 @@ mod tests {
         };
         let stopped = BrokerRegistrationChangeRecord { fenced: 1, ..stopping.clone() };
         let stopping = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..stopping };
-        let on_three = |fixture: &TestCluster| {
+        let can_place_three = |fixture: &TestCluster| {
             let ctx = fixture.ctx(0);
             racks(&ctx).place(1, 3, ctx.random).is_ok()
         };
-        assert!(on_three(&fixture));
+        assert!(can_place_three(&fixture));
         fixture.write([stopping]);
-        assert!(!on_three(&fixture));
+        assert!(!can_place_three(&fixture));
         fixture.write([stopped]);
-        assert!(on_three(&fixture));
-        fixture.live.apply(SoftStateChange::ShuttingDown { broker: BrokerId(1), offset: 0 });
-        assert!(!on_three(&fixture));
-        fixture.live.apply(SoftStateChange::Fenced { broker: BrokerId(1) });
-        assert!(on_three(&fixture));
+        assert!(can_place_three(&fixture));
+        fixture.soft_state.apply(SoftStateChange::ShuttingDown { broker: BrokerId(1), offset: 0 });
+        assert!(!can_place_three(&fixture));
+        fixture.soft_state.apply(SoftStateChange::Fenced { broker: BrokerId(1) });
+        assert!(can_place_three(&fixture));
     }
 }

@@ -103,65 +103,66 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// The record for this target; `None` if nothing changes.
-    pub fn record(mut self, terms: &ElectionContext<'_>) -> Option<PartitionChangeRecord> {
-        let now = self.partition;
-        let mut record = no_change(now);
+    pub fn record(mut self, ctx: &ElectionContext<'_>) -> Option<PartitionChangeRecord> {
+        let current = self.partition;
+        let mut record = no_change(current);
 
         self.complete_reassignment();
-        let mut elr = self.eligible(terms);
+        let mut elr = self.target_elr(ctx);
 
-        let elected = self.elect(&elr, terms);
-        if elected.leader != now.leader {
+        let elected = self.elect(&elr, ctx);
+        if elected.leader != current.leader {
             let isr_of_one = elected.leader.as_slice();
-            if covers(&elr, isr_of_one) && elected.leader.is_some() {
+            if contains_all(&elr, isr_of_one) && elected.leader.is_some() {
                 elr = without(&elr, isr_of_one);
                 self.isr = Cow::Owned(isr_of_one.to_vec());
             }
             record.leader = leader_code(elected.leader);
             if elected.unclean {
                 record.isr = Some(isr_of_one.to_vec());
-                if !now.recovering {
+                if !current.recovering {
                     record.leader_recovery_state = i8::from(true);
                 }
             }
         }
         // Removed replicas must learn about it, even if the leader stays.
-        if record.leader == NO_LEADER_CHANGE && !covers(&self.replicas, &now.replicas) {
-            record.leader = leader_code(now.leader);
+        if record.leader == NO_LEADER_CHANGE && !contains_all(&self.replicas, &current.replicas) {
+            record.leader = leader_code(current.leader);
         }
         let unclean = record.isr.is_some();
-        if unclean || !terms.elr {
+        if unclean || !ctx.elr {
             elr.clear();
         }
-        if elr != now.elr {
+        if elr != current.elr {
             record.eligible_leader_replicas = Some(elr);
         }
         // Without ELR the last replica stays in the ISR, so that only it can lead again.
-        let may_write_isr = !self.isr.is_empty() || terms.elr;
-        if record.isr.is_none() && may_write_isr && *self.isr != *now.isr {
+        let may_write_isr = !self.isr.is_empty() || ctx.elr;
+        if record.isr.is_none() && may_write_isr && *self.isr != *current.isr {
             record.isr = Some(self.isr.to_vec());
         }
-        if terms.metadata_version < gate::NO_EPOCH_BUMP_ON_SHRINK
+        if ctx.metadata_version < gate::NO_EPOCH_BUMP_ON_SHRINK
             && record.leader == NO_LEADER_CHANGE
-            && record.isr.as_ref().is_some_and(|isr| !covers(isr, &now.isr))
+            && record.isr.as_ref().is_some_and(|isr| !contains_all(isr, &current.isr))
         {
-            record.leader = leader_code(now.leader);
+            record.leader = leader_code(current.leader);
         }
-        if terms.elr {
-            self.remember_last_leader(&mut record);
+        if ctx.elr {
+            self.update_last_known_elr(&mut record);
         }
-        self.write_assignment(&mut record, terms);
-        if self.recovering != now.recovering {
+        self.write_assignment(&mut record, ctx);
+        if self.recovering != current.recovering {
             record.leader_recovery_state = i8::from(self.recovering);
         }
-        (record != no_change(now)).then_some(record)
+        (record != no_change(current)).then_some(record)
     }
 
     fn complete_reassignment(&mut self) {
-        let end = reassignment::complete(&self.replicas, &self.adding, &self.removing, &self.isr);
-        if let Some(end) = end {
-            self.isr = Cow::Owned(end.isr);
-            self.replicas = Cow::Owned(end.replicas);
+        let completed =
+            reassignment::complete(&self.replicas, &self.adding, &self.removing, &self.isr);
+        if let Some(completed) = completed {
+            self.isr = Cow::Owned(completed.isr);
+            self.replicas = Cow::Owned(completed.replicas);
             self.removing = Cow::Borrowed(&[]);
             self.adding = Cow::Borrowed(&[]);
         }
@@ -171,11 +172,11 @@ impl<'a> PartitionChange<'a> {
     /// for newer records to have been acknowledged without them. Only replicas that stay are included. Kafka
     /// keeps those that a reassignment removed, and treats them as in sync if a later one adds them again
     /// without data (`maybePopulateTargetElr`, 4.3.1).
-    fn eligible(&self, terms: &ElectionContext<'_>) -> Vec<BrokerId> {
-        if !terms.elr {
+    fn target_elr(&self, ctx: &ElectionContext<'_>) -> Vec<BrokerId> {
+        if !ctx.elr {
             return self.partition.elr.clone();
         }
-        if self.isr.len() >= terms.min_isr {
+        if self.isr.len() >= ctx.min_isr {
             return Vec::new();
         }
         let before = self.partition.elr.iter().chain(&self.partition.isr);
@@ -196,57 +197,59 @@ impl<'a> PartitionChange<'a> {
         self.partition.replicas.contains(&replica) && self.replicas.contains(&replica)
     }
 
-    fn elect(&self, elr: &[BrokerId], terms: &ElectionContext<'_>) -> Elected {
+    fn elect(&self, elr: &[BrokerId], ctx: &ElectionContext<'_>) -> ElectionResult {
         let in_sync = |replica: &BrokerId| {
             let candidates: &[BrokerId] = if self.isr.is_empty() { elr } else { &self.isr };
-            candidates.contains(replica) && (terms.acceptable)(*replica)
+            candidates.contains(replica) && (ctx.acceptable)(*replica)
         };
-        let clean = |leader: BrokerId| Elected { leader: Some(leader), unclean: false };
-        let unclean = |leader: BrokerId| Elected { leader: Some(leader), unclean: true };
+        let clean = |leader: BrokerId| ElectionResult { leader: Some(leader), unclean: false };
+        let unclean = |leader: BrokerId| ElectionResult { leader: Some(leader), unclean: true };
 
-        let wanted = match self.election {
+        let preferred = match self.election {
             Election::Preferred => self.replicas.first().copied(),
             Election::Replica(replica) => Some(replica),
             Election::Online | Election::Unclean => None,
         };
-        if let Some(leader) = wanted.filter(|it| in_sync(it) && !(terms.is_demoted)(*it)) {
+        if let Some(leader) =
+            preferred.filter(|replica| in_sync(replica) && !(ctx.is_demoted)(*replica))
+        {
             return clean(leader);
         }
         if let Some(leader) = self.partition.leader.filter(|leader| in_sync(leader)) {
             return clean(leader);
         }
         let candidates = || self.replicas.iter().filter(|replica| in_sync(replica));
-        let not_demoted = candidates().find(|replica| !(terms.is_demoted)(**replica));
+        let not_demoted = candidates().find(|replica| !(ctx.is_demoted)(**replica));
         if let Some(leader) = not_demoted.or_else(|| candidates().next()) {
             return clean(*leader);
         }
         // No remaining replica certainly has all records. The last leader has the most, so it can lead again
         // even if unclean elections are not allowed.
-        if terms.elr
+        if ctx.elr
             && self.isr.is_empty()
             && elr.is_empty()
             && let [last] = self.partition.last_known_elr[..]
             && self.is_kept(last)
-            && (terms.acceptable)(last)
+            && (ctx.acceptable)(last)
         {
             return unclean(last);
         }
         if self.election == Election::Unclean {
-            let alive = self.replicas.iter().find(|replica| (terms.acceptable)(**replica));
+            let alive = self.replicas.iter().find(|replica| (ctx.acceptable)(**replica));
             if let Some(leader) = alive {
                 return unclean(*leader);
             }
         }
-        Elected { leader: None, unclean: false }
+        ElectionResult { leader: None, unclean: false }
     }
 
-    fn remember_last_leader(&self, record: &mut PartitionChangeRecord) {
-        let now = self.partition;
-        let last = &now.last_known_elr;
+    fn update_last_known_elr(&self, record: &mut PartitionChangeRecord) {
+        let current = self.partition;
+        let last = &current.last_known_elr;
         if record.leader == NO_BROKER.0 && last.is_empty() {
             // Kafka would store "no leader" as the last leader if there was none before, and also a broker
             // that is no longer a replica.
-            let leader = now.leader.filter(|leader| self.is_kept(*leader));
+            let leader = current.leader.filter(|leader| self.is_kept(*leader));
             record.last_known_elr = leader.map(|leader| vec![leader]);
         } else if record.leader >= 0 && !last.is_empty()
             || last.iter().any(|leader| !self.is_kept(*leader))
@@ -255,42 +258,42 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    fn write_assignment(&self, record: &mut PartitionChangeRecord, terms: &ElectionContext<'_>) {
-        let now = self.partition;
-        let replicas_change = *self.replicas != *now.replicas;
-        if terms.metadata_version >= gate::DIRECTORIES
+    fn write_assignment(&self, record: &mut PartitionChangeRecord, ctx: &ElectionContext<'_>) {
+        let current = self.partition;
+        let replicas_change = *self.replicas != *current.replicas;
+        if ctx.metadata_version >= gate::DIRECTORIES
             && (replicas_change || self.directory.is_some())
         {
             let directories: Vec<Uuid> =
-                self.replicas.iter().map(|replica| self.directory(*replica, terms)).collect();
-            if directories != now.directories {
+                self.replicas.iter().map(|replica| self.directory(*replica, ctx)).collect();
+            if directories != current.directories {
                 record.directories = Some(directories);
             }
         }
         if replicas_change {
             record.replicas = Some(self.replicas.to_vec());
         }
-        if *self.removing != *now.removing {
+        if *self.removing != *current.removing {
             record.removing_replicas = Some(self.removing.to_vec());
         }
-        if *self.adding != *now.adding {
+        if *self.adding != *current.adding {
             record.adding_replicas = Some(self.adding.to_vec());
         }
     }
 
-    fn directory(&self, replica: BrokerId, terms: &ElectionContext<'_>) -> Uuid {
+    fn directory(&self, replica: BrokerId, ctx: &ElectionContext<'_>) -> Uuid {
         match self.directory {
             Some((reporter, directory)) if reporter == replica => directory,
             _ => self
                 .partition
                 .directory(replica)
-                .unwrap_or_else(|| (terms.default_directory)(replica)),
+                .unwrap_or_else(|| (ctx.default_directory)(replica)),
         }
     }
 }
 
 /// The result of an election.
-struct Elected {
+struct ElectionResult {
     leader: Option<BrokerId>,
     unclean: bool,
 }
@@ -308,7 +311,7 @@ fn no_change(partition: &Partition) -> PartitionChangeRecord {
     }
 }
 
-fn covers(list: &[BrokerId], others: &[BrokerId]) -> bool {
+fn contains_all(list: &[BrokerId], others: &[BrokerId]) -> bool {
     others.iter().all(|other| list.contains(other))
 }
 

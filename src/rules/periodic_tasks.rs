@@ -65,11 +65,11 @@ pub fn elect_leaderless(
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    let worth = |eligibility: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
+    let needs_election = |eligibility: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
         partition.leader().is_none()
             && (could_lead(ctx, partition) || could_lead_unclean(ctx, eligibility, partition))
     };
-    elect(ctx, from, None, worth)
+    elect(ctx, from, None, needs_election)
 }
 
 /// Elects the preferred leaders that are in sync. The response is where to continue, or `None` at the end.
@@ -97,24 +97,24 @@ pub fn elect_unclean(
     })
 }
 
-/// Holds an election in each partition for which `worth` is true. `worth` reads only the packed row, because
+/// Holds an election in each partition for which `needs_election` is true. `needs_election` reads only the packed row, because
 /// hundreds of thousands of partitions may wait for a failed broker. Without an `election`, the topic
 /// determines whether it can be unclean. Stops at the limits of one run, and returns where to continue.
 fn elect(
     ctx: &DecisionContext<'_>,
     from: PartitionCursor,
     election: Option<Election>,
-    worth: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
+    needs_election: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
 ) -> Decision<Option<PartitionCursor>> {
     let eligibility = LeaderEligibility::of(ctx);
     let mut records: Vec<Record> = Vec::new();
-    let mut at = from;
-    for (looked_at, view) in ctx.image.partitions_from(from).enumerate() {
-        if records.len() >= ELECTIONS_PER_RUN_MAX || looked_at >= PARTITIONS_PER_SLICE_MAX {
-            return Decision::write(records, Some(at));
+    let mut cursor = from;
+    for (scanned, view) in ctx.image.partitions_from(from).enumerate() {
+        if records.len() >= ELECTIONS_PER_RUN_MAX || scanned >= PARTITIONS_PER_SLICE_MAX {
+            return Decision::write(records, Some(cursor));
         }
-        at = view.next();
-        if worth(&eligibility, view) {
+        cursor = view.next();
+        if needs_election(&eligibility, view) {
             let partition = view.to_owned();
             let change = eligibility.change(view.topic(), &partition, |change| {
                 change.election = election.unwrap_or(change.election);
@@ -131,7 +131,7 @@ fn may_change_leader(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) ->
     match partition.leader() {
         None => could_lead(ctx, partition),
         leader if leader == preferred => false,
-        Some(_) => preferred.is_some_and(|it| partition.is_in_sync(it) && is_active(ctx, it)),
+        Some(_) => preferred.is_some_and(|id| partition.is_in_sync(id) && is_active(ctx, id)),
     }
 }
 
@@ -186,12 +186,13 @@ mod tests {
     fn check(fixture: &mut TestCluster, task: BackgroundTask, expected: &[&str]) {
         let decision = task(&fixture.ctx(0), PartitionCursor::default());
         assert_eq!(fixture.apply(decision), None, "few partitions are looked at in one go");
-        assert_eq!(fixture.written(), expected);
+        assert_eq!(fixture.take_records(), expected);
     }
 
     #[test]
-    fn the_longest_silent_broker_is_fenced_first() {
-        let mut fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 1]]).begin();
+    fn oldest_expired_session_is_fenced_first() {
+        let mut fixture =
+            TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 1]]).clear_records();
         fixture.advance_ms(1);
         fixture.receive_heartbeat(1);
         fixture.advance_ms(8_999);
@@ -201,39 +202,42 @@ mod tests {
         let decision = fence_silent(&fixture.ctx(0)).expect("broker 2 is silent");
         fixture.apply(decision);
         let expected = ["a-0 isr=[1, 3]", "a-1 isr=[1] leader=1", "broker 2 fenced=1"];
-        assert_eq!(fixture.written(), expected);
+        assert_eq!(fixture.take_records(), expected);
         let decision = fence_silent(&fixture.ctx(0)).expect("broker 1 is silent");
         fixture.apply(decision);
         let expected =
             ["a-0 isr=[3] leader=3", "a-1 isr=[] leader=-1 elr=[1] last=[1]", "broker 1 fenced=1"];
-        assert_eq!(fixture.written(), expected);
+        assert_eq!(fixture.take_records(), expected);
         assert!(fence_silent(&fixture.ctx(0)).is_none());
     }
 
     #[test]
-    fn the_session_of_a_fenced_broker_expires_without_records() {
-        let mut fixture = TestCluster::new().brokers(2).fenced(&[1]).begin();
+    fn fenced_broker_session_expires_without_records() {
+        let mut fixture = TestCluster::new().brokers(2).fenced(&[1]).clear_records();
         fixture.advance_ms(9_001);
         let decision = fence_silent(&fixture.ctx(0)).expect("its session is over");
         fixture.apply(decision);
-        assert_eq!(fixture.written(), [""; 0]);
-        assert_eq!(fixture.live.expired(fixture.ticks, 9_000).map(|it| it.0), Some(BrokerId(2)));
+        assert_eq!(fixture.take_records(), [""; 0]);
+        assert_eq!(
+            fixture.soft_state.expired(fixture.ticks, 9_000).map(|expired| expired.0),
+            Some(BrokerId(2))
+        );
     }
 
     /// The previous controller had already made the broker a leader while unfencing it, and then both failed.
     #[test]
-    fn the_session_of_a_partition_leader_expires_although_it_was_never_unfenced() {
+    fn session_of_fenced_partition_leader_expires() {
         let fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
-        let mut fixture = fixture.partition("a", 0, &[1], 1, &[2]).fenced(&[1]).begin();
-        fixture.live = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
+        let mut fixture = fixture.partition("a", 0, &[1], 1, &[2]).fenced(&[1]).clear_records();
+        fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
         fixture.advance_ms(9_001);
         let decision = fence_silent(&fixture.ctx(0)).expect("its session is over");
         fixture.apply(decision);
-        assert_eq!(fixture.written(), ["a-0 isr=[2] leader=2 elr=[1]", "broker 1 fenced=1"]);
+        assert_eq!(fixture.take_records(), ["a-0 isr=[2] leader=2 elr=[1]", "broker 1 fenced=1"]);
     }
 
     #[test]
-    fn tokens_go_when_their_time_is_over() {
+    fn expired_tokens_are_removed() {
         let mut fixture = TestCluster::new();
         let now = fixture.now;
         let token = |token_id: String, expiration_timestamp, max_timestamp| DelegationTokenRecord {
@@ -249,17 +253,18 @@ mod tests {
         ]);
         let decision = expire_tokens(&fixture.ctx(0));
         assert!(!fixture.apply(decision), "few are not a full run");
-        let left: Vec<_> = fixture.image.delegation_tokens().map(|it| &*it.token_id).collect();
-        assert_eq!(left, ["now"]);
+        let remaining: Vec<_> =
+            fixture.image.delegation_tokens().map(|token| &*token.token_id).collect();
+        assert_eq!(remaining, ["now"]);
 
-        fixture.write((0..1_001).map(|it| token(format!("t{it}"), 0, 0)));
+        fixture.write((0..1_001).map(|i| token(format!("t{i}"), 0, 0)));
         let decision = expire_tokens(&fixture.ctx(0));
         assert!(fixture.apply(decision), "there are more");
         assert_eq!(fixture.image.delegation_tokens().count(), 2);
     }
 
     #[test]
-    fn an_eligible_replica_is_elected_for_a_leaderless_partition() {
+    fn leaderless_partition_elects_eligible_replica() {
         let mut fixture = TestCluster::new()
             .brokers(3)
             .topic("a", &[&[1, 2], &[2, 3], &[1, 3]])
@@ -267,14 +272,14 @@ mod tests {
             .partition("a", 1, &[], -1, &[2])
             .partition("a", 2, &[3], 3, &[])
             .fenced(&[2])
-            .begin();
+            .clear_records();
         check(&mut fixture, elect_leaderless, &["a-0 isr=[1] leader=1 elr=[2]"]);
         check(&mut fixture, elect_leaderless, &[]);
     }
 
     /// The leader must remain responsive with any number of partitions.
     #[test]
-    fn many_partitions_are_looked_at_part_by_part() {
+    fn election_scans_partitions_in_slices() {
         let replicas: Vec<&[i32]> = vec![&[1]; PARTITIONS_PER_SLICE_MAX + 1];
         let last = PARTITIONS_PER_SLICE_MAX as i32;
         let mut fixture = TestCluster::new()
@@ -282,30 +287,30 @@ mod tests {
             .topic("a", &replicas)
             .partition("a", 0, &[1], -1, &[])
             .partition("a", last, &[1], -1, &[])
-            .begin();
+            .clear_records();
         let decision = elect_leaderless(&fixture.ctx(0), PartitionCursor::default());
         let next = fixture.apply(decision).expect("one is left to look at");
-        assert_eq!(fixture.written(), ["a-0 leader=1"]);
+        assert_eq!(fixture.take_records(), ["a-0 leader=1"]);
         let decision = elect_leaderless(&fixture.ctx(0), next);
         assert_eq!(fixture.apply(decision), None);
-        assert_eq!(fixture.written(), [format!("a-{last} leader=1")]);
+        assert_eq!(fixture.take_records(), [format!("a-{last} leader=1")]);
     }
 
     #[test]
-    fn leadership_goes_back_to_the_first_replica() {
+    fn preferred_election_restores_first_replica() {
         let mut fixture = TestCluster::new()
             .brokers(3)
             .topic("a", &[&[1, 2], &[2, 3], &[3, 1], &[1, 3]])
             .partition("a", 0, &[2, 1], 2, &[])
             .partition("a", 2, &[1], 1, &[])
             .partition("a", 3, &[], -1, &[1])
-            .begin();
+            .clear_records();
         check(&mut fixture, elect_preferred, &["a-0 leader=1", "a-3 isr=[1] leader=1 elr=[]"]);
         check(&mut fixture, elect_preferred, &[]);
     }
 
     #[test]
-    fn data_is_given_up_only_where_that_is_allowed() {
+    fn unclean_election_runs_only_where_enabled() {
         let fixture = || {
             TestCluster::new()
                 .feature(crate::features::ELR_VERSION, 0)
@@ -316,15 +321,15 @@ mod tests {
                 .partition("b", 0, &[1], -1, &[])
                 .fenced(&[1])
         };
-        check(&mut fixture().begin(), elect_unclean, &[]);
+        check(&mut fixture().clear_records(), elect_unclean, &[]);
         let mut allowed = fixture()
             .config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
-            .begin();
+            .clear_records();
         check(&mut allowed, elect_unclean, &["b-0 isr=[2] leader=2 recovery=1"]);
-        let mut everywhere = fixture()
+        let mut cluster_wide = fixture()
             .config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
             .config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "false")
-            .begin();
-        check(&mut everywhere, elect_unclean, &["a-0 isr=[2] leader=2 recovery=1"]);
+            .clear_records();
+        check(&mut cluster_wide, elect_unclean, &["a-0 isr=[2] leader=2 recovery=1"]);
     }
 }

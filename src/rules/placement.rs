@@ -80,7 +80,7 @@ impl Racks {
         let brokers = candidates.len();
         let unfenced = candidates.iter().filter(|broker| !broker.fenced).count();
         let same_rack = |a: &UsableBroker<'a>, b: &UsableBroker<'a>| a.rack == b.rack;
-        let racks = candidates.chunk_by(same_rack).map(Rack::of).collect();
+        let racks = candidates.chunk_by(same_rack).map(Rack::new).collect();
         Self { racks, brokers, unfenced }
     }
 
@@ -103,12 +103,12 @@ impl Racks {
         random: &RandomSource,
     ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
         let replicas = self.check(replication_factor)?;
-        let mut stripes = Stripes::start(self, random);
+        let mut stripes = StripedPlacer::new(self, random);
         Ok((0..partitions).map(|_| stripes.next(replicas, random)).collect())
     }
 
     fn check(&self, replication_factor: i16) -> Result<usize, Refusal> {
-        let fault = match usize::try_from(replication_factor) {
+        let message = match usize::try_from(replication_factor) {
             Err(_) | Ok(0) => {
                 format!("Invalid replication factor {replication_factor}: it must be positive.")
             }
@@ -116,14 +116,14 @@ impl Racks {
                 "All brokers are currently fenced, or have all their log directories cordoned."
                     .to_owned()
             }
-            Ok(wanted) if wanted > self.brokers => format!(
-                "The target replication factor of {wanted} cannot be reached because only {} \
+            Ok(requested) if requested > self.brokers => format!(
+                "The target replication factor of {requested} cannot be reached because only {} \
                  broker(s) are registered or some brokers have all their log directories cordoned.",
                 self.brokers
             ),
-            Ok(wanted) => return Ok(wanted),
+            Ok(requested) => return Ok(requested),
         };
-        Err(Refusal::new(ResponseError::InvalidReplicationFactor, fault))
+        Err(Refusal::new(ResponseError::InvalidReplicationFactor, message))
     }
 }
 
@@ -134,10 +134,15 @@ struct Rack {
 }
 
 impl Rack {
-    fn of(candidates: &[UsableBroker<'_>]) -> Self {
+    fn new(candidates: &[UsableBroker<'_>]) -> Self {
         let ring = |fenced| {
-            let chosen = candidates.iter().filter(|broker| broker.fenced == fenced);
-            Ring { brokers: chosen.map(|broker| broker.id).collect(), start: 0, taken: 0, round: 0 }
+            let matching = candidates.iter().filter(|broker| broker.fenced == fenced);
+            Ring {
+                brokers: matching.map(|broker| broker.id).collect(),
+                start: 0,
+                used: 0,
+                round: 0,
+            }
         };
         Self { unfenced: ring(false), fenced: ring(true) }
     }
@@ -153,7 +158,7 @@ impl Rack {
 struct Ring {
     brokers: Vec<BrokerId>,
     start: usize,
-    taken: usize,
+    used: usize,
     round: usize,
 }
 
@@ -164,20 +169,20 @@ impl Ring {
         }
         if self.round != round {
             self.round = round;
-            self.taken = 0;
+            self.used = 0;
             self.start = (self.start + 1) % self.brokers.len();
         }
-        if self.taken == self.brokers.len() {
+        if self.used == self.brokers.len() {
             return None;
         }
-        let broker = self.brokers[(self.start + self.taken) % self.brokers.len()];
-        self.taken += 1;
+        let broker = self.brokers[(self.start + self.used) % self.brokers.len()];
+        self.used += 1;
         Some(broker)
     }
 }
 
 /// The state of the placement of one topic.
-struct Stripes {
+struct StripedPlacer {
     racks: Vec<Rack>,
     unfenced: usize,
     /// The number of partitions since the last shuffle.
@@ -186,8 +191,8 @@ struct Stripes {
     start: usize,
 }
 
-impl Stripes {
-    fn start(racks: &Racks, random: &RandomSource) -> Self {
+impl StripedPlacer {
+    fn new(racks: &Racks, random: &RandomSource) -> Self {
         let unfenced = racks.unfenced;
         let mut racks = racks.racks.clone();
         for rack in &mut racks {
@@ -219,11 +224,11 @@ impl Stripes {
             }
             leaders_rack = (leaders_rack + 1) % self.racks.len();
         }
-        let mut pass_over = Some(leaders_rack);
+        let mut skip_rack = Some(leaders_rack);
         let mut rack = self.start;
         while placed.len() < replicas {
-            if pass_over == Some(rack) {
-                pass_over = None;
+            if skip_rack == Some(rack) {
+                skip_rack = None;
             } else if let Some(broker) = self.racks[rack].next(self.round) {
                 placed.push(broker);
             }
@@ -291,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn draws_stripes_over_racks() {
+    fn replicas_are_striped_across_racks() {
         let brokers = "0@a 1@a 2@a 10@b 11@b 12@b 20@c 21@c 22@c";
         for seed in 0..50 {
             for (partition, replicas) in place(brokers, 9, 3, seed).iter().enumerate() {
@@ -332,14 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn sessionless_brokers_only_without_living_ones() {
+    fn sessionless_brokers_are_last_resort() {
         assert!(place("1 2~ 3~", 10, 1, 7).iter().all(|replicas| replicas == &[1]));
         assert!(place("1! 2~ 3~", 10, 2, 7).iter().all(|replicas| !replicas.contains(&1)));
         assert_eq!(place("2~ 3~", 1, 2, 7)[0].len(), 2);
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_replication_factor_is_refused() {
         let check = |brokers: &str, rf: i16, text: &str| {
             let refusal = racks(brokers).place(1, rf, &RandomSource::seeded(1)).unwrap_err();
             assert_eq!(refusal.code, ResponseError::InvalidReplicationFactor);
@@ -355,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_new_replicas() {
+    fn new_replicas_get_default_directory() {
         let (one, two) = (Uuid::from_u128(1000), Uuid::from_u128(2000));
         for (log_dirs, metadata_version, expected) in [
             (Some(&[one][..]), 30, one),
@@ -372,7 +377,7 @@ mod tests {
     proptest! {
         /// Checks the goals and constraints of the module documentation on random clusters.
         #[test]
-        fn goals_hold(
+        fn placement_invariants_hold_on_random_clusters(
             cluster in proptest::collection::btree_map(0..40_i32, (0..4_u8, any::<bool>()), 1..12),
             partitions in 1..40_usize,
             rf in 1..6_i16,

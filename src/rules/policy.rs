@@ -68,7 +68,7 @@ pub struct TopicPolicy {
     patterns: RegexSet,
     defaults: TopicDefaultValues,
     /// The cluster-wide configuration, which has the names of the protected topics.
-    stored: Option<ConfigurationImage>,
+    cluster_config: Option<ConfigurationImage>,
     /// Stored entries that this release cannot read, each with the reason. They are not enforced.
     pub unreadable: Vec<(String, String)>,
 }
@@ -81,20 +81,21 @@ impl TopicPolicy {
         Self {
             rules,
             patterns,
-            defaults: TopicDefaultValues::of(
+            defaults: TopicDefaultValues::new(
                 view,
                 &Overrides::new(),
                 &cluster_defaults(view.image),
             ),
-            stored: view.image.config(&ConfigResource::cluster()).cloned(),
+            cluster_config: view.image.config(&ConfigResource::cluster()).cloned(),
             unreadable: errors,
         }
     }
 
     /// The same from a cache. `None` if there is neither a rule nor a protected topic.
     pub fn cached(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
-        let stored = view.image.config(&ConfigResource::cluster()).filter(|it| has_keys(it))?;
-        Some(cache.get(stored.clone(), || Self::of(view)))
+        let cluster_config =
+            view.image.config(&ConfigResource::cluster()).filter(|config| has_keys(config))?;
+        Some(cache.get(cluster_config.clone(), || Self::of(view)))
     }
 
     /// Whether this topic cannot be deleted.
@@ -106,7 +107,7 @@ impl TopicPolicy {
     pub fn protecting_rules<'a>(&'a self, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let matches = self.patterns.matches(topic.as_bytes());
         let protecting =
-            self.rules.iter().filter(|it| it.protects && it.mode == PolicyMode::Enforce);
+            self.rules.iter().filter(|rule| rule.protects && rule.mode == PolicyMode::Enforce);
         protecting.filter(move |rule| rule.applies(&matches)).map(|rule| &*rule.name)
     }
 
@@ -115,12 +116,14 @@ impl TopicPolicy {
         let matches = self.patterns.matches(topic.as_bytes());
         self.rules
             .iter()
-            .any(|it| it.protects && it.mode == PolicyMode::Warn && it.applies(&matches))
+            .any(|rule| rule.protects && rule.mode == PolicyMode::Warn && rule.applies(&matches))
     }
 
     /// Whether this topic is protected by name.
     pub fn is_protected_by_name(&self, topic: &str) -> bool {
-        self.stored.as_ref().is_some_and(|it| it.get(&protection_key(topic)).is_some())
+        self.cluster_config
+            .as_ref()
+            .is_some_and(|config| config.get(&protection_key(topic)).is_some())
     }
 }
 
@@ -140,18 +143,20 @@ pub fn protection_key(topic: &str) -> String {
 
 /// The stored lines of the file of rules.
 pub fn stored_entries(image: &Image) -> PolicyEntries {
-    stored(image, RULE_PREFIX).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    entries_with_prefix(image, RULE_PREFIX)
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// The topics that are protected by name, in order.
 pub fn protected_by_name(image: &Image) -> impl Iterator<Item = &str> {
-    stored(image, PROTECTED_PREFIX).map(|(topic, _)| topic)
+    entries_with_prefix(image, PROTECTED_PREFIX).map(|(topic, _)| topic)
 }
 
 /// The name and the mode of each stored rule, without compiling it.
 pub fn stored_modes(image: &Image) -> BTreeMap<&str, PolicyMode> {
     let mut modes = BTreeMap::new();
-    for (key, value) in stored(image, RULE_PREFIX) {
+    for (key, value) in entries_with_prefix(image, RULE_PREFIX) {
         let (rule, field) = key.split_once('.').unwrap_or((key, ""));
         let mode = modes.entry(rule).or_default();
         if field == rule::MODE {
@@ -173,16 +178,22 @@ pub fn voters_without(view: &ReadContext<'_>, feature: &str) -> Option<Vec<Broke
         view.image.features().metadata_version() >= Some(gate::CONTROLLER_REGISTRATION);
     let enforces = |id: &BrokerId| {
         *id == view.settings.node_id
-            || view.image.controller(*id).is_some_and(|it| it.supports(feature).is_some())
+            || view
+                .image
+                .controller(*id)
+                .is_some_and(|controller| controller.supports(feature).is_some())
     };
     let voters = view.quorum.voters.iter().map(|voter| voter.id);
     has_registrations.then(|| voters.filter(|id| !enforces(id)).collect())
 }
 
 /// The cluster-wide keys with this prefix, without it.
-fn stored<'a>(image: &'a Image, prefix: &'static str) -> impl Iterator<Item = (&'a str, &'a str)> {
+fn entries_with_prefix<'a>(
+    image: &'a Image,
+    prefix: &'static str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
     let config = image.config(&ConfigResource::cluster());
-    let entries = config.into_iter().flat_map(move |it| it.with_prefix(prefix));
+    let entries = config.into_iter().flat_map(move |config| config.with_prefix(prefix));
     entries.map(move |(key, value)| (&key[prefix.len()..], value))
 }
 

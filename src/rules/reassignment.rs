@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_with_kafkas_lists() {
+    fn start_matches_kafka_replica_lists() {
         #[track_caller]
         fn check(
             (current, adding): (&[i32], &[i32]),
@@ -132,9 +132,9 @@ mod tests {
             };
             assert_eq!(start(&ids(current), &ids(adding), &ids(target)), expected);
         }
-        let at_rest: (&[i32], &[i32]) = (&[14, 12], &[]);
-        check(at_rest, &[13, 11], &[13, 11, 12, 14], &[11, 13], &[12, 14]);
-        check(at_rest, &[12, 14], &[12, 14], &[], &[]);
+        let idle: (&[i32], &[i32]) = (&[14, 12], &[]);
+        check(idle, &[13, 11], &[13, 11, 12, 14], &[11, 13], &[12, 14]);
+        check(idle, &[12, 14], &[12, 14], &[], &[]);
         // Replacing an unfinished reassignment from [24, 22]: to one old and one new replica, to the same
         // target again, back, and to other replicas.
         let moving: (&[i32], &[i32]) = (&[23, 21, 22, 24], &[21, 23]);
@@ -148,8 +148,8 @@ mod tests {
     fn completes_when_the_new_replicas_are_in_sync() {
         #[track_caller]
         fn check(replicas: &[i32], add: &[i32], remove: &[i32], isr: &[i32], end: Option<&[i32]>) {
-            let found = complete(&ids(replicas), &ids(add), &ids(remove), &ids(isr));
-            assert_eq!(found.map(|end| end.replicas), end.map(ids));
+            let actual = complete(&ids(replicas), &ids(add), &ids(remove), &ids(isr));
+            assert_eq!(actual.map(|end| end.replicas), end.map(ids));
         }
         check(&[1, 2], &[], &[], &[1, 2], None);
         check(&[3, 4, 1, 2], &[3, 4], &[1, 2], &[1, 2, 3], None);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn cancels_by_dropping_what_was_added() {
+    fn cancel_drops_adding_replicas() {
         #[track_caller]
         fn check(replicas: &[i32], add: &[i32], isr: &[i32], end: Option<(&[i32], &[i32], bool)>) {
             let record = PartitionRecord {

@@ -28,7 +28,7 @@ pub(crate) const NODE: BrokerId = BrokerId(3000);
 /// A test cluster. Tests can change the fields directly.
 pub(crate) struct TestCluster {
     pub(crate) image: Image,
-    pub(crate) live: LeaderSoftState,
+    pub(crate) soft_state: LeaderSoftState,
     pub(crate) settings: Settings,
     pub(crate) quorum: QuorumView,
     pub(crate) caller: Caller,
@@ -41,11 +41,11 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// A cluster of metadata.version 30 with every feature at its default.
     pub(crate) fn new() -> Self {
-        Self::at(features::METADATA_VERSION_DEFAULT)
+        Self::at_version(features::METADATA_VERSION_DEFAULT)
     }
 
     /// A cluster of this metadata.version with every feature at its default.
-    pub(crate) fn at(metadata_version: i16) -> Self {
+    pub(crate) fn at_version(metadata_version: i16) -> Self {
         let endpoint =
             Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
         let voter =
@@ -53,7 +53,7 @@ impl TestCluster {
         let voters = vec![voter];
         let mut fixture = Self {
             image: Image::default(),
-            live: LeaderSoftState::default(),
+            soft_state: LeaderSoftState::default(),
             settings: Settings {
                 cluster_id: CLUSTER_ID.to_owned(),
                 node_id: NODE,
@@ -75,8 +75,12 @@ impl TestCluster {
         };
         let control = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters)];
         fixture.image.apply_control(0, 1, fixture.now, &control).expect("valid");
-        let seeds = activation_records::default_seeds(metadata_version);
-        fixture.write(activation_records::activation(&fixture.image, &seeds, &fixture.settings));
+        let bootstrap = activation_records::default_seeds(metadata_version);
+        fixture.write(activation_records::activation(
+            &fixture.image,
+            &bootstrap,
+            &fixture.settings,
+        ));
         fixture
     }
 
@@ -194,16 +198,21 @@ impl TestCluster {
             log_dirs: vec![directory_id(id)],
             ..RegisterBrokerRecord::default()
         }]);
-        self.live.apply(SoftStateChange::Registered { broker, epoch });
+        self.soft_state.apply(SoftStateChange::Registered { broker, epoch });
         self.receive_heartbeat(id);
     }
 
     /// Records a heartbeat of this broker, which has read the whole log.
     pub(crate) fn receive_heartbeat(&mut self, id: i32) {
         let metadata_offset = self.image.end_offset() - 1;
-        let (broker, at) = (BrokerId(id), self.ticks);
+        let (broker, ticks) = (BrokerId(id), self.ticks);
         let epoch = self.image.broker(broker).expect("the fixture has it").epoch;
-        self.live.apply(SoftStateChange::Heartbeat { broker, epoch, at, metadata_offset });
+        self.soft_state.apply(SoftStateChange::Heartbeat {
+            broker,
+            epoch,
+            at: ticks,
+            metadata_offset,
+        });
     }
 
     /// Advances both clocks.
@@ -220,7 +229,7 @@ impl TestCluster {
 
     /// The context of a decision in this request version.
     pub(crate) fn ctx(&self, version: i16) -> DecisionContext<'_> {
-        let Self { image, live, settings, quorum, caller, now, ticks, random, .. } = self;
+        let Self { image, soft_state, settings, quorum, caller, now, ticks, random, .. } = self;
         let view = ReadContext {
             image,
             quorum,
@@ -229,12 +238,12 @@ impl TestCluster {
             version,
             random: || RandomSource::seeded(1),
         };
-        DecisionContext { view, soft_state: live, now: *now, ticks: *ticks, random }
+        DecisionContext { view, soft_state, now: *now, ticks: *ticks, random }
     }
 
     /// Applies a decision, including its whole plan, and returns the response.
     pub(crate) fn apply<R>(&mut self, decision: Decision<R>) -> R {
-        decision.soft_state_changes.into_iter().for_each(|change| self.live.apply(change));
+        decision.soft_state_changes.into_iter().for_each(|change| self.soft_state.apply(change));
         self.commit(decision.records, &decision.sessionless);
         if let Some(plan) = decision.plan {
             let mut next = Some(plan.from);
@@ -245,7 +254,7 @@ impl TestCluster {
                     from,
                     broker_changes::RECORDS_PER_SLICE_MAX,
                 );
-                slice.live.into_iter().for_each(|change| self.live.apply(change));
+                slice.live.into_iter().for_each(|change| self.soft_state.apply(change));
                 self.commit(slice.records, &[]);
                 next = slice.next;
             }
@@ -254,39 +263,39 @@ impl TestCluster {
     }
 
     /// The records since the last call, one line each.
-    pub(crate) fn written(&mut self) -> Vec<String> {
+    pub(crate) fn take_records(&mut self) -> Vec<String> {
         let records = std::mem::take(&mut self.records);
         records.iter().map(|record| self.record_text(record)).collect()
     }
 
     /// Discards the records so far.
-    pub(crate) fn begin(mut self) -> Self {
+    pub(crate) fn clear_records(mut self) -> Self {
         self.records.clear();
         self
     }
 
     /// A record in one line: its name and the fields that are set.
     pub(crate) fn record_text(&self, record: &Record) -> String {
-        let name_of = |id: TopicId| {
+        let topic_name = |id: TopicId| {
             self.image.topic(id).map_or_else(|| id.to_string(), |topic| topic.name().to_owned())
         };
         match record {
-            Record::PartitionChange(it) => {
-                let place = format!("{}-{}", name_of(it.topic_id), it.partition_id);
+            Record::PartitionChange(record) => {
+                let partition = format!("{}-{}", topic_name(record.topic_id), record.partition_id);
                 let list = |name: &str, list: &Option<Vec<BrokerId>>| {
-                    list.as_ref().map(|list| format!("{name}={:?}", numbers(list)))
+                    list.as_ref().map(|list| format!("{name}={:?}", raw_ids(list)))
                 };
                 let fields = [
-                    list("isr", &it.isr),
-                    (it.leader != -2).then(|| format!("leader={}", it.leader)),
-                    list("replicas", &it.replicas),
-                    list("removing", &it.removing_replicas),
-                    list("adding", &it.adding_replicas),
-                    (it.leader_recovery_state != -1)
-                        .then(|| format!("recovery={}", it.leader_recovery_state)),
-                    list("elr", &it.eligible_leader_replicas),
-                    list("last", &it.last_known_elr),
-                    it.directories.as_ref().map(|ids| {
+                    list("isr", &record.isr),
+                    (record.leader != -2).then(|| format!("leader={}", record.leader)),
+                    list("replicas", &record.replicas),
+                    list("removing", &record.removing_replicas),
+                    list("adding", &record.adding_replicas),
+                    (record.leader_recovery_state != -1)
+                        .then(|| format!("recovery={}", record.leader_recovery_state)),
+                    list("elr", &record.eligible_leader_replicas),
+                    list("last", &record.last_known_elr),
+                    record.directories.as_ref().map(|ids| {
                         format!(
                             "directories={:?}",
                             ids.iter().map(Uuid::as_u128).collect::<Vec<_>>()
@@ -294,26 +303,30 @@ impl TestCluster {
                     }),
                 ];
                 let fields: Vec<String> = fields.into_iter().flatten().collect();
-                format!("{place} {}", fields.join(" "))
+                format!("{partition} {}", fields.join(" "))
             }
-            Record::BrokerRegistrationChange(it) => {
+            Record::BrokerRegistrationChange(record) => {
                 let dirs = |ids: &[Uuid]| ids.iter().map(Uuid::as_u128).collect::<Vec<_>>();
                 let fields = [
-                    (it.fenced != 0).then(|| format!("fenced={}", it.fenced)),
-                    (it.in_controlled_shutdown != 0).then(|| "stopping".to_owned()),
-                    (!it.log_dirs.is_empty()).then(|| format!("dirs={:?}", dirs(&it.log_dirs))),
-                    it.cordoned_log_dirs.as_ref().map(|ids| format!("cordoned={:?}", dirs(ids))),
+                    (record.fenced != 0).then(|| format!("fenced={}", record.fenced)),
+                    (record.in_controlled_shutdown != 0).then(|| "stopping".to_owned()),
+                    (!record.log_dirs.is_empty())
+                        .then(|| format!("dirs={:?}", dirs(&record.log_dirs))),
+                    record
+                        .cordoned_log_dirs
+                        .as_ref()
+                        .map(|ids| format!("cordoned={:?}", dirs(ids))),
                 ];
                 let fields: Vec<String> = fields.into_iter().flatten().collect();
-                format!("broker {} {}", it.broker_id.0, fields.join(" ")).trim_end().to_owned()
+                format!("broker {} {}", record.broker_id.0, fields.join(" ")).trim_end().to_owned()
             }
-            Record::RegisterBroker(it) => {
-                let state = if it.fenced { "fenced" } else { "unfenced" };
-                format!("register {} epoch={} {state}", it.broker_id.0, it.broker_epoch)
+            Record::RegisterBroker(record) => {
+                let state = if record.fenced { "fenced" } else { "unfenced" };
+                format!("register {} epoch={} {state}", record.broker_id.0, record.broker_epoch)
             }
-            Record::UnregisterBroker(it) => format!("unregister {}", it.broker_id.0),
-            Record::ProducerIds(it) => {
-                format!("producer ids of {} below {}", it.broker_id.0, it.next_producer_id)
+            Record::UnregisterBroker(record) => format!("unregister {}", record.broker_id.0),
+            Record::ProducerIds(record) => {
+                format!("producer ids of {} below {}", record.broker_id.0, record.next_producer_id)
             }
             other => format!("{other:?}"),
         }
@@ -334,7 +347,7 @@ pub(crate) fn ids(list: &[i32]) -> Vec<BrokerId> {
 }
 
 /// Broker ids as plain numbers.
-pub(crate) fn numbers(list: &[BrokerId]) -> Vec<i32> {
+pub(crate) fn raw_ids(list: &[BrokerId]) -> Vec<i32> {
     list.iter().map(|broker| broker.0).collect()
 }
 

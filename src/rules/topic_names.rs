@@ -12,7 +12,7 @@ pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 
 /// Checks that a topic can have this name; INVALID_TOPIC_EXCEPTION if not.
 pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
-    let fault = if name.is_empty() {
+    let reason = if name.is_empty() {
         "the empty string is not allowed".to_owned()
     } else if name == "." || name == ".." {
         format!("'{name}' is not allowed")
@@ -29,7 +29,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
     };
     Err(Refusal::new(
         ResponseError::InvalidTopicException,
-        format!("Topic name is invalid: {fault}"),
+        format!("Topic name is invalid: {reason}"),
     ))
 }
 
@@ -48,15 +48,16 @@ pub fn has_collision_chars(name: &str) -> bool {
 }
 
 /// Whether both names are the same in metrics.
-pub fn collide(one: &str, other: &str) -> bool {
-    one.len() == other.len() && one.bytes().zip(other.bytes()).all(|(a, b)| same_to_metrics(a, b))
+pub fn collide(name: &str, other: &str) -> bool {
+    name.len() == other.len()
+        && name.bytes().zip(other.bytes()).all(|(a, b)| is_same_in_metrics(a, b))
 }
 
 fn is_ambiguous(byte: u8) -> bool {
     matches!(byte, b'.' | b'_')
 }
 
-fn same_to_metrics(a: u8, b: u8) -> bool {
+fn is_same_in_metrics(a: u8, b: u8) -> bool {
     a == b || is_ambiguous(a) && is_ambiguous(b)
 }
 
@@ -68,51 +69,56 @@ fn same_to_metrics(a: u8, b: u8) -> bool {
 /// the next spelling after it. Each jump skips all names with the same prefix, so a real cluster needs two or
 /// three.
 pub fn find_collision<'a>(name: &str, from: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
-    let mut spelling: Vec<u8> = name.bytes().map(smallest).collect();
+    let mut spelling: Vec<u8> = name.bytes().map(normalize).collect();
     loop {
-        let found = from(std::str::from_utf8(&spelling).ok()?)?;
-        if collide(found, name) {
-            return Some(found);
+        let existing = from(std::str::from_utf8(&spelling).ok()?)?;
+        if collide(existing, name) {
+            return Some(existing);
         }
-        if !skip_to_next_spelling(&mut spelling, found.as_bytes()) {
+        if !skip_to_next_spelling(&mut spelling, existing.as_bytes()) {
             return None;
         }
     }
 }
 
-fn smallest(byte: u8) -> u8 {
+fn normalize(byte: u8) -> u8 {
     if byte == b'_' { b'.' } else { byte }
 }
 
-/// Changes `spelling` into the next spelling of the same name after `found`, which is greater than `spelling`
+/// Changes `spelling` into the next spelling of the same name after `existing`, which is greater than `spelling`
 /// and is not a spelling of it. False if there is none.
-fn skip_to_next_spelling(spelling: &mut [u8], found: &[u8]) -> bool {
-    let agreed =
-        spelling.iter().zip(found).take_while(|(mine, its)| same_to_metrics(**mine, **its)).count();
-    spelling[..agreed].copy_from_slice(&found[..agreed]);
+fn skip_to_next_spelling(spelling: &mut [u8], existing: &[u8]) -> bool {
+    let prefix_len = spelling
+        .iter()
+        .zip(existing)
+        .take_while(|(byte, other)| is_same_in_metrics(**byte, **other))
+        .count();
+    spelling[..prefix_len].copy_from_slice(&existing[..prefix_len]);
     // At the first difference a greater character is sufficient. Otherwise some `.` before it must become
     // `_`.
-    let rises_here = match (spelling.get(agreed), found.get(agreed)) {
+    let can_increase = match (spelling.get(prefix_len), existing.get(prefix_len)) {
         (None, _) => false,
         (Some(_), None) => true,
-        (Some(b'.' | b'_'), Some(its)) => *its < b'_',
-        (Some(mine), Some(its)) => mine > its,
+        (Some(b'.' | b'_'), Some(other)) => *other < b'_',
+        (Some(byte), Some(other)) => byte > other,
     };
-    let rest = if rises_here {
-        if spelling[agreed] == b'.' && found.get(agreed).is_some_and(|its| *its > b'.') {
-            spelling[agreed] = b'_';
-            agreed + 1
+    let rest = if can_increase {
+        if spelling[prefix_len] == b'.'
+            && existing.get(prefix_len).is_some_and(|other| *other > b'.')
+        {
+            spelling[prefix_len] = b'_';
+            prefix_len + 1
         } else {
-            agreed
+            prefix_len
         }
     } else {
-        let Some(dot) = spelling[..agreed].iter().rposition(|byte| *byte == b'.') else {
+        let Some(dot) = spelling[..prefix_len].iter().rposition(|byte| *byte == b'.') else {
             return false;
         };
         spelling[dot] = b'_';
         dot + 1
     };
-    spelling[rest..].iter_mut().for_each(|byte| *byte = smallest(*byte));
+    spelling[rest..].iter_mut().for_each(|byte| *byte = normalize(*byte));
     true
 }
 
@@ -127,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn legal_names() {
+    fn legal_names_are_accepted() {
         let longest = "x".repeat(TOPIC_NAME_CHARS_MAX);
         for name in ["a", "A.b_c-9", "...", "_", "-", "__consumer_offsets", &longest] {
             assert_eq!(check_topic_name(name), Ok(()), "{name}");
@@ -135,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn illegal_names() {
+    fn illegal_names_are_rejected() {
         let too_long = "x".repeat(TOPIC_NAME_CHARS_MAX + 1);
         let huge = "é".repeat(16_000);
-        for (name, fault) in [
+        for (name, reason) in [
             ("", "the empty string"),
             (".", "'.' is not allowed"),
             ("..", "'..' is not allowed"),
@@ -151,27 +157,27 @@ mod tests {
         ] {
             let refusal = check_topic_name(name).unwrap_err();
             assert_eq!(refusal.code, ResponseError::InvalidTopicException);
-            assert!(refusal.text.contains(fault), "{}", refusal.text);
+            assert!(refusal.text.contains(reason), "{}", refusal.text);
             assert!(refusal.text.len() <= 500, "fits every version of the protocol");
         }
     }
 
     /// The collision among these names, and the number of jumps.
     fn search<'a>(names: &'a BTreeSet<String>, name: &str) -> (Option<&'a str>, usize) {
-        let leaps = Cell::new(0);
-        let found = find_collision(name, |start| {
-            leaps.set(leaps.get() + 1);
+        let lookups = Cell::new(0);
+        let collision = find_collision(name, |start| {
+            lookups.set(lookups.get() + 1);
             let range = (Bound::Included(start), Bound::Unbounded);
             names.range::<str, _>(range).next().map(String::as_str)
         });
-        (found, leaps.get())
+        (collision, lookups.get())
     }
 
     #[test]
-    fn collisions() {
+    fn colliding_names_are_found() {
         let names: BTreeSet<String> =
             ["a.b", "a_c.d", "plain", "x-y", "a.b.c.d.e"].map(str::to_owned).into();
-        for (name, with) in [
+        for (name, expected) in [
             ("a_b", Some("a.b")),
             ("a.b", Some("a.b")),
             ("a.c_d", Some("a_c.d")),
@@ -182,25 +188,25 @@ mod tests {
             ("x_y", None),
             ("z.z", None),
         ] {
-            assert_eq!(search(&names, name).0, with, "{name}");
+            assert_eq!(search(&names, name).0, expected, "{name}");
         }
     }
 
     #[test]
-    fn many_alike_names_take_few_leaps() {
+    fn collision_search_needs_few_lookups() {
         let names: BTreeSet<String> =
             (0..100_000).map(|n| format!("tenant_{:03}.events_{n:06}", n % 1000)).collect();
-        let (found, leaps) = search(&names, "tenant.500_events_200000");
-        assert_eq!(found, None);
-        assert!(leaps <= 6, "{leaps} leaps");
-        let (found, leaps) = search(&names, "tenant.500_events.099500");
-        assert_eq!(found, Some("tenant_500.events_099500"));
-        assert!(leaps <= 6, "{leaps} leaps");
+        let (collision, lookups) = search(&names, "tenant.500_events_200000");
+        assert_eq!(collision, None);
+        assert!(lookups <= 6, "{lookups} leaps");
+        let (collision, lookups) = search(&names, "tenant.500_events.099500");
+        assert_eq!(collision, Some("tenant_500.events_099500"));
+        assert!(lookups <= 6, "{lookups} leaps");
     }
 
     proptest! {
         #[test]
-        fn leaps_find_what_a_scan_finds(
+        fn collision_search_matches_full_scan(
             names in proptest::collection::btree_set("[-0a._]{1,6}", 0..60),
             name in "[-0a._]{1,6}",
         ) {

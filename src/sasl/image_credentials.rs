@@ -19,15 +19,15 @@ impl CredentialStore for ImageCredentials<'_> {
         user: &str,
         mechanism: derive_scram_keys::ScramHash,
     ) -> Option<ScramCredential> {
-        let found = self.image.scram_credential(mechanism as i8, user)?;
-        Some(found.value.clone())
+        let credential = self.image.scram_credential(mechanism as i8, user)?;
+        Some(credential.value.clone())
     }
 
     fn token(&self, id: &str) -> Option<DelegationTokenCredential> {
-        let found = self.image.delegation_token(id)?;
+        let token = self.image.delegation_token(id)?;
         let hmac = delegation_tokens::hmac(self.secret_key?, id).into();
-        let ends = found.expiration_timestamp.min(found.max_timestamp);
-        Some(DelegationTokenCredential { owner: found.owner.clone(), hmac, ends })
+        let expiry_ms = token.expiration_timestamp.min(token.max_timestamp);
+        Some(DelegationTokenCredential { owner: token.owner.clone(), hmac, ends: expiry_ms })
     }
 }
 
@@ -38,7 +38,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn what_is_committed_counts() {
+    fn credentials_come_from_the_committed_image() {
         let mut fixture = TestCluster::new();
         let salted = b"salted".to_vec();
         let credential =
@@ -52,13 +52,13 @@ mod tests {
         };
         fixture.write([Record::from(credential.clone()), token.into()]);
         let key = b"secret".to_vec().into();
-        let known = ImageCredentials { image: &fixture.image, secret_key: Some(&key) };
-        assert_eq!(known.scram("a", derive_scram_keys::ScramHash::Sha512), Some(credential));
-        assert_eq!(known.scram("a", derive_scram_keys::ScramHash::Sha256), None);
-        let token = known.token("id").expect("a token");
+        let store = ImageCredentials { image: &fixture.image, secret_key: Some(&key) };
+        assert_eq!(store.scram("a", derive_scram_keys::ScramHash::Sha512), Some(credential));
+        assert_eq!(store.scram("a", derive_scram_keys::ScramHash::Sha256), None);
+        let token = store.token("id").expect("a token");
         assert_eq!((token.owner.as_str(), token.ends), ("User:o", 7_000));
         assert_eq!(token.hmac.0, delegation_tokens::hmac(&key, "id"));
-        assert!(known.token("other").is_none());
-        assert!(ImageCredentials { secret_key: None, ..known }.token("id").is_none());
+        assert!(store.token("other").is_none());
+        assert!(ImageCredentials { secret_key: None, ..store }.token("id").is_none());
     }
 }

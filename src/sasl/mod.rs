@@ -145,15 +145,15 @@ const CONTROLLER_CLIENT_ID: &str = "yakt";
 const COMMAND_CLIENT_ID: &str = "yakt-command";
 
 /// Maximum length of a name in the log.
-const NAME_SHOWN_MAX: usize = 100;
+const LOGGED_NAME_CHARS_MAX: usize = 100;
 
 /// A name that a client sent, escaped and shortened for the log.
 fn name_for_log(name: &str) -> String {
-    name.chars().take(NAME_SHOWN_MAX).flat_map(char::escape_debug).collect()
+    name.chars().take(LOGGED_NAME_CHARS_MAX).flat_map(char::escape_debug).collect()
 }
 
 /// Compares two secrets in constant time.
-fn is_same(a: &[u8], b: &[u8]) -> bool {
+fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     let hash = |bytes| rules::derive_scram_keys::ScramHash::Sha256.hash(bytes);
     aws_lc_rs::constant_time::verify_slices_are_equal(&hash(a), &hash(b)).is_ok()
 }

@@ -10,7 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
-use super::request_codec::{AUTHENTICATE_VERSION, HANDSHAKE_VERSION, body_of, request};
+use super::request_codec::{
+    AUTHENTICATE_VERSION, HANDSHAKE_VERSION, decode_response_body, encode_request,
+};
 use super::scram::client::{ScramClientFirst, ScramServerSignature};
 use super::{COMMAND_CLIENT_ID, CONTROLLER_CLIENT_ID, Mechanism, oauth, plain};
 use crate::ids::{ApiKey, Secret};
@@ -19,9 +21,9 @@ use crate::settings::sasl::{LoginCredentials, OutboundLogin, SaslKeys};
 
 /// A login is renewed after this percentage of its lifetime, plus up to ten more, so that the nodes of a
 /// cluster do not renew at once (`SaslClientAuthenticator`, 4.3.1: 85 to 95).
-const RENEWED_AFTER_PERCENT: i64 = 85;
+const REAUTH_LIFETIME_PERCENT: i64 = 85;
 /// Maximum length of a response text in an error message.
-const TEXT_SHOWN_MAX: usize = 400;
+const LOGGED_TEXT_CHARS_MAX: usize = 400;
 
 /// What to do after a response.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,26 +44,26 @@ pub struct SaslClient {
     mechanism: Mechanism,
     login: LoginCredentials,
     seed: [u8; 32],
-    begun: u64,
+    login_count: u64,
     /// Correlation id of the last request. The caller sets it before [`Self::begin`]; each frame of the login
     /// has the next one.
     pub correlation: i32,
-    stage: SaslClientState,
+    state: SaslClientState,
 }
 
 enum SaslClientState {
     /// A mechanism was requested.
-    Choosing,
+    AwaitingHandshake,
     /// The only message of the mechanism was sent.
-    Told,
+    AwaitingResult,
     /// The token was refused, and the server may send the reason.
-    Refused,
+    AwaitingError,
     /// SCRAM's first message was sent.
-    Proving(ScramClientFirst),
+    AwaitingServerFirst(ScramClientFirst),
     /// SCRAM's second message was sent.
-    Expecting(ScramServerSignature),
+    AwaitingServerFinal(ScramServerSignature),
     /// No response is expected.
-    Still,
+    Idle,
 }
 
 impl SaslClient {
@@ -74,17 +76,17 @@ impl SaslClient {
         // A process without enabled mechanisms is no controller.
         let is_command = keys.enabled.is_empty();
         let client_id = if is_command { COMMAND_CLIENT_ID } else { CONTROLLER_CLIENT_ID };
-        Some(Self::with(client_id, mechanism, login, seed))
+        Some(Self::with_credentials(client_id, mechanism, login, seed))
     }
 
     /// A login with a signed token.
     pub fn with_token(token: Secret, seed: [u8; 32]) -> Self {
         let login =
             LoginCredentials { username: "the user of its token".to_owned(), password: token };
-        Self::with(CONTROLLER_CLIENT_ID, Mechanism::OauthBearer, login, seed)
+        Self::with_credentials(CONTROLLER_CLIENT_ID, Mechanism::OauthBearer, login, seed)
     }
 
-    fn with(
+    fn with_credentials(
         client_id: &'static str,
         mechanism: Mechanism,
         login: LoginCredentials,
@@ -95,54 +97,60 @@ impl SaslClient {
             mechanism,
             login,
             seed,
-            begun: 0,
+            login_count: 0,
             correlation: 0,
-            stage: SaslClientState::Still,
+            state: SaslClientState::Idle,
         }
     }
 
     /// The first request of a login or a re-authentication.
     pub fn begin(&mut self) -> Bytes {
-        self.begun += 1;
-        self.stage = SaslClientState::Choosing;
+        self.login_count += 1;
+        self.state = SaslClientState::AwaitingHandshake;
         self.correlation = self.correlation.wrapping_add(1);
         let name = StrBytes::from_static_str(self.mechanism.name());
         let body = SaslHandshakeRequest::default().with_mechanism(name);
-        request(self.client_id, ApiKey::SaslHandshake, HANDSHAKE_VERSION, self.correlation, &body)
+        encode_request(
+            self.client_id,
+            ApiKey::SaslHandshake,
+            HANDSHAKE_VERSION,
+            self.correlation,
+            &body,
+        )
     }
 
     /// Handles the response to the last request. The error says what to change, and where.
-    pub fn next(&mut self, answer: Bytes) -> Result<SaslClientStep, String> {
+    pub fn next(&mut self, frame: Bytes) -> Result<SaslClientStep, String> {
         let mechanism = self.mechanism.name();
-        match std::mem::replace(&mut self.stage, SaslClientState::Still) {
-            SaslClientState::Choosing => {
-                self.check_choice(answer)?;
-                let (token, stage) = self.first_proof();
-                self.stage = stage;
-                Ok(SaslClientStep::Send(self.send(token)))
+        match std::mem::replace(&mut self.state, SaslClientState::Idle) {
+            SaslClientState::AwaitingHandshake => {
+                self.check_handshake_response(frame)?;
+                let (token, state) = self.first_message();
+                self.state = state;
+                Ok(SaslClientStep::Send(self.authenticate_request(token)))
             }
-            SaslClientState::Told => match self.decode_response(answer)? {
+            SaslClientState::AwaitingResult => match self.decode_response(frame)? {
                 (token, next) if token.is_empty() => Ok(next),
                 // The server refuses with a text, waits for one byte, and logs the reason.
                 _ => {
-                    self.stage = SaslClientState::Refused;
-                    Ok(SaslClientStep::Send(self.send(vec![1])))
+                    self.state = SaslClientState::AwaitingError;
+                    Ok(SaslClientStep::Send(self.authenticate_request(vec![1])))
                 }
             },
-            SaslClientState::Refused => {
-                self.decode_response(answer)?;
+            SaslClientState::AwaitingError => {
+                self.decode_response(frame)?;
                 Err("it refuses the token of this node but reports successful authentication"
                     .to_owned())
             }
-            SaslClientState::Proving(proof) => {
-                let (token, _) = self.decode_response(answer)?;
-                let (token, expected) = proof.second(&self.login, &token)?;
-                self.stage = SaslClientState::Expecting(expected);
-                Ok(SaslClientStep::Send(self.send(token)))
+            SaslClientState::AwaitingServerFirst(client_first) => {
+                let (token, _) = self.decode_response(frame)?;
+                let (token, expected) = client_first.final_message(&self.login, &token)?;
+                self.state = SaslClientState::AwaitingServerFinal(expected);
+                Ok(SaslClientStep::Send(self.authenticate_request(token)))
             }
-            SaslClientState::Expecting(expected) => {
-                let (token, next) = self.decode_response(answer)?;
-                match expected.is(&token) {
+            SaslClientState::AwaitingServerFinal(expected) => {
+                let (token, next) = self.decode_response(frame)?;
+                match expected.matches(&token) {
                     true => Ok(next),
                     false => Err(format!(
                         "it accepted authentication with {mechanism} but does not know the password \
@@ -150,47 +158,62 @@ impl SaslClient {
                     )),
                 }
             }
-            SaslClientState::Still => Err("it sent an unexpected response".to_owned()),
+            SaslClientState::Idle => Err("it sent an unexpected response".to_owned()),
         }
     }
 
     /// The probable reason if the server closed the connection instead of a response.
     pub fn closed(&self) -> String {
-        match self.stage {
-            SaslClientState::Choosing => "it closed the connection at the first authentication \
+        match self.state {
+            SaslClientState::AwaitingHandshake => {
+                "it closed the connection at the first authentication \
              request; its listener may use TLS, or may not be a Kafka listener"
-                .to_owned(),
+                    .to_owned()
+            }
             _ => format!("it closed the connection during authentication as {:?}", self.login),
         }
     }
 
-    fn first_proof(&self) -> (Vec<u8>, SaslClientState) {
+    fn first_message(&self) -> (Vec<u8>, SaslClientState) {
         let mechanism = match self.mechanism {
-            Mechanism::Plain => return (plain::token(&self.login), SaslClientState::Told),
-            Mechanism::OauthBearer => return (oauth::message(&self.login), SaslClientState::Told),
+            Mechanism::Plain => {
+                return (plain::encode_message(&self.login), SaslClientState::AwaitingResult);
+            }
+            Mechanism::OauthBearer => {
+                return (oauth::encode_message(&self.login), SaslClientState::AwaitingResult);
+            }
             Mechanism::ScramSha256 => derive_scram_keys::ScramHash::Sha256,
             Mechanism::ScramSha512 => derive_scram_keys::ScramHash::Sha512,
         };
         let nonce =
-            derive_scram_keys::ScramHash::Sha256.hmac(&self.seed, &self.begun.to_be_bytes());
-        let proof = ScramClientFirst::new(mechanism, &self.login, STANDARD_NO_PAD.encode(nonce));
-        (proof.first(), SaslClientState::Proving(proof))
+            derive_scram_keys::ScramHash::Sha256.hmac(&self.seed, &self.login_count.to_be_bytes());
+        let client_first =
+            ScramClientFirst::new(mechanism, &self.login, STANDARD_NO_PAD.encode(nonce));
+        (client_first.first_message(), SaslClientState::AwaitingServerFirst(client_first))
     }
 
-    fn send(&mut self, token: Vec<u8>) -> Bytes {
+    fn authenticate_request(&mut self, token: Vec<u8>) -> Bytes {
         self.correlation = self.correlation.wrapping_add(1);
         let body = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
-        let correlation = self.correlation;
-        request(self.client_id, ApiKey::SaslAuthenticate, AUTHENTICATE_VERSION, correlation, &body)
+        let correlation_id = self.correlation;
+        encode_request(
+            self.client_id,
+            ApiKey::SaslAuthenticate,
+            AUTHENTICATE_VERSION,
+            correlation_id,
+            &body,
+        )
     }
 
-    fn check_choice(&self, answer: Bytes) -> Result<(), String> {
+    fn check_handshake_response(&self, frame: Bytes) -> Result<(), String> {
         // The decoder would allocate as many names as the response claims to have.
-        let names = answer.get(6..10).and_then(|it| it.first_chunk()).copied();
-        if names.is_none_or(|names| i32::from_be_bytes(names) as usize > answer.len()) {
+        let name_count = frame.get(6..10).and_then(|bytes| bytes.first_chunk()).copied();
+        if name_count.is_none_or(|name_count| i32::from_be_bytes(name_count) as usize > frame.len())
+        {
             return Err("its response is invalid".to_owned());
         }
-        let response: SaslHandshakeResponse = body_of(answer, self.correlation, HANDSHAKE_VERSION)?;
+        let response: SaslHandshakeResponse =
+            decode_response_body(frame, self.correlation, HANDSHAKE_VERSION)?;
         let mechanism = self.mechanism.name();
         match ResponseError::try_from_code(response.error_code) {
             None => Ok(()),
@@ -200,10 +223,11 @@ impl SaslClient {
                     .to_owned(),
             ),
             Some(ResponseError::UnsupportedSaslMechanism) => {
-                let names: Vec<&str> = response.mechanisms.iter().map(|it| it.as_str()).collect();
+                let names: Vec<&str> =
+                    response.mechanisms.iter().map(|name| name.as_str()).collect();
                 Err(format!(
                     "its sasl.enabled.mechanisms lack {mechanism}; they are {}",
-                    bounded(&names.join(", "))
+                    text_for_log(&names.join(", "))
                 ))
             }
             Some(error) => Err(format!("it refuses the mechanism {mechanism}: {error:?}")),
@@ -211,13 +235,13 @@ impl SaslClient {
     }
 
     /// The token of a response without an error, and the next step if it was the last one.
-    fn decode_response(&self, answer: Bytes) -> Result<(Bytes, SaslClientStep), String> {
+    fn decode_response(&self, frame: Bytes) -> Result<(Bytes, SaslClientStep), String> {
         let response: SaslAuthenticateResponse =
-            body_of(answer, self.correlation, AUTHENTICATE_VERSION)?;
+            decode_response_body(frame, self.correlation, AUTHENTICATE_VERSION)?;
         if response.error_code != 0 {
             let text = response.error_message.unwrap_or_default();
             if self.mechanism == Mechanism::OauthBearer {
-                let text = bounded(&text);
+                let text = text_for_log(&text);
                 return Err(format!(
                     "it refuses the token of this node; its log has the reason ({text})"
                 ));
@@ -226,10 +250,10 @@ impl SaslClient {
                 "it refuses authentication as {:?} by {}: it does not have this user, or has another password ({})",
                 self.login,
                 self.mechanism.name(),
-                bounded(&text)
+                text_for_log(&text)
             ));
         }
-        let percent = RENEWED_AFTER_PERCENT + i64::from(self.seed[0] % 11);
+        let percent = REAUTH_LIFETIME_PERCENT + i64::from(self.seed[0] % 11);
         let lifetime = Some(response.session_lifetime_ms).filter(|ms| *ms > 0);
         let renew_after_ms = lifetime.map(|ms| ms / 100 * percent + ms % 100 * percent / 100);
         Ok((response.auth_bytes, SaslClientStep::Authenticated { renew_after_ms }))
@@ -237,6 +261,6 @@ impl SaslClient {
 }
 
 /// Shortens and escapes a text from the server for the log.
-fn bounded(text: &str) -> String {
-    text.chars().take(TEXT_SHOWN_MAX).flat_map(char::escape_debug).collect()
+fn text_for_log(text: &str) -> String {
+    text.chars().take(LOGGED_TEXT_CHARS_MAX).flat_map(char::escape_debug).collect()
 }

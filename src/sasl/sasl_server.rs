@@ -31,7 +31,7 @@ use crate::time_and_random::Ticks;
 
 /// Minimum interval between two re-authentications (`KafkaChannel.MIN_REAUTH_INTERVAL_ONE_SECOND_NANOS`,
 /// 4.3.1).
-const RENEWAL_MS_MIN: i64 = 1_000;
+const REAUTH_INTERVAL_MS_MIN: i64 = 1_000;
 
 /// How to handle the next request of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +47,14 @@ pub enum ExpectedFrame {
 /// The login of one connection, with its re-authentications.
 pub struct SaslServer {
     keys: Arc<SaslKeys>,
-    common: Arc<SaslSharedState>,
+    shared: Arc<SaslSharedState>,
     signing_keys: Option<Arc<SigningKeys>>,
     state: SaslServerState,
-    who: Option<AuthenticatedPrincipal>,
+    identity: Option<AuthenticatedPrincipal>,
     /// The client id is that of a YAKt controller.
     is_controller_client: bool,
     /// When the last re-authentication began.
-    renewed: Option<Ticks>,
+    last_reauth: Option<Ticks>,
 }
 
 enum SaslServerState {
@@ -63,35 +63,35 @@ enum SaslServerState {
     /// ApiVersions was answered.
     ApiVersionsAnswered,
     /// The mechanism was chosen. Tokens have headers, or none after SaslHandshake v0.
-    Proving {
-        proving: MechanismExchange,
+    Authenticating {
+        exchange: MechanismExchange,
         is_raw: bool,
     },
     /// The re-authentication uses another mechanism than the login.
     MechanismMismatch,
-    In,
-    Ended,
+    Authenticated,
+    Closed,
 }
 
 /// The result of a token.
 enum TokenOutcome {
-    More(Vec<u8>, MechanismExchange),
-    Again(MechanismExchange),
-    In(Vec<u8>, AuthenticatedPrincipal, i64),
+    Challenge(Vec<u8>, MechanismExchange),
+    Retry(MechanismExchange),
+    Authenticated(Vec<u8>, AuthenticatedPrincipal, i64),
 }
 
 impl SaslServer {
     /// For a new connection.
-    pub fn new(keys: Arc<SaslKeys>, common: Arc<SaslSharedState>) -> Self {
+    pub fn new(keys: Arc<SaslKeys>, shared: Arc<SaslSharedState>) -> Self {
         let state = SaslServerState::New;
         Self {
             keys,
-            common,
+            shared,
             signing_keys: None,
             state,
-            who: None,
+            identity: None,
             is_controller_client: false,
-            renewed: None,
+            last_reauth: None,
         }
     }
 
@@ -103,27 +103,28 @@ impl SaslServer {
     /// How to handle the next frame, by its API key. Call it before each frame; during the login the key does
     /// not matter.
     pub fn expected_frame(&self, key: i16, now: Ticks) -> ExpectedFrame {
-        let (SaslServerState::In, Some(who)) = (&self.state, &self.who) else {
+        let (SaslServerState::Authenticated, Some(identity)) = (&self.state, &self.identity) else {
             return ExpectedFrame::Login;
         };
-        let Some(end) = who.session_ends else {
+        let Some(session_end) = identity.session_ends else {
             return ExpectedFrame::Request;
         };
         // Controllers would have to reconnect, and a leader must not pause for that.
-        if key >= PEER_KEY_MIN && who.role != LoginRole::User {
+        if key >= PEER_KEY_MIN && identity.role != LoginRole::User {
             return ExpectedFrame::Request;
         }
-        let is_early = self.renewed.is_some_and(|last| now.ms_since(last) < RENEWAL_MS_MIN);
+        let is_early =
+            self.last_reauth.is_some_and(|last| now.ms_since(last) < REAUTH_INTERVAL_MS_MIN);
         match key == ApiKey::SaslHandshake as i16 && !is_early {
             true => ExpectedFrame::Login,
-            false if now > end => ExpectedFrame::SessionExpired,
+            false if now > session_end => ExpectedFrame::SessionExpired,
             false => ExpectedFrame::Request,
         }
     }
 
     /// Maximum length of the next frame; `None` once the client is authenticated.
     pub fn frame_bytes_max(&self) -> Option<usize> {
-        (!matches!(self.state, SaslServerState::In))
+        (!matches!(self.state, SaslServerState::Authenticated))
             .then_some(self.keys.sasl_server_max_receive_size)
     }
 
@@ -135,28 +136,32 @@ impl SaslServer {
         now: ClockReading,
     ) -> SaslServerStep {
         if frame.len() > self.keys.sasl_server_max_receive_size
-            && !matches!(self.state, SaslServerState::In)
+            && !matches!(self.state, SaslServerState::Authenticated)
         {
-            self.state = SaslServerState::Ended;
-            return at_once(LoginFailure::Malformed, "its frame is too long for authentication");
+            self.state = SaslServerState::Closed;
+            return close_immediately(
+                LoginFailure::Malformed,
+                "its frame is too long for authentication",
+            );
         }
-        match mem::replace(&mut self.state, SaslServerState::Ended) {
-            SaslServerState::Proving { proving, is_raw: true } => {
-                self.take_raw(proving, &frame, users, now)
+        match mem::replace(&mut self.state, SaslServerState::Closed) {
+            SaslServerState::Authenticating { exchange, is_raw: true } => {
+                self.handle_raw_token(exchange, &frame, users, now)
             }
-            SaslServerState::MechanismMismatch => self.later(
+            SaslServerState::MechanismMismatch => self.close_after_delay(
                 None,
                 LoginFailure::Changed,
                 "it re-authenticated with another mechanism".to_owned(),
             ),
-            SaslServerState::Ended => {
-                at_once(LoginFailure::Malformed, "it continued after its authentication had failed")
-            }
-            state => self.take_request(state, frame, users, now),
+            SaslServerState::Closed => close_immediately(
+                LoginFailure::Malformed,
+                "it continued after its authentication had failed",
+            ),
+            state => self.handle_request(state, frame, users, now),
         }
     }
 
-    fn take_request(
+    fn handle_request(
         &mut self,
         state: SaslServerState,
         frame: Bytes,
@@ -164,33 +169,37 @@ impl SaslServer {
         now: ClockReading,
     ) -> SaslServerStep {
         let mut body = frame;
-        let Ok(head) = RequestFrameHeader::take(&mut body) else {
-            let why = "it sent no Kafka request; it may use TLS, or may not be a Kafka client";
-            return at_once(LoginFailure::Malformed, why);
+        let Ok(header) = RequestFrameHeader::take(&mut body) else {
+            let detail = "it sent no Kafka request; it may use TLS, or may not be a Kafka client";
+            return close_immediately(LoginFailure::Malformed, detail);
         };
-        let Ok(api) = ApiKey::try_from(head.key) else {
-            let why = match head.key >= PEER_KEY_MIN {
+        let Ok(api) = ApiKey::try_from(header.key) else {
+            let detail = match header.key >= PEER_KEY_MIN {
                 true => {
                     "a controller does not log in; its listener.security.protocol.map must be the \
                      same for this listener"
                 }
                 false => "it sent a request with an unknown API",
             };
-            return at_once(LoginFailure::NotTried, why);
+            return close_immediately(LoginFailure::NotTried, detail);
         };
         match (state, api) {
-            (SaslServerState::Proving { proving, .. }, ApiKey::SaslAuthenticate) => {
-                self.authenticate(&head, body, proving, users, now)
+            (SaslServerState::Authenticating { exchange, .. }, ApiKey::SaslAuthenticate) => {
+                self.handle_authenticate(&header, body, exchange, users, now)
             }
-            (SaslServerState::Proving { .. }, api) => {
-                let why = format!("it sent {api:?} during authentication");
-                self.later(self.out_of_turn(&head, api, body), LoginFailure::Malformed, why)
+            (SaslServerState::Authenticating { .. }, api) => {
+                let detail = format!("it sent {api:?} during authentication");
+                self.close_after_delay(
+                    self.illegal_state_response(&header, api, body),
+                    LoginFailure::Malformed,
+                    detail,
+                )
             }
-            (SaslServerState::New, ApiKey::ApiVersions) => self.answer_api_versions(&head, body),
+            (SaslServerState::New, ApiKey::ApiVersions) => self.handle_api_versions(&header, body),
             (SaslServerState::ApiVersionsAnswered, ApiKey::ApiVersions) => {
-                at_once(LoginFailure::Malformed, "it sent ApiVersions twice")
+                close_immediately(LoginFailure::Malformed, "it sent ApiVersions twice")
             }
-            (_, ApiKey::SaslHandshake) => self.handshake(&head, body, now),
+            (_, ApiKey::SaslHandshake) => self.handle_handshake(&header, body, now),
             (_, api) => SaslServerStep::Close(DelayedAuthFailure {
                 after_ms: 0,
                 answer: None,
@@ -204,240 +213,276 @@ impl SaslServer {
     }
 
     /// ApiVersions. After an error in it the client may repeat it.
-    fn answer_api_versions(&mut self, head: &RequestFrameHeader, body: Bytes) -> SaslServerStep {
-        let Some(answer) = self.common.front.api_versions(head, body) else {
-            return at_once(LoginFailure::Malformed, "its ApiVersions is invalid");
+    fn handle_api_versions(&mut self, header: &RequestFrameHeader, body: Bytes) -> SaslServerStep {
+        let Some(response) = self.shared.pre_auth_handler.api_versions(header, body) else {
+            return close_immediately(LoginFailure::Malformed, "its ApiVersions is invalid");
         };
         // In every version the error code follows the correlation id.
-        let is_good = answer.get(4..6) == Some(&[0, 0]);
+        let is_success = response.get(4..6) == Some(&[0, 0]);
         self.state =
-            if is_good { SaslServerState::ApiVersionsAnswered } else { SaslServerState::New };
-        SaslServerStep::Send(answer)
+            if is_success { SaslServerState::ApiVersionsAnswered } else { SaslServerState::New };
+        SaslServerStep::Send(response)
     }
 
     /// The choice of a mechanism.
-    fn handshake(
+    fn handle_handshake(
         &mut self,
-        head: &RequestFrameHeader,
+        header: &RequestFrameHeader,
         mut body: Bytes,
         now: ClockReading,
     ) -> SaslServerStep {
-        let is_known = (0..=request_codec::HANDSHAKE_VERSION).contains(&head.version);
-        let request = is_known.then(|| SaslHandshakeRequest::decode(&mut body, head.version).ok());
+        let is_supported_version = (0..=request_codec::HANDSHAKE_VERSION).contains(&header.version);
+        let request = is_supported_version
+            .then(|| SaslHandshakeRequest::decode(&mut body, header.version).ok());
         let Some(request) = request.flatten() else {
-            return at_once(LoginFailure::Malformed, "its SaslHandshake is invalid");
+            return close_immediately(LoginFailure::Malformed, "its SaslHandshake is invalid");
         };
-        let names = self.keys.enabled.iter().map(|it| it.mechanism.name());
-        let answer = |code: i16| {
+        let names = self.keys.enabled.iter().map(|enabled| enabled.mechanism.name());
+        let encode = |code: i16| {
             let response = SaslHandshakeResponse::default()
                 .with_error_code(code)
                 .with_mechanisms(names.map(StrBytes::from_static_str).collect());
-            request_codec::answer(head, ApiKey::SaslHandshake, head.version, &response)
+            request_codec::encode_response(header, ApiKey::SaslHandshake, header.version, &response)
         };
-        let chosen = Mechanism::of_name(&request.mechanism);
-        let Some(mechanism) = chosen.filter(|chosen| self.keys.of(*chosen).is_some()) else {
-            let why = format!(
+        let requested = Mechanism::of_name(&request.mechanism);
+        let Some(mechanism) = requested.filter(|requested| self.keys.of(*requested).is_some())
+        else {
+            let detail = format!(
                 "it requested the mechanism {}, which is not enabled",
                 name_for_log(&request.mechanism)
             );
-            let answer = answer(ResponseError::UnsupportedSaslMechanism.code());
-            return self.later(answer, LoginFailure::Mechanism, why);
+            let response = encode(ResponseError::UnsupportedSaslMechanism.code());
+            return self.close_after_delay(response, LoginFailure::Mechanism, detail);
         };
-        let Some(answer) = answer(0) else {
-            return at_once(LoginFailure::Malformed, "its SaslHandshake cannot be answered");
+        let Some(response) = encode(0) else {
+            return close_immediately(
+                LoginFailure::Malformed,
+                "its SaslHandshake cannot be answered",
+            );
         };
-        self.is_controller_client = head.client_id.as_deref() == Some(CONTROLLER_CLIENT_ID);
-        if self.who.is_some() {
-            self.renewed = Some(now.ticks);
+        self.is_controller_client = header.client_id.as_deref() == Some(CONTROLLER_CLIENT_ID);
+        if self.identity.is_some() {
+            self.last_reauth = Some(now.ticks);
         }
-        self.state = match &self.who {
-            Some(who) if who.mechanism != mechanism => SaslServerState::MechanismMismatch,
-            _ => SaslServerState::Proving {
-                proving: MechanismExchange::new(mechanism),
-                is_raw: head.version == 0,
+        self.state = match &self.identity {
+            Some(identity) if identity.mechanism != mechanism => SaslServerState::MechanismMismatch,
+            _ => SaslServerState::Authenticating {
+                exchange: MechanismExchange::new(mechanism),
+                is_raw: header.version == 0,
             },
         };
-        SaslServerStep::Send(answer)
+        SaslServerStep::Send(response)
     }
 
     /// A token with headers.
-    fn authenticate(
+    fn handle_authenticate(
         &mut self,
-        head: &RequestFrameHeader,
+        header: &RequestFrameHeader,
         mut body: Bytes,
-        proving: MechanismExchange,
+        exchange: MechanismExchange,
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> SaslServerStep {
-        let is_known = (0..=2).contains(&head.version);
-        let request =
-            is_known.then(|| SaslAuthenticateRequest::decode(&mut body, head.version).ok());
+        let is_supported_version = (0..=2).contains(&header.version);
+        let request = is_supported_version
+            .then(|| SaslAuthenticateRequest::decode(&mut body, header.version).ok());
         let Some(request) = request.flatten() else {
-            return at_once(LoginFailure::Malformed, "its SaslAuthenticate is invalid");
+            return close_immediately(LoginFailure::Malformed, "its SaslAuthenticate is invalid");
         };
-        let answer = |response: SaslAuthenticateResponse| {
-            request_codec::answer(head, ApiKey::SaslAuthenticate, head.version, &response)
+        let encode = |response: SaslAuthenticateResponse| {
+            request_codec::encode_response(
+                header,
+                ApiKey::SaslAuthenticate,
+                header.version,
+                &response,
+            )
         };
-        let mechanism = proving.mechanism;
-        let (token, admitted) = match self.verify(proving, &request.auth_bytes, users, now) {
-            Ok(TokenOutcome::More(token, proving)) => {
-                self.state = SaslServerState::Proving { proving, is_raw: false };
+        let mechanism = exchange.mechanism;
+        let (token, session) = match self.verify(exchange, &request.auth_bytes, users, now) {
+            Ok(TokenOutcome::Challenge(token, exchange)) => {
+                self.state = SaslServerState::Authenticating { exchange, is_raw: false };
                 (token, None)
             }
-            Ok(TokenOutcome::Again(proving)) => {
-                self.state = SaslServerState::Proving { proving, is_raw: false };
+            Ok(TokenOutcome::Retry(exchange)) => {
+                self.state = SaslServerState::Authenticating { exchange, is_raw: false };
                 return SaslServerStep::Again;
             }
-            Ok(TokenOutcome::In(token, identity, lifetime)) => (token, Some((identity, lifetime))),
-            Err(refused) => {
-                let text = refused.text.unwrap_or_else(|| self.failed(mechanism));
+            Ok(TokenOutcome::Authenticated(token, identity, lifetime)) => {
+                (token, Some((identity, lifetime)))
+            }
+            Err(rejection) => {
+                let text = rejection.text.unwrap_or_else(|| self.generic_error_message(mechanism));
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                     .with_error_message(Some(text.into()));
-                return self.later(answer(response), refused.reason, refused.why);
+                return self.close_after_delay(
+                    encode(response),
+                    rejection.reason,
+                    rejection.detail,
+                );
             }
         };
         let mut response = SaslAuthenticateResponse::default().with_auth_bytes(token.into());
-        if let Some((_, lifetime)) = &admitted
-            && head.version >= 1
+        if let Some((_, lifetime)) = &session
+            && header.version >= 1
         {
             response.session_lifetime_ms = *lifetime;
         }
-        match (answer(response), admitted) {
-            (Some(answer), Some((identity, _))) => self.set_authenticated(answer, identity),
-            (Some(answer), None) => SaslServerStep::Send(answer),
-            (None, _) => {
-                at_once(LoginFailure::Malformed, "its authentication request cannot be answered")
-            }
+        match (encode(response), session) {
+            (Some(frame), Some((identity, _))) => self.set_authenticated(frame, identity),
+            (Some(frame), None) => SaslServerStep::Send(frame),
+            (None, _) => close_immediately(
+                LoginFailure::Malformed,
+                "its authentication request cannot be answered",
+            ),
         }
     }
 
     /// A token without headers.
-    fn take_raw(
+    fn handle_raw_token(
         &mut self,
-        proving: MechanismExchange,
+        exchange: MechanismExchange,
         token: &[u8],
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> SaslServerStep {
-        match self.verify(proving, token, users, now) {
-            Ok(TokenOutcome::More(token, proving)) => {
-                self.state = SaslServerState::Proving { proving, is_raw: true };
+        match self.verify(exchange, token, users, now) {
+            Ok(TokenOutcome::Challenge(token, exchange)) => {
+                self.state = SaslServerState::Authenticating { exchange, is_raw: true };
                 SaslServerStep::Send(token.into())
             }
-            Ok(TokenOutcome::Again(proving)) => {
-                self.state = SaslServerState::Proving { proving, is_raw: true };
+            Ok(TokenOutcome::Retry(exchange)) => {
+                self.state = SaslServerState::Authenticating { exchange, is_raw: true };
                 SaslServerStep::Again
             }
-            Ok(TokenOutcome::In(token, identity, _)) => {
+            Ok(TokenOutcome::Authenticated(token, identity, _)) => {
                 self.set_authenticated(token.into(), identity)
             }
-            Err(refused) => self.later(None, refused.reason, refused.why),
+            Err(rejection) => self.close_after_delay(None, rejection.reason, rejection.detail),
         }
     }
 
     fn verify(
         &self,
-        proving: MechanismExchange,
+        exchange: MechanismExchange,
         token: &[u8],
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> Result<TokenOutcome, LoginRejection> {
-        let (keys, common) = (&self.keys, &self.common);
+        let (keys, shared) = (&self.keys, &self.shared);
         let signing_keys = self.signing_keys.as_deref();
-        let mechanism = proving.mechanism;
+        let mechanism = exchange.mechanism;
         let is_controller_client = self.is_controller_client;
         let verification =
-            VerificationContext { keys, common, signing_keys, users, now, is_controller_client };
-        match proving.take(token, &verification)? {
-            MechanismStep::More(answer, proving) => Ok(TokenOutcome::More(answer, proving)),
-            MechanismStep::Again(proving) => Ok(TokenOutcome::Again(proving)),
-            MechanismStep::Done(answer, proven) => {
-                let (identity, lifetime) = self.identify(mechanism, proven, now)?;
-                Ok(TokenOutcome::In(answer, identity, lifetime))
+            VerificationContext { keys, shared, signing_keys, users, now, is_controller_client };
+        match exchange.evaluate(token, &verification)? {
+            MechanismStep::Challenge(response, exchange) => {
+                Ok(TokenOutcome::Challenge(response, exchange))
+            }
+            MechanismStep::Retry(exchange) => Ok(TokenOutcome::Retry(exchange)),
+            MechanismStep::Done(response, proof) => {
+                let (identity, lifetime) = self.create_session(mechanism, proof, now)?;
+                Ok(TokenOutcome::Authenticated(response, identity, lifetime))
             }
         }
     }
 
     /// The client's principal, and the lifetime of its session in milliseconds; 0: as long as the connection.
-    fn identify(
+    fn create_session(
         &self,
         mechanism: Mechanism,
-        proven: VerifiedProof,
+        proof: VerifiedProof,
         now: ClockReading,
     ) -> Result<(AuthenticatedPrincipal, i64), LoginRejection> {
-        if let Some(before) = &self.who
-            && before.principal != proven.principal
+        if let Some(previous) = &self.identity
+            && previous.principal != proof.principal
         {
             let text =
                 "Authentication failed: the principal must not change in a re-authentication";
-            let (was, is) = (name_for_log(&before.principal), name_for_log(&proven.principal));
-            let why = format!("{was} re-authenticated as {is}");
-            return Err(LoginRejection::with_text(text, why).with_reason(LoginFailure::Changed));
+            let (previous_name, current_name) =
+                (name_for_log(&previous.principal), name_for_log(&proof.principal));
+            let detail = format!("{previous_name} re-authenticated as {current_name}");
+            return Err(LoginRejection::with_text(text, detail).with_reason(LoginFailure::Changed));
         }
-        let by_proof = proven.ends.map(|ends| ends.saturating_sub(now.wall).max(0));
-        let by_rule = self.keys.of(mechanism).map(|it| it.connections_max_reauth_ms);
-        let ends = by_proof.into_iter().chain(by_rule.filter(|ms| *ms > 0));
-        let lifetime = ends.min();
+        let credential_lifetime =
+            proof.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now.wall).max(0));
+        let reauth_ms = self.keys.of(mechanism).map(|enabled| enabled.connections_max_reauth_ms);
+        let limits = credential_lifetime.into_iter().chain(reauth_ms.filter(|ms| *ms > 0));
+        let lifetime = limits.min();
         let identity = AuthenticatedPrincipal {
-            principal: proven.principal,
-            token_authenticated: proven.token_authenticated,
+            principal: proof.principal,
+            token_authenticated: proof.token_authenticated,
             mechanism,
             session_ends: lifetime.map(|ms| now.ticks.plus_ms(ms)),
-            role: proven.role,
+            role: proof.role,
         };
         Ok((identity, lifetime.unwrap_or_default()))
     }
 
     fn set_authenticated(
         &mut self,
-        answer: Bytes,
+        response: Bytes,
         identity: AuthenticatedPrincipal,
     ) -> SaslServerStep {
-        self.state = SaslServerState::In;
-        self.who = Some(identity.clone());
-        SaslServerStep::Authenticated(answer, identity)
+        self.state = SaslServerState::Authenticated;
+        self.identity = Some(identity.clone());
+        SaslServerStep::Authenticated(response, identity)
     }
 
     /// The error text if the exact reason would help an attacker.
-    fn failed(&self, mechanism: Mechanism) -> String {
-        let what = if self.who.is_some() { "re-authentication" } else { "authentication" };
+    fn generic_error_message(&self, mechanism: Mechanism) -> String {
+        let phase = if self.identity.is_some() { "re-authentication" } else { "authentication" };
         format!(
-            "Authentication failed during {what} due to invalid credentials with SASL mechanism {}",
+            "Authentication failed during {phase} due to invalid credentials with SASL mechanism {}",
             mechanism.name()
         )
     }
 
     /// The error for an API that is not allowed during a login.
-    fn out_of_turn(&self, head: &RequestFrameHeader, api: ApiKey, body: Bytes) -> Option<Bytes> {
+    fn illegal_state_response(
+        &self,
+        header: &RequestFrameHeader,
+        api: ApiKey,
+        body: Bytes,
+    ) -> Option<Bytes> {
         let code = ResponseError::IllegalSaslState.code();
         match api {
             ApiKey::ApiVersions => {
                 let response = ApiVersionsResponse::default().with_error_code(code);
                 // Versions that are not supported yet get the oldest response, as everywhere.
-                request_codec::answer(head, api, head.version, &response)
-                    .or_else(|| request_codec::answer(head, api, 0, &response))
+                request_codec::encode_response(header, api, header.version, &response)
+                    .or_else(|| request_codec::encode_response(header, api, 0, &response))
             }
             ApiKey::SaslHandshake => {
                 let response = SaslHandshakeResponse::default().with_error_code(code);
-                request_codec::answer(head, api, head.version, &response)
+                request_codec::encode_response(header, api, header.version, &response)
             }
-            _ => self.common.front.illegal_sasl_state(head, body),
+            _ => self.shared.pre_auth_handler.illegal_sasl_state(header, body),
         }
     }
 
     /// Closes the connection after a delay, which slows down password guessing.
-    fn later(&self, answer: Option<Bytes>, reason: LoginFailure, why: String) -> SaslServerStep {
-        let after_ms = self.keys.connection_failed_authentication_delay_ms;
-        SaslServerStep::Close(DelayedAuthFailure { after_ms, answer, reason, why })
+    fn close_after_delay(
+        &self,
+        response: Option<Bytes>,
+        reason: LoginFailure,
+        detail: String,
+    ) -> SaslServerStep {
+        let delay_ms = self.keys.connection_failed_authentication_delay_ms;
+        SaslServerStep::Close(DelayedAuthFailure {
+            after_ms: delay_ms,
+            answer: response,
+            reason,
+            why: detail,
+        })
     }
 }
 
-fn at_once(reason: LoginFailure, why: &str) -> SaslServerStep {
+fn close_immediately(reason: LoginFailure, detail: &str) -> SaslServerStep {
     SaslServerStep::Close(DelayedAuthFailure {
         after_ms: 0,
         answer: None,
         reason,
-        why: why.to_owned(),
+        why: detail.to_owned(),
     })
 }

@@ -26,19 +26,19 @@ pub(super) struct ClientFirst<'a> {
 }
 
 impl<'a> ClientFirst<'a> {
-    pub(super) fn read(message: &'a [u8]) -> Option<Self> {
+    pub(super) fn parse(message: &'a [u8]) -> Option<Self> {
         let text = std::str::from_utf8(message).ok()?;
         let (authzid, bare) = text.strip_prefix("n,")?.split_once(',')?;
         let authzid = match authzid {
             "" => None,
-            named => Some(unescape(named.strip_prefix("a=")?)?),
+            field => Some(unescape(field.strip_prefix("a=")?)?),
         };
         let mut fields = bare.split(',');
         let user = unescape(fields.next()?.strip_prefix("n=")?)?;
-        let nonce = fields.next()?.strip_prefix("r=").filter(|it| is_printable(it))?;
+        let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| is_printable(nonce))?;
         let mut is_token = false;
         for field in fields {
-            let (name, value) = extension(field)?;
+            let (name, value) = parse_extension(field)?;
             is_token |= name == TOKEN_AUTH && value.eq_ignore_ascii_case("true");
         }
         Some(Self { authzid, user, nonce, is_token, bare })
@@ -54,12 +54,16 @@ pub(super) struct ServerFirst<'a> {
 }
 
 impl<'a> ServerFirst<'a> {
-    pub(super) fn read(text: &'a str) -> Option<Self> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
         let mut fields = text.split(',');
-        let nonce = fields.next()?.strip_prefix("r=").filter(|it| is_printable(it))?;
+        let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| is_printable(nonce))?;
         let salt = STANDARD.decode(fields.next()?.strip_prefix("s=")?).ok()?;
         let iterations = fields.next()?.strip_prefix("i=")?.parse().ok()?;
-        fields.all(|field| extension(field).is_some()).then_some(Self { nonce, salt, iterations })
+        fields.all(|field| parse_extension(field).is_some()).then_some(Self {
+            nonce,
+            salt,
+            iterations,
+        })
     }
 }
 
@@ -73,21 +77,21 @@ pub(super) struct ClientFinal<'a> {
 }
 
 impl<'a> ClientFinal<'a> {
-    pub(super) fn read(message: &'a [u8]) -> Option<Self> {
+    pub(super) fn parse(message: &'a [u8]) -> Option<Self> {
         let text = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = text.rsplit_once(",p=")?;
         let mut fields = without_proof.split(',');
         // Kafka ignores the channel binding, too.
         STANDARD.decode(fields.next()?.strip_prefix("c=")?).ok()?;
-        let nonce = fields.next()?.strip_prefix("r=").filter(|it| is_printable(it))?;
+        let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| is_printable(nonce))?;
         let proof = STANDARD.decode(proof).ok()?;
-        let is_read = fields.all(|field| extension(field).is_some());
-        is_read.then_some(Self { nonce, proof, without_proof })
+        let is_valid = fields.all(|field| parse_extension(field).is_some());
+        is_valid.then_some(Self { nonce, proof, without_proof })
     }
 }
 
 /// The text that both sides sign.
-fn signed(bare: &str, server_first: &str, without_proof: &str) -> Vec<u8> {
+fn auth_message(bare: &str, server_first: &str, without_proof: &str) -> Vec<u8> {
     [bare, server_first, without_proof].join(",").into_bytes()
 }
 
@@ -97,8 +101,13 @@ fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
 }
 
 /// The client key in a proof, if it has the length of this mechanism's keys.
-fn unseal(mechanism: ScramHash, stored_key: &[u8], signed: &[u8], proof: &[u8]) -> Option<Vec<u8>> {
-    let signature = mechanism.hmac(stored_key, signed);
+fn recover_client_key(
+    mechanism: ScramHash,
+    stored_key: &[u8],
+    auth_message: &[u8],
+    proof: &[u8],
+) -> Option<Vec<u8>> {
+    let signature = mechanism.hmac(stored_key, auth_message);
     (proof.len() == signature.len()).then(|| xor(proof, &signature))
 }
 
@@ -109,25 +118,26 @@ fn escape(name: &str) -> String {
 
 fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
-    let mut plain = parts.next()?.to_owned();
+    let mut unescaped = parts.next()?.to_owned();
     for part in parts {
-        let (sign, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
+        let (ch, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
             (Some(rest), _) => (',', rest),
             (_, Some(rest)) => ('=', rest),
             _ => return None,
         };
-        plain.push(sign);
-        plain.push_str(rest);
+        unescaped.push(ch);
+        unescaped.push_str(rest);
     }
-    Some(plain).filter(|name| !name.is_empty() && !name.contains('\0'))
+    Some(unescaped).filter(|name| !name.is_empty() && !name.contains('\0'))
 }
 
 /// `name=value`; extensions other than Kafka's are read and ignored.
-fn extension(field: &str) -> Option<(&str, &str)> {
+fn parse_extension(field: &str) -> Option<(&str, &str)> {
     let (name, value) = field.split_once('=')?;
     // A mandatory extension (`m`) must be refused if it is unknown.
-    let is_one = !name.is_empty() && name != "m" && name.bytes().all(|it| it.is_ascii_alphabetic());
-    (is_one && !value.is_empty()).then_some((name, value))
+    let is_valid_name =
+        !name.is_empty() && name != "m" && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    (is_valid_name && !value.is_empty()).then_some((name, value))
 }
 
 fn is_printable(nonce: &str) -> bool {

@@ -20,24 +20,24 @@ use crate::locks::lock;
 /// more.
 const KEYS_MAX: usize = 100;
 /// Maximum number of logins that wait for new keys; further ones fail at once.
-const WAITING_MAX: usize = 1_000;
+const WAITERS_MAX: usize = 1_000;
 
 /// The known keys of one identity provider; none at first.
 #[derive(Default)]
 pub struct SigningKeys {
-    known: Mutex<Arc<Vec<SigningKey>>>,
-    missed: Mutex<Missed>,
+    keys: Mutex<Arc<Vec<SigningKey>>>,
+    refresh: Mutex<RefreshState>,
     /// The token with which this node logs in to the other controllers.
-    own: Mutex<Option<Secret>>,
+    own_token: Mutex<Option<Secret>>,
 }
 
 /// Requests for a refresh, because a token has an unknown key.
 #[derive(Default)]
-struct Missed {
-    is_missed: bool,
+struct RefreshState {
+    is_requested: bool,
     /// The task that fetches the keys.
     fetcher: Option<Waker>,
-    waiting: Vec<oneshot::Sender<()>>,
+    waiters: Vec<oneshot::Sender<()>>,
 }
 
 struct SigningKey {
@@ -47,7 +47,7 @@ struct SigningKey {
 }
 
 #[derive(Deserialize)]
-struct Document {
+struct JwksDocument {
     keys: Vec<Value>,
 }
 
@@ -55,45 +55,45 @@ impl SigningKeys {
     /// Replaces all keys by those of this document, and returns their number. After an error the old ones
     /// stay.
     pub fn replace(&self, document: &[u8]) -> Result<usize, String> {
-        let document: Document =
+        let document: JwksDocument =
             serde_json::from_slice(document).map_err(|_| "it is not a JWKS document".to_owned())?;
         if document.keys.len() > KEYS_MAX {
             return Err(format!("it has {} keys, more than {KEYS_MAX}", document.keys.len()));
         }
         // Keys of unknown types are ignored.
         let keys: Vec<SigningKey> =
-            document.keys.into_iter().filter_map(SigningKey::read).collect();
+            document.keys.into_iter().filter_map(SigningKey::from_jwk).collect();
         if keys.is_empty() {
             return Err("it has no key for signatures".to_owned());
         }
         let count = keys.len();
-        *lock(&self.known) = Arc::new(keys);
+        *lock(&self.keys) = Arc::new(keys);
         Ok(count)
     }
 
     /// Requests a refresh, because a token has an unknown key. The returned future ends after the refresh;
     /// `None`: too many logins wait already.
     pub fn request_refresh(&self) -> Option<impl Future<Output = ()> + Send + Sync + use<>> {
-        let mut missed = lock(&self.missed);
-        missed.is_missed = true;
-        missed.fetcher.take().into_iter().for_each(Waker::wake);
-        missed.waiting.retain(|it| !it.is_canceled());
-        let (asked, heard) = oneshot::channel();
-        (missed.waiting.len() < WAITING_MAX).then(|| {
-            missed.waiting.push(asked);
+        let mut refresh = lock(&self.refresh);
+        refresh.is_requested = true;
+        refresh.fetcher.take().into_iter().for_each(Waker::wake);
+        refresh.waiters.retain(|waiter| !waiter.is_canceled());
+        let (sender, receiver) = oneshot::channel();
+        (refresh.waiters.len() < WAITERS_MAX).then(|| {
+            refresh.waiters.push(sender);
             // The refresh drops the other end.
-            heard.map(|_| ())
+            receiver.map(|_| ())
         })
     }
 
     /// Ends when a refresh is requested. Only the task that fetches the keys may call it.
     pub async fn refresh_requested(&self) {
         poll_fn(|cx| {
-            let mut missed = lock(&self.missed);
-            if missed.is_missed {
+            let mut refresh = lock(&self.refresh);
+            if refresh.is_requested {
                 return Poll::Ready(());
             }
-            missed.fetcher = Some(cx.waker().clone());
+            refresh.fetcher = Some(cx.waker().clone());
             Poll::Pending
         })
         .await;
@@ -101,44 +101,45 @@ impl SigningKeys {
 
     /// Wakes all waiting logins after a refresh, whatever its result.
     pub fn refresh_done(&self) {
-        let mut missed = lock(&self.missed);
-        missed.is_missed = false;
-        missed.waiting.clear();
+        let mut refresh = lock(&self.refresh);
+        refresh.is_requested = false;
+        refresh.waiters.clear();
     }
 
     /// Sets the token with which this node logs in to the other controllers. They log in with a token for the
     /// same user.
     pub fn set_own_token(&self, token: Secret) {
-        *lock(&self.own) = Some(token);
+        *lock(&self.own_token) = Some(token);
     }
 
     /// The token with which this node logs in.
     pub(super) fn own_token(&self) -> Option<Secret> {
-        lock(&self.own).clone()
+        lock(&self.own_token).clone()
     }
 
     /// The number of known keys.
     pub fn count(&self) -> usize {
-        lock(&self.known).len()
+        lock(&self.keys).len()
     }
 
     /// The keys that may have signed a token with this header; none if its key is unknown.
     pub(super) fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<DecodingKey> {
-        let known = Arc::clone(&lock(&self.known));
-        let fits = |key: &&SigningKey| {
+        let keys = Arc::clone(&lock(&self.keys));
+        let is_candidate = |key: &&SigningKey| {
             key.key.family() == algorithm.family()
-                && key.algorithm.is_none_or(|own| own == algorithm.into())
+                && key.algorithm.is_none_or(|key_algorithm| key_algorithm == algorithm.into())
                 && (id.is_none() || key.id.as_deref() == id)
         };
-        known.iter().filter(fits).map(|it| it.key.clone()).collect()
+        keys.iter().filter(is_candidate).map(|key| key.key.clone()).collect()
     }
 }
 
 impl SigningKey {
-    fn read(value: Value) -> Option<Self> {
+    fn from_jwk(value: Value) -> Option<Self> {
         let key: Jwk = serde_json::from_value(value).ok()?;
         let common = &key.common;
-        if common.public_key_use.as_ref().is_some_and(|it| *it != PublicKeyUse::Signature) {
+        if common.public_key_use.as_ref().is_some_and(|key_use| *key_use != PublicKeyUse::Signature)
+        {
             return None;
         }
         let id = common.key_id.clone();

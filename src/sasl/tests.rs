@@ -21,30 +21,30 @@ mod clients;
 mod states;
 
 /// Answers ApiVersions as the table of APIs does: 35 to a version to come, 42 to a client without a name.
-struct TestFront;
+struct TestPreAuthHandler;
 
-impl PreAuthHandler for TestFront {
-    fn api_versions(&self, head: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
-        let code = match head.version {
+impl PreAuthHandler for TestPreAuthHandler {
+    fn api_versions(&self, header: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
+        let code = match header.version {
             5.. => 35,
             3.. if body.first() == Some(&1) => 42,
             _ => 0,
         };
         let mut out = BytesMut::new();
-        ResponseFrameHeader::request(head, ApiKey::ApiVersions).put(&mut out);
+        ResponseFrameHeader::request(header, ApiKey::ApiVersions).put(&mut out);
         out.put_i16(code);
         Some(out.freeze())
     }
 }
 
 #[derive(Default)]
-struct People {
+struct TestCredentials {
     scram: BTreeMap<(String, ScramHash), ScramCredential>,
     tokens: BTreeMap<String, DelegationTokenCredential>,
 }
 
-impl People {
-    fn with(mut self, user: &str, hash: ScramHash, password: &str) -> Self {
+impl TestCredentials {
+    fn with_user(mut self, user: &str, hash: ScramHash, password: &str) -> Self {
         let salted = hash.salted_password(password.as_bytes(), b"salt", 4096);
         let credential = hash.credential(user, b"salt".to_vec(), &salted, 4096);
         self.scram.insert((user.to_owned(), hash), credential);
@@ -52,7 +52,7 @@ impl People {
     }
 }
 
-impl CredentialStore for People {
+impl CredentialStore for TestCredentials {
     fn scram(&self, user: &str, mechanism: ScramHash) -> Option<ScramCredential> {
         self.scram.get(&(user.to_owned(), mechanism)).cloned()
     }
@@ -66,55 +66,63 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 
 /// A listener with all mechanisms: PLAIN lets `c` in with `p`, `b` with `q`, and controllers log in as `c`, by
 /// SCRAM with the password `s`.
-fn keys(dialled: Mechanism, more: &[(&str, &str)]) -> Arc<SaslKeys> {
+fn keys(outbound: Mechanism, overrides: &[(&str, &str)]) -> Arc<SaslKeys> {
     let scram = format!("{SCRAM} username=c password=s;");
     let plain = format!("{PLAIN} username=c password=p user_c=p user_b=q;");
-    let mut given: BTreeMap<String, String> = BTreeMap::new();
-    let own = [
+    let mut properties: BTreeMap<String, String> = BTreeMap::new();
+    let defaults = [
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
-        ("sasl.mechanism.controller.protocol", dialled.name()),
+        ("sasl.mechanism.controller.protocol", outbound.name()),
         ("listener.name.c.plain.sasl.jaas.config", &plain),
         ("listener.name.c.scram-sha-256.sasl.jaas.config", &scram),
         ("listener.name.c.scram-sha-512.sasl.jaas.config", &scram),
     ];
-    given.extend(own.iter().chain(more).map(|(key, value)| ((*key).into(), (*value).into())));
-    Arc::new(SaslKeys::read(&PerListenerKeys::new(&given, "C"), true).expect("valid"))
+    properties.extend(
+        defaults.iter().chain(overrides).map(|(key, value)| ((*key).into(), (*value).into())),
+    );
+    Arc::new(SaslKeys::read(&PerListenerKeys::new(&properties, "C"), true).expect("valid"))
 }
 
-pub(super) fn server(more: &[(&str, &str)]) -> SaslServer {
-    let common = SaslSharedState::new(Box::new(TestFront), "cluster", [7; 32]);
-    SaslServer::new(keys(Mechanism::Plain, more), Arc::new(common))
+pub(super) fn server(overrides: &[(&str, &str)]) -> SaslServer {
+    let shared = SaslSharedState::new(Box::new(TestPreAuthHandler), "cluster", [7; 32]);
+    SaslServer::new(keys(Mechanism::Plain, overrides), Arc::new(shared))
 }
 
-pub(super) fn at(ms: i64) -> ClockReading {
+pub(super) fn clock_at(ms: i64) -> ClockReading {
     ClockReading { wall: 1_000_000 + ms, ticks: Ticks(ms * 1_000) }
 }
 
 /// What a client sends to a listener, in words, and what becomes of it.
-pub(super) struct Line {
+pub(super) struct TestConnection {
     server: SaslServer,
-    people: People,
-    ms: i64,
+    credentials: TestCredentials,
+    now_ms: i64,
     /// The last token that the server sent.
     pub(super) token: Bytes,
     pub(super) lifetime: i64,
 }
 
-impl Line {
+impl TestConnection {
     pub(super) fn new(server: SaslServer) -> Self {
-        Self { server, people: People::default(), ms: 0, token: Bytes::new(), lifetime: 0 }
+        Self {
+            server,
+            credentials: TestCredentials::default(),
+            now_ms: 0,
+            token: Bytes::new(),
+            lifetime: 0,
+        }
     }
 
     /// `versions N`, `handshake N MECHANISM`, `login N TOKEN`, `metadata`, `raw TOKEN`, `bytes HEX`; a slash in a
     /// token is a zero byte. Gives `CODE`, `CODE in PRINCIPAL`, `CODE later`, `later` or `closed`.
-    pub(super) fn send(&mut self, what: &str) -> String {
-        let (words, token) = match what.split_once(" /") {
-            Some((words, token)) => (words, format!("/{token}").replace('/', "\0")),
-            None => (what, String::new()),
+    pub(super) fn send(&mut self, command: &str) -> String {
+        let (args, token) = match command.split_once(" /") {
+            Some((args, token)) => (args, format!("/{token}").replace('/', "\0")),
+            None => (command, String::new()),
         };
-        let words: Vec<&str> = words.split(' ').collect();
-        let version = words.get(1).and_then(|it| it.parse().ok()).unwrap_or_default();
-        match words[0] {
+        let args: Vec<&str> = args.split(' ').collect();
+        let version = args.get(1).and_then(|arg| arg.parse().ok()).unwrap_or_default();
+        match args[0] {
             "versions" => {
                 let request = ApiVersionsRequest::default()
                     .with_client_software_name("x".into())
@@ -125,14 +133,14 @@ impl Line {
                 self.send_request(ApiKey::ApiVersions, version, &ApiVersionsRequest::default())
             }
             "handshake" => {
-                let name = StrBytes::from_string(words[2].to_owned());
+                let name = StrBytes::from_string(args[2].to_owned());
                 let request = SaslHandshakeRequest::default().with_mechanism(name);
                 self.send_request(ApiKey::SaslHandshake, version, &request)
             }
             "metadata" => self.send_request(ApiKey::Metadata, 1, &MetadataRequest::default()),
             "login" => self.login(version, token.as_bytes()),
-            "raw" => self.raw(token.as_bytes()),
-            "bytes" => self.take(Bytes::copy_from_slice(words[1].as_bytes()), None),
+            "raw" => self.send_raw(token.as_bytes()),
+            "bytes" => self.handle_frame(Bytes::copy_from_slice(args[1].as_bytes()), None),
             other => panic!("{other} is no word of this"),
         }
     }
@@ -144,8 +152,8 @@ impl Line {
     }
 
     /// A token without headers.
-    pub(super) fn raw(&mut self, token: &[u8]) -> String {
-        self.take(Bytes::copy_from_slice(token), None)
+    pub(super) fn send_raw(&mut self, token: &[u8]) -> String {
+        self.handle_frame(Bytes::copy_from_slice(token), None)
     }
 
     fn send_request(&mut self, api: ApiKey, version: i16, body: &impl Encodable) -> String {
@@ -157,39 +165,38 @@ impl Line {
         header.encode(&mut frame, api.request_header_version(version)).unwrap();
         // A version that there is not has some body, too.
         body.encode(&mut frame, version).or_else(|_| body.encode(&mut frame, 0)).unwrap();
-        self.take(frame.freeze(), Some((api, version)))
+        self.handle_frame(frame.freeze(), Some((api, version)))
     }
 
-    fn take(&mut self, frame: Bytes, asked: Option<(ApiKey, i16)>) -> String {
-        let now = at(self.ms);
+    fn handle_frame(&mut self, frame: Bytes, request: Option<(ApiKey, i16)>) -> String {
+        let now = clock_at(self.now_ms);
         let key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
         match self.server.expected_frame(key, now.ticks) {
             ExpectedFrame::Login => {}
             other => return format!("{other:?}"),
         }
-        let mut code = |answer: Bytes| {
-            let Some((api, version)) = asked else {
-                self.token = answer;
+        let mut describe_response = |bytes: Bytes| {
+            let Some((api, version)) = request else {
+                self.token = bytes;
                 return "raw".to_owned();
             };
-            assert_eq!(answer[..4], [0, 0, 0, 9]);
-            let mut body =
-                answer.slice(4 + usize::from(api.response_header_version(version) > 0)..);
+            assert_eq!(bytes[..4], [0, 0, 0, 9]);
+            let mut body = bytes.slice(4 + usize::from(api.response_header_version(version) > 0)..);
             let code = i16::from_be_bytes(*body.first_chunk().unwrap());
             if api == ApiKey::SaslAuthenticate {
                 let response = SaslAuthenticateResponse::decode(&mut body, version).unwrap();
-                let says_why = response.error_message.is_some_and(|text| !text.is_empty());
-                assert_eq!(response.error_code != 0, says_why);
+                let has_message = response.error_message.is_some_and(|text| !text.is_empty());
+                assert_eq!(response.error_code != 0, has_message);
                 self.token = response.auth_bytes;
                 self.lifetime = response.session_lifetime_ms;
             }
             code.to_string()
         };
-        match self.server.take(frame, &self.people, now) {
-            SaslServerStep::Send(answer) => code(answer),
+        match self.server.take(frame, &self.credentials, now) {
+            SaslServerStep::Send(bytes) => describe_response(bytes),
             SaslServerStep::Again => "again".to_owned(),
-            SaslServerStep::Authenticated(answer, who) => {
-                format!("{} in {}", code(answer), who.principal)
+            SaslServerStep::Authenticated(bytes, identity) => {
+                format!("{} in {}", describe_response(bytes), identity.principal)
             }
             SaslServerStep::Close(DelayedAuthFailure { after_ms: 0, answer: None, .. }) => {
                 "closed".to_owned()
@@ -199,10 +206,10 @@ impl Line {
             }
             SaslServerStep::Close(DelayedAuthFailure {
                 after_ms: 100,
-                answer: Some(answer),
+                answer: Some(bytes),
                 ..
             }) => {
-                format!("{} later", code(answer))
+                format!("{} later", describe_response(bytes))
             }
             SaslServerStep::Close(other) => panic!("{other:?}"),
         }

@@ -25,18 +25,18 @@ impl TokenRequest {
         let mut authorization = None;
         match &keys.proof {
             OauthClientAuth::Secret { id, secret, is_encoded } => {
-                let encoded = |text: &[u8]| match is_encoded {
+                let encode = |text: &[u8]| match is_encoded {
                     true => form_urlencoded::byte_serialize(text).collect::<String>().into_bytes(),
                     false => text.to_vec(),
                 };
-                let both = [&encoded(id.as_bytes())[..], b":", &encoded(&secret.0)].concat();
-                authorization = Some(format!("Basic {}", STANDARD.encode(both)));
+                let credentials = [&encode(id.as_bytes())[..], b":", &encode(&secret.0)].concat();
+                authorization = Some(format!("Basic {}", STANDARD.encode(credentials)));
                 form.append_pair("grant_type", "client_credentials");
             }
             OauthClientAuth::Assertion { id, .. } => {
-                let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+                let assertion_type = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
                 form.append_pair("grant_type", "client_credentials")
-                    .append_pair("client_assertion_type", kind)
+                    .append_pair("client_assertion_type", assertion_type)
                     .append_pair("client_assertion", assertion);
                 if let Some(id) = id {
                     form.append_pair("client_id", id);
@@ -65,10 +65,11 @@ pub struct OwnToken {
 
 impl OwnToken {
     /// Reads the response of an identity provider.
-    pub fn of_answer(answer: &[u8]) -> Result<Self, String> {
-        let answer: Map<String, Value> = serde_json::from_slice(answer)
+    pub fn of_answer(response: &[u8]) -> Result<Self, String> {
+        let response: Map<String, Value> = serde_json::from_slice(response)
             .map_err(|_| "its response is not a JSON object".to_owned())?;
-        let token = ["access_token", "id_token"].iter().find_map(|it| answer.get(*it)?.as_str());
+        let token =
+            ["access_token", "id_token"].iter().find_map(|field| response.get(*field)?.as_str());
         Self::read(token.ok_or("its response has no access_token")?)
     }
 
@@ -77,23 +78,26 @@ impl OwnToken {
         let token = token.trim();
         // This decoder does not know the algorithm `none`.
         jsonwebtoken::decode_header(token).map_err(|_| "its token is not a signed JWT")?;
-        let claims = token.split('.').nth(1).and_then(|it| URL_SAFE_NO_PAD.decode(it).ok());
-        let claims = claims.and_then(|it| serde_json::from_slice::<Map<String, Value>>(&it).ok());
+        let claims =
+            token.split('.').nth(1).and_then(|payload| URL_SAFE_NO_PAD.decode(payload).ok());
+        let claims =
+            claims.and_then(|payload| serde_json::from_slice::<Map<String, Value>>(&payload).ok());
         let claims = claims.ok_or("the claims of its token are invalid")?;
         let time = |name: &str| claims.get(name).and_then(Value::as_f64);
-        let (Some(ends), Some(issued)) = (time("exp"), time("iat")) else {
+        let (Some(expiry), Some(issued_at)) = (time("exp"), time("iat")) else {
             return Err("its token has no lifetime (exp, iat)".to_owned());
         };
-        let lasts_ms = ((ends - issued) * 1000.0) as i64;
-        Ok(Self { token: token.as_bytes().to_vec().into(), lasts_ms })
+        let lifetime_ms = ((expiry - issued_at) * 1000.0) as i64;
+        Ok(Self { token: token.as_bytes().to_vec().into(), lasts_ms: lifetime_ms })
     }
 }
 
 /// The error in a refusal of an identity provider (RFC 6749, 5.2), for the log.
-pub fn error_in_response(answer: &[u8]) -> String {
-    let answer = serde_json::from_slice::<Map<String, Value>>(answer).unwrap_or_default();
-    let words = ["error", "error_description"].iter().filter_map(|it| answer.get(*it)?.as_str());
-    words.map(name_for_log).collect::<Vec<_>>().join(": ")
+pub fn error_in_response(response: &[u8]) -> String {
+    let response = serde_json::from_slice::<Map<String, Value>>(response).unwrap_or_default();
+    let parts =
+        ["error", "error_description"].iter().filter_map(|field| response.get(*field)?.as_str());
+    parts.map(name_for_log).collect::<Vec<_>>().join(": ")
 }
 
 #[cfg(test)]
@@ -104,43 +108,45 @@ mod tests {
     use crate::settings::per_listener_keys::PerListenerKeys;
     use crate::settings::sasl::{OutboundLogin, SaslKeys};
 
-    fn token_request(more: &[(&str, &str)]) -> (Option<String>, String) {
+    fn token_request(overrides: &[(&str, &str)]) -> (Option<String>, String) {
         const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
         const HANDLER: &str =
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler";
         let entry = format!("{MODULE} required clientId=old clientSecret=s scope='a b';");
-        let own = [
+        let defaults = [
             ("sasl.mechanism.controller.protocol", "OAUTHBEARER"),
             ("listener.name.c.oauthbearer.sasl.jaas.config", &entry),
             ("listener.name.c.oauthbearer.sasl.login.callback.handler.class", HANDLER),
             ("sasl.oauthbearer.token.endpoint.url", "https://h/token"),
         ];
-        let all = own.iter().chain(more).map(|(key, value)| ((*key).into(), (*value).into()));
-        let given: BTreeMap<String, String> = all.collect();
-        let keys = SaslKeys::to_dial(&PerListenerKeys::new(&given, "C")).expect("valid");
+        let entries =
+            defaults.iter().chain(overrides).map(|(key, value)| ((*key).into(), (*value).into()));
+        let properties: BTreeMap<String, String> = entries.collect();
+        let keys = SaslKeys::to_dial(&PerListenerKeys::new(&properties, "C")).expect("valid");
         let Some(OutboundLogin::Token(keys)) = keys.outbound else { panic!("a token") };
         let TokenRequest { authorization, body } = TokenRequest::new(&keys, "x.y.z");
-        let decoded = authorization.map(|it| {
-            let both = STANDARD.decode(it.strip_prefix("Basic ").expect("Basic")).expect("base64");
-            String::from_utf8(both).expect("text")
+        let decoded = authorization.map(|header| {
+            let credentials =
+                STANDARD.decode(header.strip_prefix("Basic ").expect("Basic")).expect("base64");
+            String::from_utf8(credentials).expect("text")
         });
         (decoded, body)
     }
 
     #[test]
-    fn a_provider_is_asked_as_kafka_asks_it() {
+    fn token_request_matches_kafka() {
         let id = "sasl.oauthbearer.client.credentials.client.id";
         let file = "sasl.oauthbearer.assertion.file";
         let retriever = "sasl.oauthbearer.jwt.retriever.class";
         let class = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
-        let by_word = "grant_type=client_credentials&scope=a+b";
-        for (more, authorization, body) in [
-            (&[][..], Some("old:s"), by_word),
-            (&[(id, "new+")], Some("new+:s"), by_word),
+        let secret_body = "grant_type=client_credentials&scope=a+b";
+        for (overrides, authorization, body) in [
+            (&[][..], Some("old:s"), secret_body),
+            (&[(id, "new+")], Some("new+:s"), secret_body),
             (
                 &[(id, "new+"), ("sasl.oauthbearer.header.urlencode", "true")],
                 Some("new%2B:s"),
-                by_word,
+                secret_body,
             ),
             (
                 &[(file, "/a"), ("sasl.oauthbearer.scope", "c")],
@@ -155,38 +161,41 @@ mod tests {
                 "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=x.y.z&scope=a+b",
             ),
         ] {
-            let found = token_request(more);
-            assert_eq!((found.0.as_deref(), found.1.as_str()), (authorization, body));
+            let actual = token_request(overrides);
+            assert_eq!((actual.0.as_deref(), actual.1.as_str()), (authorization, body));
         }
     }
 
     #[test]
-    fn only_signed_tokens_are_taken_from_it() {
-        let token = |head: &str, claims: &str| {
-            let parts = [head, claims].map(|it| URL_SAFE_NO_PAD.encode(it));
+    fn only_signed_tokens_are_accepted_from_provider() {
+        let token = |header: &str, claims: &str| {
+            let parts = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part));
             format!("{}.{}.c2lnbmVk", parts[0], parts[1])
         };
-        let signed = r#"{"alg":"RS256"}"#;
-        let good = token(signed, r#"{"iat":10,"exp":40.5}"#);
+        let signed_header = r#"{"alg":"RS256"}"#;
+        let valid_token = token(signed_header, r#"{"iat":10,"exp":40.5}"#);
         for key in ["access_token", "id_token"] {
-            let answer = format!("{{\"{key}\": \" {good}\\n\"}}");
-            let read = OwnToken::of_answer(answer.as_bytes()).expect("good");
-            assert_eq!((read.token.0, read.lasts_ms), (good.clone().into_bytes(), 30_500));
+            let response = format!("{{\"{key}\": \" {valid_token}\\n\"}}");
+            let parsed = OwnToken::of_answer(response.as_bytes()).expect("good");
+            assert_eq!(
+                (parsed.token.0, parsed.lasts_ms),
+                (valid_token.clone().into_bytes(), 30_500)
+            );
         }
         for (token, expected) in [
             (token(r#"{"alg":"none"}"#, r#"{"iat":1,"exp":2}"#), "not a signed JWT"),
             ("opaque".to_owned(), "not a signed JWT"),
-            (token(signed, "{}"), "has no lifetime"),
-            (token(signed, "?"), "are invalid"),
+            (token(signed_header, "{}"), "has no lifetime"),
+            (token(signed_header, "?"), "are invalid"),
         ] {
             let error = OwnToken::read(&token).expect_err(expected);
             assert!(error.contains(expected) && !error.contains(&token), "{error}");
         }
-        for answer in ["", "[]", "{}", r#"{"access_token": 7}"#] {
-            OwnToken::of_answer(answer.as_bytes()).expect_err(answer);
+        for response in ["", "[]", "{}", r#"{"access_token": 7}"#] {
+            OwnToken::of_answer(response.as_bytes()).expect_err(response);
         }
-        let refused = r#"{"error": "invalid_client", "error_description": "who\n?"}"#;
-        assert_eq!(error_in_response(refused.as_bytes()), "invalid_client: who\\n?");
+        let error_response = r#"{"error": "invalid_client", "error_description": "who\n?"}"#;
+        assert_eq!(error_in_response(error_response.as_bytes()), "invalid_client: who\\n?");
         assert_eq!(error_in_response(b"<html>"), "");
     }
 }

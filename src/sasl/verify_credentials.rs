@@ -16,7 +16,7 @@ pub(super) struct VerifiedProof {
     /// The client used a delegation token.
     pub(super) token_authenticated: bool,
     /// When the login expires.
-    pub(super) ends: Option<Millis>,
+    pub(super) expiry_ms: Option<Millis>,
     /// Whether the client is a controller.
     pub(super) role: LoginRole,
 }
@@ -24,7 +24,7 @@ pub(super) struct VerifiedProof {
 impl VerifiedProof {
     pub(super) fn user(name: &str, role: LoginRole) -> Self {
         let principal = format!("User:{name}");
-        Self { principal, token_authenticated: false, ends: None, role }
+        Self { principal, token_authenticated: false, expiry_ms: None, role }
     }
 }
 
@@ -32,19 +32,19 @@ impl VerifiedProof {
 pub(super) struct LoginRejection {
     /// The error text for the client, if it may get a reason.
     pub(super) text: Option<String>,
-    pub(super) why: String,
+    pub(super) detail: String,
     pub(super) reason: LoginFailure,
     /// The token is signed with an unknown key.
-    pub(super) lacks_key: bool,
+    pub(super) is_unknown_key: bool,
 }
 
 impl LoginRejection {
-    pub(super) fn without_text(why: String) -> Self {
-        Self { text: None, why, reason: LoginFailure::Credentials, lacks_key: false }
+    pub(super) fn without_text(detail: String) -> Self {
+        Self { text: None, detail, reason: LoginFailure::Credentials, is_unknown_key: false }
     }
 
-    pub(super) fn with_text(text: impl Into<String>, why: String) -> Self {
-        Self { text: Some(text.into()), ..Self::without_text(why) }
+    pub(super) fn with_text(text: impl Into<String>, detail: String) -> Self {
+        Self { text: Some(text.into()), ..Self::without_text(detail) }
     }
 
     pub(super) fn with_reason(self, reason: LoginFailure) -> Self {
@@ -52,7 +52,7 @@ impl LoginRejection {
     }
 
     /// The client authenticates as one user and requests another authorization id.
-    pub(super) fn for_another(user: &str) -> Self {
+    pub(super) fn authzid_mismatch(user: &str) -> Self {
         let text = "Authentication failed: Client requested an authorization id that is different from username";
         Self::with_text(
             text,
@@ -64,16 +64,16 @@ impl LoginRejection {
 /// A login whose mechanism was chosen.
 pub(super) struct MechanismExchange {
     pub(super) mechanism: Mechanism,
-    pending: MechanismState,
+    state: MechanismState,
 }
 
 /// The state between two steps of a mechanism.
 enum MechanismState {
-    Nothing,
+    Initial,
     /// The same token follows again after the issuer's keys were fetched.
-    Again,
+    Retry,
     /// SCRAM's proof follows.
-    Proof(Box<ScramChallenge>),
+    AwaitingProof(Box<ScramChallenge>),
     /// The server has replied that its token is invalid, and must acknowledge that.
     AwaitingErrorAck(LoginRejection),
 }
@@ -81,9 +81,9 @@ enum MechanismState {
 /// The result of a step.
 pub(super) enum MechanismStep {
     /// Send this response and wait for the next message.
-    More(Vec<u8>, MechanismExchange),
+    Challenge(Vec<u8>, MechanismExchange),
     /// Repeat this step after the issuer's keys were fetched.
-    Again(MechanismExchange),
+    Retry(MechanismExchange),
     /// Send this last response.
     Done(Vec<u8>, VerifiedProof),
 }
@@ -91,7 +91,7 @@ pub(super) enum MechanismStep {
 /// Everything that is needed to check a message.
 pub(super) struct VerificationContext<'a> {
     pub(super) keys: &'a SaslKeys,
-    pub(super) common: &'a SaslSharedState,
+    pub(super) shared: &'a SaslSharedState,
     pub(super) signing_keys: Option<&'a SigningKeys>,
     pub(super) users: &'a dyn CredentialStore,
     pub(super) now: ClockReading,
@@ -102,11 +102,11 @@ pub(super) struct VerificationContext<'a> {
 
 impl MechanismExchange {
     pub(super) fn new(mechanism: Mechanism) -> Self {
-        Self { mechanism, pending: MechanismState::Nothing }
+        Self { mechanism, state: MechanismState::Initial }
     }
 
     /// Handles the client's next message.
-    pub(super) fn take(
+    pub(super) fn evaluate(
         self,
         token: &[u8],
         verification: &VerificationContext<'_>,
@@ -115,21 +115,22 @@ impl MechanismExchange {
         let enabled = verification.keys.of(mechanism);
         let enabled =
             enabled.ok_or_else(|| LoginRejection::without_text("it is not enabled".to_owned()))?;
-        let more = |answer, pending| Ok(MechanismStep::More(answer, Self { mechanism, pending }));
+        let next_step =
+            |response, state| Ok(MechanismStep::Challenge(response, Self { mechanism, state }));
         let challenge = |hash| {
-            let (challenge, answer) = ScramChallenge::begin(hash, token, enabled, verification)?;
-            more(answer, MechanismState::Proof(Box::new(challenge)))
+            let (challenge, response) = ScramChallenge::begin(hash, token, enabled, verification)?;
+            next_step(response, MechanismState::AwaitingProof(Box::new(challenge)))
         };
-        let is_first = matches!(self.pending, MechanismState::Nothing);
-        match (self.pending, mechanism) {
-            (MechanismState::AwaitingErrorAck(refused), _) => Err(refused),
-            (MechanismState::Proof(challenge), _) => {
-                let (answer, proven) = challenge.finish(token, verification)?;
-                Ok(MechanismStep::Done(answer, proven))
+        let is_first = matches!(self.state, MechanismState::Initial);
+        match (self.state, mechanism) {
+            (MechanismState::AwaitingErrorAck(rejection), _) => Err(rejection),
+            (MechanismState::AwaitingProof(challenge), _) => {
+                let (response, proof) = challenge.finish(token, verification)?;
+                Ok(MechanismStep::Done(response, proof))
             }
             (_, Mechanism::Plain) => {
                 plain::check(token, enabled, verification.is_controller_client)
-                    .map(|proven| MechanismStep::Done(Vec::new(), proven))
+                    .map(|proof| MechanismStep::Done(Vec::new(), proof))
             }
             (_, Mechanism::ScramSha256) => challenge(derive_scram_keys::ScramHash::Sha256),
             (_, Mechanism::ScramSha512) => challenge(derive_scram_keys::ScramHash::Sha512),
@@ -140,15 +141,19 @@ impl MechanismExchange {
                     verification.signing_keys,
                     verification.now,
                 ) {
-                    Ok(proven) => Ok(MechanismStep::Done(Vec::new(), proven)),
-                    Err(refused) if refused.lacks_key && is_first => {
-                        Ok(MechanismStep::Again(Self { mechanism, pending: MechanismState::Again }))
+                    Ok(proof) => Ok(MechanismStep::Done(Vec::new(), proof)),
+                    Err(rejection) if rejection.is_unknown_key && is_first => {
+                        Ok(MechanismStep::Retry(Self { mechanism, state: MechanismState::Retry }))
                     }
-                    Err(refused) if refused.text.as_deref() == Some(oauth::INVALID) => more(
-                        oauth::INVALID.as_bytes().to_vec(),
-                        MechanismState::AwaitingErrorAck(refused),
-                    ),
-                    Err(refused) => Err(refused),
+                    Err(rejection)
+                        if rejection.text.as_deref() == Some(oauth::INVALID_TOKEN_RESPONSE) =>
+                    {
+                        next_step(
+                            oauth::INVALID_TOKEN_RESPONSE.as_bytes().to_vec(),
+                            MechanismState::AwaitingErrorAck(rejection),
+                        )
+                    }
+                    Err(rejection) => Err(rejection),
                 }
             }
         }

@@ -19,20 +19,20 @@ impl TokenValidator {
     /// The principal of a token; the error is the rest of a sentence about the token, for the log. If the
     /// token has an unknown key, the issuer's keys are fetched first.
     pub async fn principal(&self, token: &str, now: Millis) -> Result<String, String> {
-        let mut why = "has no accepted issuer".to_owned();
+        let mut reason = "has no accepted issuer".to_owned();
         for (rule, keys) in self.0.iter() {
-            let mut taken = verify_token(token, rule, keys, now);
-            if taken == Err(TokenRejection::UnknownKey)
-                && let Some(asked) = keys.request_refresh()
+            let mut result = verify_token(token, rule, keys, now);
+            if result == Err(TokenRejection::UnknownKey)
+                && let Some(refresh) = keys.request_refresh()
             {
-                asked.await;
-                taken = verify_token(token, rule, keys, now);
+                refresh.await;
+                result = verify_token(token, rule, keys, now);
             }
-            match taken {
+            match result {
                 Ok((user, _)) => return Ok(format!("User:{user}")),
-                Err(untaken) => why = untaken.reason(),
+                Err(rejection) => reason = rejection.reason(),
             }
         }
-        Err(why)
+        Err(reason)
     }
 }

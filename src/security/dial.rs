@@ -22,22 +22,22 @@ use crate::time_and_random::secure_random_bytes;
 /// Time limit for TLS and the login, in addition to that for the connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) async fn connect(
     security: &ListenerSecurity,
     endpoint: &Endpoint,
     address: Option<SocketAddr>,
-    within: Duration,
+    connect_timeout: Duration,
 ) -> Result<ConnectionStream> {
     let Endpoint { host, port, .. } = endpoint;
-    let connecting = async {
+    let tcp_connect = async {
         match address {
             Some(address) => TcpStream::connect(address).await,
             None => TcpStream::connect((host.as_str(), *port)).await,
         }
     };
-    let socket = timeout(within, connecting).await;
+    let socket = timeout(connect_timeout, tcp_connect).await;
     let socket = socket
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))
         .and_then(|socket| socket)
@@ -81,10 +81,10 @@ async fn authenticate(
     if let Some(mut login) = login {
         let mut frame = login.begin();
         loop {
-            let Some(answer) = exchange_frame(&mut stream, &frame).await? else {
+            let Some(response) = exchange_frame(&mut stream, &frame).await? else {
                 bail!("{}", login.closed())
             };
-            match login.next(answer).map_err(anyhow::Error::msg)? {
+            match login.next(response).map_err(anyhow::Error::msg)? {
                 SaslClientStep::Send(next) => frame = next,
                 SaslClientStep::Authenticated { .. } => break,
             }
@@ -104,8 +104,8 @@ async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<O
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         length => usize::try_from(length?).unwrap_or(usize::MAX),
     };
-    ensure!(length <= ANSWER_BYTES_MAX, "its authentication response has {length} bytes");
-    let mut answer = BytesMut::zeroed(length);
-    stream.read_exact(&mut answer).await?;
-    Ok(Some(answer.freeze()))
+    ensure!(length <= RESPONSE_BYTES_MAX, "its authentication response has {length} bytes");
+    let mut response = BytesMut::zeroed(length);
+    stream.read_exact(&mut response).await?;
+    Ok(Some(response.freeze()))
 }

@@ -26,7 +26,7 @@ use crate::tls::{Tls, TlsUse};
 /// Maximum size of a document.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// Time limit for a document, including the connection.
-const FETCH_WAIT_MAX: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The trust store for https addresses.
 #[derive(Clone, Debug)]
@@ -36,24 +36,24 @@ impl IdentityProviderClient {
     /// Uses the trust store of these keys, otherwise the public authorities of the system. An error if the
     /// store cannot be read.
     pub fn load(tls: Option<&TlsKeys>) -> Result<Self> {
-        let need = TlsUse { dials: true, ..TlsUse::default() };
-        let tls = tls.map(|tls| Tls::load(tls, need)).transpose();
+        let usage = TlsUse { dials: true, ..TlsUse::default() };
+        let tls = tls.map(|tls| Tls::load(tls, usage)).transpose();
         Ok(Self(tls.context("the sasl.jaas.config of OAUTHBEARER")?))
     }
 
     /// The document at this place, or the response to this request.
     pub async fn fetch(
         &self,
-        place: &OauthEndpoint,
-        asked: Option<&TokenRequest>,
+        endpoint: &OauthEndpoint,
+        token_request: Option<&TokenRequest>,
     ) -> Result<Vec<u8>> {
-        match place {
+        match endpoint {
             OauthEndpoint::File(path) => read(path).await,
             OauthEndpoint::Http(uri) => {
                 let tls = self.0.as_ref().map(Tls::client);
-                timeout(FETCH_WAIT_MAX, send(uri, tls, asked))
+                timeout(FETCH_TIMEOUT, send(uri, tls, token_request))
                     .await
-                    .with_context(|| format!("it does not answer within {FETCH_WAIT_MAX:?}"))?
+                    .with_context(|| format!("it does not answer within {FETCH_TIMEOUT:?}"))?
             }
         }
     }
@@ -62,7 +62,7 @@ impl IdentityProviderClient {
 /// Reads a file on a thread that may block.
 pub(super) async fn read(path: &Path) -> Result<Vec<u8>> {
     let path = path.to_owned();
-    let reading = move || {
+    let read_file = move || {
         let mut document = Vec::new();
         let file = std::fs::File::open(&path);
         let file = file.with_context(|| format!("{} cannot be opened", path.display()))?;
@@ -70,7 +70,7 @@ pub(super) async fn read(path: &Path) -> Result<Vec<u8>> {
         check_length(&document)?;
         Ok(document)
     };
-    tokio::task::spawn_blocking(reading).await?
+    tokio::task::spawn_blocking(read_file).await?
 }
 
 fn check_length(document: &[u8]) -> Result<()> {
@@ -81,37 +81,37 @@ fn check_length(document: &[u8]) -> Result<()> {
 async fn send(
     uri: &Uri,
     tls: Option<Arc<ClientConfig>>,
-    asked: Option<&TokenRequest>,
+    token_request: Option<&TokenRequest>,
 ) -> Result<Vec<u8>> {
     let host = uri.host().context("it has no host")?.trim_matches(['[', ']']);
     let is_tls = uri.scheme_str() == Some("https");
     let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
     let stream = TcpStream::connect((host, port)).await.context("it cannot be reached")?;
     if !is_tls {
-        return exchange(uri, stream, asked).await;
+        return exchange(uri, stream, token_request).await;
     }
     let tls = tls.map_or_else(trust_public_authorities, Ok)?;
     let name = ServerName::try_from(host.to_owned()).context("its host name is invalid")?;
     let stream = TlsConnector::from(tls).connect(name, stream).await;
-    exchange(uri, stream.context("its certificate is refused")?, asked).await
+    exchange(uri, stream.context("its certificate is refused")?, token_request).await
 }
 
 /// Sends one request on a new connection.
 async fn exchange(
     uri: &Uri,
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    asked: Option<&TokenRequest>,
+    token_request: Option<&TokenRequest>,
 ) -> Result<Vec<u8>> {
     let stream = TokioIo::new(stream);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     let authority = uri.authority().context("it has no host")?;
-    let path = uri.path_and_query().map_or("/", |it| it.as_str());
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let mut request = Request::get(path)
         .header(header::HOST, authority.as_str())
         .header(header::ACCEPT, "application/json")
         .header(header::CONNECTION, "close");
     let mut form = String::new();
-    if let Some(TokenRequest { authorization, body }) = asked {
+    if let Some(TokenRequest { authorization, body }) = token_request {
         request = request
             .method("POST")
             .header(header::CACHE_CONTROL, "no-cache")
@@ -122,27 +122,30 @@ async fn exchange(
         form.clone_from(body);
     }
     let request = request.body(form)?;
-    let answer = async move {
+    let response_body = async move {
         let response = sender.send_request(request).await?;
         let status = response.status();
         if status.is_redirection() {
-            let there = response.headers().get(header::LOCATION);
-            bail!("it redirects ({status}); the key must contain the new address, {there:?}");
+            let location = response.headers().get(header::LOCATION);
+            bail!("it redirects ({status}); the key must contain the new address, {location:?}");
         }
-        let answer = body(response.into_body()).await;
+        let response_body = body(response.into_body()).await;
         if !status.is_success() {
-            bail!("its status is {status} {}", error_in_response(&answer.unwrap_or_default()));
+            bail!(
+                "its status is {status} {}",
+                error_in_response(&response_body.unwrap_or_default())
+            );
         }
-        answer
+        response_body
     };
     // The connection makes progress only while it is polled, and may end before its last bytes are read.
     let mut connection = pin!(connection);
-    let mut answer = pin!(answer);
+    let mut response_body = pin!(response_body);
     tokio::select! {
-        answer = &mut answer => answer,
-        ended = &mut connection => {
-            ended?;
-            answer.await
+        response_body = &mut response_body => response_body,
+        result = &mut connection => {
+            result?;
+            response_body.await
         }
     }
 }
@@ -180,49 +183,53 @@ mod tests {
     use super::*;
 
     /// A local provider that sends one response. Returns the request that it got.
-    async fn once(answer: &[u8], tls: Option<TlsAcceptor>, asked: impl AsyncFnOnce(u16)) -> String {
+    async fn serve_once(
+        response: &[u8],
+        tls: Option<TlsAcceptor>,
+        client: impl AsyncFnOnce(u16),
+    ) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let serve = async {
             let (stream, _) = listener.accept().await.unwrap();
             match tls {
-                None => speak(stream, answer).await,
+                None => respond(stream, response).await,
                 Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => speak(stream, answer).await,
+                    Ok(stream) => respond(stream, response).await,
                     Err(error) => error.to_string(),
                 },
             }
         };
-        tokio::join!(serve, asked(port)).0
+        tokio::join!(serve, client(port)).0
     }
 
-    async fn speak(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &[u8]) -> String {
+    async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &[u8]) -> String {
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
             request.push(stream.read_u8().await.unwrap());
         }
         // The client may close the connection early.
-        let _ = stream.write_all(answer).await;
+        let _ = stream.write_all(response).await;
         let _ = stream.shutdown().await;
         String::from_utf8(request).unwrap()
     }
 
     #[tokio::test]
-    async fn a_document_comes_over_http() {
-        let answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
-        let asked = once(answer, None, async |port| {
+    async fn document_is_fetched_over_http() {
+        let response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
+        let request = serve_once(response, None, async |port| {
             let uri = format!("http://127.0.0.1:{port}/keys?a=b").parse().unwrap();
             assert_eq!(send(&uri, None, None).await.unwrap(), b"{}");
         });
-        let asked = asked.await.to_lowercase();
-        assert!(asked.starts_with("get /keys?a=b http/1.1\r\n"), "{asked}");
-        assert!(asked.contains("\r\nhost: 127.0.0.1:"), "{asked}");
+        let request = request.await.to_lowercase();
+        assert!(request.starts_with("get /keys?a=b http/1.1\r\n"), "{request}");
+        assert!(request.contains("\r\nhost: 127.0.0.1:"), "{request}");
     }
 
     #[tokio::test]
-    async fn other_answers_are_errors() {
+    async fn invalid_responses_are_errors() {
         let long = [b"HTTP/1.1 200 OK\r\n\r\n", &vec![b' '; DOCUMENT_BYTES_MAX + 1][..]].concat();
-        for (answer, expected) in [
+        for (response, expected) in [
             (&b"HTTP/1.1 302 Found\r\nLocation: /there\r\n\r\n"[..], "\"/there\""),
             (b"HTTP/1.1 503 Away\r\n\r\n", "its status is 503"),
             (
@@ -233,19 +240,19 @@ mod tests {
             (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}", "end of file before"),
             (&long, "it is longer than 1048576 bytes"),
         ] {
-            let asked = once(answer, None, async |port| {
+            let exchange_task = serve_once(response, None, async |port| {
                 let uri = format!("http://127.0.0.1:{port}").parse().unwrap();
                 let error = format!("{:#}", send(&uri, None, None).await.expect_err(expected));
                 assert!(error.contains(expected), "{error}");
             });
-            asked.await;
+            exchange_task.await;
         }
     }
 
     #[tokio::test]
-    async fn https_must_prove_who_it_is() {
-        let made = generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        let CertifiedKey { cert, signing_key } = made;
+    async fn https_verifies_server_host_name() {
+        let certified = generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let CertifiedKey { cert, signing_key } = certified;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let key = PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -257,23 +264,24 @@ mod tests {
         let server = TlsAcceptor::from(Arc::new(server));
         let mut roots = RootCertStore::empty();
         roots.add(cert.der().clone()).unwrap();
-        let trusting = ClientConfig::builder_with_provider(provider)
+        let client_config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let trusting = Arc::new(trusting);
-        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
-        let asked = once(answer, Some(server.clone()), async |port| {
+        let client_config = Arc::new(client_config);
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
+        let exchange_task = serve_once(response, Some(server.clone()), async |port| {
             let uri = format!("https://localhost:{port}/").parse().unwrap();
-            assert_eq!(send(&uri, Some(trusting.clone()), None).await.unwrap(), b"{}");
+            assert_eq!(send(&uri, Some(client_config.clone()), None).await.unwrap(), b"{}");
         });
-        asked.await;
-        let asked = once(answer, Some(server), async |port| {
+        exchange_task.await;
+        let exchange_task = serve_once(response, Some(server), async |port| {
             let uri = format!("https://127.0.0.1:{port}/").parse().unwrap();
-            let error = send(&uri, Some(trusting.clone()), None).await.expect_err("another name");
+            let error =
+                send(&uri, Some(client_config.clone()), None).await.expect_err("another name");
             assert!(format!("{error:#}").contains("certificate is refused"), "{error:#}");
         });
-        asked.await;
+        exchange_task.await;
     }
 }

@@ -17,9 +17,9 @@ use crate::sasl::{OwnToken, SigningKeys, TokenRequest};
 use crate::settings::sasl::oauth_client::{OauthClientAuth, OauthClientKeys};
 
 /// A token is replaced after this percentage of its lifetime (`sasl.login.refresh.window.factor`, 4.3.1).
-const REPLACED_AFTER_PERCENT: u32 = 80;
+const REFRESH_WINDOW_PERCENT: u32 = 80;
 /// Minimum interval between two requests to the provider, whatever is configured.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 /// This node's token and its source.
 pub struct LoginTokenSource {
@@ -35,16 +35,16 @@ pub struct LoginTokenSource {
 #[derive(Clone)]
 struct CachedToken {
     token: Secret,
-    replaced_at: Instant,
-    ends_at: Instant,
+    refresh_at: Instant,
+    expires_at: Instant,
 }
 
 /// The last attempts.
 #[derive(Default)]
 struct Attempts {
     /// No new attempt before this time, and the last error.
-    failed: Option<(Instant, String)>,
-    pause: Duration,
+    last_failure: Option<(Instant, String)>,
+    backoff: Duration,
 }
 
 impl LoginTokenSource {
@@ -61,18 +61,18 @@ impl LoginTokenSource {
     /// A valid token.
     pub async fn get(self: &Arc<Self>) -> Result<Secret> {
         let now = Instant::now();
-        let current = lock(&self.current).clone().filter(|it| now < it.ends_at);
+        let current = lock(&self.current).clone().filter(|cached| now < cached.expires_at);
         if let Some(current) = &current
-            && now < current.replaced_at
+            && now < current.refresh_at
         {
             return Ok(current.token.clone());
         }
         let tokens = Arc::clone(self);
         // The request continues if the caller is dropped.
-        let replacing = tokio::spawn(async move { tokens.replace().await });
+        let refresh_task = tokio::spawn(async move { tokens.replace().await });
         match current {
             Some(current) => Ok(current.token),
-            None => replacing.await?,
+            None => refresh_task.await?,
         }
     }
 
@@ -80,55 +80,62 @@ impl LoginTokenSource {
     async fn replace(&self) -> Result<Secret> {
         let mut attempts = self.attempts.lock().await;
         let now = Instant::now();
-        if let Some(current) = lock(&self.current).as_ref().filter(|it| now < it.replaced_at) {
+        if let Some(current) = lock(&self.current).as_ref().filter(|cached| now < cached.refresh_at)
+        {
             return Ok(current.token.clone());
         }
-        let place = &self.keys.token_endpoint_url;
-        if let Some((until, why)) = attempts.failed.as_ref().filter(|(until, _)| now < *until) {
+        let endpoint = &self.keys.token_endpoint_url;
+        if let Some((until, reason)) =
+            attempts.last_failure.as_ref().filter(|(until, _)| now < *until)
+        {
             let wait = until.duration_since(now);
-            bail!("cannot get a token from {place}: {why}; retrying in {wait:.1?}");
+            bail!("cannot get a token from {endpoint}: {reason}; retrying in {wait:.1?}");
         }
         let OwnToken { token, lasts_ms } = match self.fetch().await {
             Ok(token) => token,
             Err(error) => {
-                let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(PAUSE_MIN);
+                let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(BACKOFF_MIN);
                 let first = millis(self.keys.sasl_login_retry_backoff_ms);
                 let last = millis(self.keys.sasl_login_retry_backoff_max_ms);
-                attempts.pause = attempts.pause.saturating_mul(2).clamp(first, last.max(first));
-                attempts.failed = Some((Instant::now() + attempts.pause, format!("{error:#}")));
-                return Err(error.context(format!("cannot get a token from {place}")));
+                attempts.backoff = attempts.backoff.saturating_mul(2).clamp(first, last.max(first));
+                attempts.last_failure =
+                    Some((Instant::now() + attempts.backoff, format!("{error:#}")));
+                return Err(error.context(format!("cannot get a token from {endpoint}")));
             }
         };
         *attempts = Attempts::default();
         if let Some(signing_keys) = &self.signing_keys {
             signing_keys.set_own_token(token.clone());
         }
-        let lasts = Duration::from_millis(u64::try_from(lasts_ms).unwrap_or_default());
+        let lifetime = Duration::from_millis(u64::try_from(lasts_ms).unwrap_or_default());
         // A file may contain a token of any age, so it is read each time.
-        let lasts =
-            if matches!(self.keys.proof, OauthClientAuth::None) { Duration::ZERO } else { lasts };
-        let replaced_at = now + lasts / 100 * REPLACED_AFTER_PERCENT;
-        let ends_at = now + lasts;
-        *lock(&self.current) = Some(CachedToken { token: token.clone(), replaced_at, ends_at });
+        let lifetime = if matches!(self.keys.proof, OauthClientAuth::None) {
+            Duration::ZERO
+        } else {
+            lifetime
+        };
+        let refresh_at = now + lifetime / 100 * REFRESH_WINDOW_PERCENT;
+        let expires_at = now + lifetime;
+        *lock(&self.current) = Some(CachedToken { token: token.clone(), refresh_at, expires_at });
         Ok(token)
     }
 
     async fn fetch(&self) -> Result<OwnToken> {
-        let OauthClientKeys { token_endpoint_url: place, proof, .. } = &self.keys;
-        let assertion = match proof {
+        let OauthClientKeys { token_endpoint_url: endpoint, proof: auth, .. } = &self.keys;
+        let assertion = match auth {
             OauthClientAuth::Assertion { file, .. } | OauthClientAuth::Exchange(file) => {
                 String::from_utf8(identity_provider::read(file).await?)
                     .with_context(|| format!("{} is no text", file.display()))?
             }
             OauthClientAuth::Secret { .. } => String::new(),
             OauthClientAuth::None => {
-                let token = String::from_utf8(self.provider.fetch(place, None).await?)?;
+                let token = String::from_utf8(self.provider.fetch(endpoint, None).await?)?;
                 return OwnToken::read(&token).map_err(anyhow::Error::msg);
             }
         };
         let request = TokenRequest::new(&self.keys, assertion.trim());
-        let answer = self.provider.fetch(place, Some(&request)).await?;
-        OwnToken::of_answer(&answer).map_err(anyhow::Error::msg)
+        let response = self.provider.fetch(endpoint, Some(&request)).await?;
+        OwnToken::of_answer(&response).map_err(anyhow::Error::msg)
     }
 }
 
@@ -143,27 +150,27 @@ mod tests {
     use crate::settings::sasl::oauth::OauthEndpoint;
 
     /// Answers one request and returns it.
-    async fn answer(provider: &TcpListener, status: &str, body: &str) -> String {
+    async fn respond(provider: &TcpListener, status: &str, body: &str) -> String {
         let (mut stream, _) = provider.accept().await.unwrap();
-        let (mut asked, mut part) = (Vec::new(), [0; 4096]);
-        while !asked.ends_with(b"grant_type=client_credentials") {
+        let (mut request, mut part) = (Vec::new(), [0; 4096]);
+        while !request.ends_with(b"grant_type=client_credentials") {
             let read = stream.read(&mut part).await.unwrap();
-            asked.extend_from_slice(&part[..read]);
+            request.extend_from_slice(&part[..read]);
         }
         let length = body.len();
-        let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
-        stream.write_all(answer.as_bytes()).await.unwrap();
-        String::from_utf8(asked).unwrap()
+        let response = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.unwrap();
+        String::from_utf8(request).unwrap()
     }
 
     fn token(name: &str, seconds: i64) -> String {
         let claims = format!("{{\"sub\":\"{name}\",\"iat\":0,\"exp\":{seconds}}}");
-        let parts = ["{\"alg\":\"ES256\"}", &claims].map(|it| URL_SAFE_NO_PAD.encode(it));
+        let parts = ["{\"alg\":\"ES256\"}", &claims].map(|part| URL_SAFE_NO_PAD.encode(part));
         format!("{}.{}.c2lnbmVk", parts[0], parts[1])
     }
 
     #[tokio::test]
-    async fn a_token_is_got_once_and_replaced_before_it_ends() {
+    async fn token_is_cached_and_refreshed_before_expiry() {
         let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = provider.local_addr().unwrap().port();
         let signing_keys = Arc::new(SigningKeys::default());
@@ -182,28 +189,30 @@ mod tests {
             tls: None,
         };
         let tokens = Arc::new(LoginTokenSource::new(keys, Some(signing_keys)).unwrap());
-        let refused = answer(&provider, "401 No", "{\"error\": \"invalid_client\"}");
-        let (got, asked) = tokio::join!(tokens.get(), refused);
-        let error = format!("{:#}", got.unwrap_err());
+        let rejection = respond(&provider, "401 No", "{\"error\": \"invalid_client\"}");
+        let (result, request) = tokio::join!(tokens.get(), rejection);
+        let error = format!("{:#}", result.unwrap_err());
         assert!(error.contains(&format!("a token from 127.0.0.1:{port}/t")), "{error}");
         assert!(error.contains("401") && error.contains("invalid_client"), "{error}");
-        assert!(asked.to_lowercase().contains("authorization: basic yzpz"), "{asked}");
-        let again = format!("{:#}", tokens.get().await.unwrap_err());
-        assert!(again.contains("retrying in"), "nobody hammers: {again}");
-        tokio::time::sleep(PAUSE_MIN).await;
+        assert!(request.to_lowercase().contains("authorization: basic yzpz"), "{request}");
+        let retry_error = format!("{:#}", tokens.get().await.unwrap_err());
+        assert!(retry_error.contains("retrying in"), "nobody hammers: {retry_error}");
+        tokio::time::sleep(BACKOFF_MIN).await;
 
-        let given = |token: &str| format!("{{\"access_token\": \"{token}\"}}");
-        let text = |got: Result<Secret>| String::from_utf8(got.unwrap().0).unwrap();
+        let token_response = |token: &str| format!("{{\"access_token\": \"{token}\"}}");
+        let text = |result: Result<Secret>| String::from_utf8(result.unwrap().0).unwrap();
         let (first, second) = (token("first", 600), token("second", 600));
-        let first_answer = given(&first);
-        let both = async { tokio::join!(tokens.get(), tokens.get()) };
-        let (got, _) = tokio::join!(both, answer(&provider, "200 OK", &first_answer));
-        assert_eq!((text(got.0), text(got.1)), (first.clone(), first.clone()));
+        let first_response = token_response(&first);
+        let concurrent_gets = async { tokio::join!(tokens.get(), tokens.get()) };
+        let (result, _) =
+            tokio::join!(concurrent_gets, respond(&provider, "200 OK", &first_response));
+        assert_eq!((text(result.0), text(result.1)), (first.clone(), first.clone()));
         assert_eq!(text(tokens.get().await), first, "it is kept");
-        lock(&tokens.current).as_mut().unwrap().replaced_at = Instant::now();
-        let second_answer = given(&second);
-        let (got, _) = tokio::join!(tokens.get(), answer(&provider, "200 OK", &second_answer));
-        assert_eq!(text(got), first, "nobody waits for the next one");
+        lock(&tokens.current).as_mut().unwrap().refresh_at = Instant::now();
+        let second_response = token_response(&second);
+        let (result, _) =
+            tokio::join!(tokens.get(), respond(&provider, "200 OK", &second_response));
+        assert_eq!(text(result), first, "nobody waits for the next one");
         while text(tokens.get().await) != second {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

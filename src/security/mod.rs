@@ -34,7 +34,7 @@ use crate::tls::{StoreEvent, Tls, TlsUse};
 pub use bearer_tokens::TokenValidator;
 pub use login_token::LoginTokenSource;
 pub use peer_public_keys::ClientKey;
-use peer_public_keys::ShownKeys;
+use peer_public_keys::PeerKeyCache;
 pub use tls_errors::describe_tls_error;
 
 /// The security of all listeners of this node. Clones share it.
@@ -44,12 +44,12 @@ pub struct ConnectionSecurity(Arc<ConnectionSecurityInner>);
 struct ConnectionSecurityInner {
     listeners: BTreeMap<String, ListenerSecurity>,
     /// The certificates for HTTPS.
-    web: Option<Tls>,
+    https: Option<Tls>,
     /// The listener whose settings are used to connect to others, unless theirs are known.
-    first: String,
+    default_listener: String,
     channel: Arc<RaftChannelMetrics>,
     /// The public keys of other controllers.
-    shown: ShownKeys,
+    peer_keys: PeerKeyCache,
 }
 
 /// Certificates and logins must not appear in logs.
@@ -89,16 +89,18 @@ pub struct TokenIssuer {
 impl ConnectionSecurity {
     /// Reads the certificates of all listeners. Errors are messages for the operator.
     pub fn load(settings: &Settings) -> Result<Self> {
-        let first = settings.controller_listener_names.first().cloned().unwrap_or_default();
+        let default_listener =
+            settings.controller_listener_names.first().cloned().unwrap_or_default();
         let load = |(name, keys): (&String, &listener_security::ListenerSecurityKeys)| {
-            let security = ListenerSecurity::load(keys, |tls| TlsUse::of(tls, *name == first));
+            let security =
+                ListenerSecurity::load(keys, |tls| TlsUse::of(tls, *name == default_listener));
             Ok((name.clone(), security.with_context(|| format!("listener {name}"))?))
         };
         let listeners = settings.listener_security.iter().map(load).collect::<Result<_>>()?;
-        let web = settings.yakt_http_tls.as_ref();
-        let web =
-            web.map(|keys| Tls::load(keys, TlsUse::of(keys, false)).context("yakt.http.listeners"));
-        Ok(Self::new(listeners, web.transpose()?, first))
+        let https = settings.yakt_http_tls.as_ref();
+        let https = https
+            .map(|keys| Tls::load(keys, TlsUse::of(keys, false)).context("yakt.http.listeners"));
+        Ok(Self::new(listeners, https.transpose()?, default_listener))
     }
 
     /// For a process that only connects to controllers, with the name and the keys of their listener.
@@ -106,9 +108,9 @@ impl ConnectionSecurity {
         listener: String,
         keys: &listener_security::ListenerSecurityKeys,
     ) -> Result<Self> {
-        let need = TlsUse { dials: true, ..TlsUse::default() };
+        let usage = TlsUse { dials: true, ..TlsUse::default() };
         let listeners =
-            BTreeMap::from([(listener.clone(), ListenerSecurity::load(keys, |_| need)?)]);
+            BTreeMap::from([(listener.clone(), ListenerSecurity::load(keys, |_| usage)?)]);
         Ok(Self::new(listeners, None, listener))
     }
 
@@ -117,9 +119,19 @@ impl ConnectionSecurity {
         Self::new(BTreeMap::new(), None, String::new())
     }
 
-    fn new(listeners: BTreeMap<String, ListenerSecurity>, web: Option<Tls>, first: String) -> Self {
-        let (channel, shown) = (Arc::default(), ShownKeys::default());
-        Self(Arc::new(ConnectionSecurityInner { listeners, web, first, channel, shown }))
+    fn new(
+        listeners: BTreeMap<String, ListenerSecurity>,
+        https: Option<Tls>,
+        default_listener: String,
+    ) -> Self {
+        let (channel, peer_keys) = (Arc::default(), PeerKeyCache::default());
+        Self(Arc::new(ConnectionSecurityInner {
+            listeners,
+            https,
+            default_listener,
+            channel,
+            peer_keys,
+        }))
     }
 
     /// The metrics of the traffic between controllers.
@@ -129,27 +141,31 @@ impl ConnectionSecurity {
 
     /// Whether a connection to others takes several round trips.
     pub fn needs_handshake(&self) -> bool {
-        let first = self.at(&self.0.first);
+        let first = self.at(&self.0.default_listener);
         first.tls.is_some() || first.sasl.is_some()
     }
 
     /// Whether a connection to others logs in with SCRAM.
     pub fn logs_in_by_scram(&self) -> bool {
-        self.at(&self.0.first).sasl.is_some_and(|keys| keys.logs_in_by_scram())
+        self.at(&self.0.default_listener).sasl.is_some_and(|keys| keys.logs_in_by_scram())
     }
 
     /// The security of the listener with this name, or of the first one if the name is unknown.
     pub fn at(&self, listener: &str) -> ListenerSecurity {
-        let ConnectionSecurityInner { listeners, first, .. } = &*self.0;
-        listeners.get(listener).or_else(|| listeners.get(first)).cloned().unwrap_or_default()
+        let ConnectionSecurityInner { listeners, default_listener, .. } = &*self.0;
+        listeners
+            .get(listener)
+            .or_else(|| listeners.get(default_listener))
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// The security of the HTTPS listeners.
     pub fn web(&self) -> ListenerSecurity {
-        let bearers = self.issuers().map(|issuer| (issuer.rule, issuer.keys)).collect();
+        let issuers = self.issuers().map(|issuer| (issuer.rule, issuer.keys)).collect();
         ListenerSecurity {
-            tls: self.0.web.clone(),
-            token_validator: TokenValidator(bearers),
+            tls: self.0.https.clone(),
+            token_validator: TokenValidator(issuers),
             ..ListenerSecurity::default()
         }
     }
@@ -159,10 +175,10 @@ impl ConnectionSecurity {
     pub async fn connect(
         &self,
         endpoints: &[Endpoint],
-        within: Duration,
+        connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
         let endpoint = self.endpoint(endpoints)?;
-        self.dial(endpoint, None, within).await
+        self.dial(endpoint, None, connect_timeout).await
     }
 
     /// The same, at this address of the host name.
@@ -170,27 +186,28 @@ impl ConnectionSecurity {
         &self,
         endpoints: &[Endpoint],
         address: SocketAddr,
-        within: Duration,
+        connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
         let endpoint = self.endpoint(endpoints)?;
-        self.dial(endpoint, Some(address), within).await
+        self.dial(endpoint, Some(address), connect_timeout).await
     }
 
     async fn dial(
         &self,
         endpoint: &Endpoint,
         address: Option<SocketAddr>,
-        within: Duration,
+        connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
-        let stream = dial::connect(&self.at(&endpoint.name), endpoint, address, within).await?;
-        self.0.shown.note(endpoint, &stream);
+        let stream =
+            dial::connect(&self.at(&endpoint.name), endpoint, address, connect_timeout).await?;
+        self.0.peer_keys.record(endpoint, &stream);
         Ok(stream)
     }
 
     /// The endpoint of a member that this node connects to.
     pub fn endpoint<'a>(&self, endpoints: &'a [Endpoint]) -> Result<&'a Endpoint> {
-        let like_first = endpoints.iter().find(|endpoint| endpoint.name == self.0.first);
-        like_first.or_else(|| endpoints.first()).context("the peer has no address")
+        let preferred = endpoints.iter().find(|endpoint| endpoint.name == self.0.default_listener);
+        preferred.or_else(|| endpoints.first()).context("the peer has no address")
     }
 
     /// Loads changed certificate files. This reads files.
@@ -200,22 +217,24 @@ impl ConnectionSecurity {
 
     /// Uses the certificates in these keys if they are valid, and keeps the old ones otherwise. This reads
     /// files.
-    pub fn replace(&self, given: &BTreeMap<String, String>) -> Vec<StoreEvent> {
+    pub fn replace(&self, properties: &BTreeMap<String, String>) -> Vec<StoreEvent> {
         let replace = |(name, security): (&String, &ListenerSecurity)| {
             let tls = security.tls.as_ref()?;
-            let keys = TlsKeys::read(&PerListenerKeys::new(given, name), security.sasl.is_some());
+            let keys =
+                TlsKeys::read(&PerListenerKeys::new(properties, name), security.sasl.is_some());
             let replaced = keys.and_then(|keys| tls.replace(&keys));
-            Some(replaced.unwrap_or_else(|why| vec![StoreEvent::Kept(why)]))
+            Some(replaced.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)]))
         };
-        let web = self.0.web.iter().flat_map(|tls| {
-            let settings = Settings::from_given(given.clone()).map_err(|error| error.to_string());
-            let replaced = settings.and_then(|it| match it.yakt_http_tls {
+        let https_events = self.0.https.iter().flat_map(|tls| {
+            let settings =
+                Settings::from_given(properties.clone()).map_err(|error| error.to_string());
+            let replaced = settings.and_then(|settings| match settings.yakt_http_tls {
                 Some(keys) => tls.replace(&keys),
                 None => Ok(Vec::new()),
             });
-            replaced.unwrap_or_else(|why| vec![StoreEvent::Kept(why)])
+            replaced.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)])
         });
-        self.0.listeners.iter().filter_map(replace).flatten().chain(web).collect()
+        self.0.listeners.iter().filter_map(replace).flatten().chain(https_events).collect()
     }
 
     /// The issuers whose tokens are accepted.
@@ -238,28 +257,29 @@ impl ConnectionSecurity {
     /// The certificates of each TLS listener, with its name.
     fn certificates(&self) -> impl Iterator<Item = (&str, &Tls)> {
         let listeners = self.0.listeners.iter();
-        let of_kafka = listeners.filter_map(|(name, it)| Some((name.as_str(), it.tls.as_ref()?)));
-        of_kafka.chain(self.0.web.iter().map(|tls| ("https", tls)))
+        let kafka_listeners =
+            listeners.filter_map(|(name, security)| Some((name.as_str(), security.tls.as_ref()?)));
+        kafka_listeners.chain(self.0.https.iter().map(|tls| ("https", tls)))
     }
 }
 
 impl ListenerSecurity {
     fn load(
         keys: &listener_security::ListenerSecurityKeys,
-        need: impl FnOnce(&TlsKeys) -> TlsUse,
+        usage: impl FnOnce(&TlsKeys) -> TlsUse,
     ) -> Result<Self> {
-        let tls = keys.tls.as_ref().map(|tls| Tls::load(tls, need(tls))).transpose()?;
+        let tls = keys.tls.as_ref().map(|tls| Tls::load(tls, usage(tls))).transpose()?;
         let sasl = keys.sasl.clone().map(Arc::new);
-        let takes_tokens = sasl.as_ref().is_some_and(|sasl| sasl.oauth().is_some());
-        let signing_keys = takes_tokens.then(Arc::<SigningKeys>::default);
+        let accepts_tokens = sasl.as_ref().is_some_and(|sasl| sasl.oauth().is_some());
+        let signing_keys = accepts_tokens.then(Arc::<SigningKeys>::default);
         let tokens = match sasl.as_ref().and_then(|sasl| sasl.outbound.as_ref()) {
             Some(OutboundLogin::Token(keys)) => {
                 Some(Arc::new(LoginTokenSource::new(keys.as_ref().clone(), signing_keys.clone())?))
             }
             _ => None,
         };
-        let (authenticates, bearers) = (keys.authenticates(), TokenValidator::default());
-        Ok(Self { authenticates, tls, sasl, signing_keys, tokens, token_validator: bearers })
+        let (authenticates, validator) = (keys.authenticates(), TokenValidator::default());
+        Ok(Self { authenticates, tls, sasl, signing_keys, tokens, token_validator: validator })
     }
 
     /// Wraps an accepted connection. The TLS handshake happens while it is read.

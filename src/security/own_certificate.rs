@@ -14,39 +14,46 @@ impl ConnectionSecurity {
     /// Why the other controllers refuse this node's certificate, if they have the same trust store, and which
     /// certificates are not valid yet.
     pub fn objections(&self, settings: &Settings, now: Millis) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut problems = Vec::new();
         for (listener, tls) in self.certificates() {
-            if tls.begins_at().is_some_and(|begins| begins > now) {
-                told.push(format!(
+            if tls.begins_at().is_some_and(|valid_from| valid_from > now) {
+                problems.push(format!(
                     "the certificate of listener {listener} is not valid yet: check this machine's \
                      clock, or replace the certificate"
                 ));
             }
         }
-        let Some(tls) =
-            self.at(&self.0.first).tls.filter(|_| told.is_empty() && has_others(settings))
+        let Some(tls) = self
+            .at(&self.0.default_listener)
+            .tls
+            .filter(|_| problems.is_empty() && has_peers(settings))
         else {
-            return told;
+            return problems;
         };
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now.max(0).unsigned_abs()));
-        let is_asked = settings.listener_security.get(&self.0.first).and_then(|it| it.tls.as_ref());
-        let is_asked = is_asked.is_some_and(|keys| keys.client_auth != ClientAuth::None);
-        let why = tls.objections(own_host(settings), is_asked, now);
-        told.extend(why.into_iter().map(|why| {
+        let tls_keys = settings
+            .listener_security
+            .get(&self.0.default_listener)
+            .and_then(|keys| keys.tls.as_ref());
+        let requests_client_cert =
+            tls_keys.is_some_and(|keys| keys.client_auth != ClientAuth::None);
+        let reason = tls.objections(advertised_host(settings), requests_client_cert, now);
+        problems.extend(reason.into_iter().map(|reason| {
             format!(
-                "other controllers with the same trust store refuse the certificate of listener {}: {why}",
-                self.0.first
+                "other controllers with the same trust store refuse the certificate of listener {}: {reason}",
+                self.0.default_listener
             )
         }));
-        told
+        problems
     }
 
     /// Why other controllers take this node for a client, if they do: they recognise only voters by their
     /// certificate.
     pub fn needs_super_user(&self, settings: &Settings) -> Option<String> {
-        let security = self.at(&self.0.first);
-        let is_voter = settings.controller_quorum_voters.iter().any(|it| it.0 == settings.node_id)
-            || settings.initial_voters.iter().any(|it| it.id == settings.node_id);
+        let security = self.at(&self.0.default_listener);
+        let is_voter =
+            settings.controller_quorum_voters.iter().any(|voter| voter.0 == settings.node_id)
+                || settings.initial_voters.iter().any(|voter| voter.id == settings.node_id);
         if is_voter
             || !settings.authorizer_is_set
             || security.sasl.is_some()
@@ -66,21 +73,24 @@ impl ConnectionSecurity {
 }
 
 /// Whether this node connects to other controllers.
-fn has_others(settings: &Settings) -> bool {
-    let own = settings.controller_endpoint();
+fn has_peers(settings: &Settings) -> bool {
+    let endpoint = settings.controller_endpoint();
     let voters = settings.controller_quorum_voters.iter();
     let servers = settings.controller_quorum_bootstrap_servers.iter();
-    voters.clone().any(|it| it.0 != settings.node_id)
-        || settings.initial_voters.iter().any(|it| it.id != settings.node_id)
-        || servers.map(|(host, port)| join(host, *port)).any(|it| it != join(&own.host, own.port))
+    voters.clone().any(|voter| voter.0 != settings.node_id)
+        || settings.initial_voters.iter().any(|voter| voter.id != settings.node_id)
+        || servers
+            .map(|(host, port)| join(host, *port))
+            .any(|address| address != join(&endpoint.host, endpoint.port))
 }
 
 /// The host name under which others know this node, if it is configured.
-fn own_host(settings: &Settings) -> Option<&str> {
+fn advertised_host(settings: &Settings) -> Option<&str> {
     let mut voters = settings.controller_quorum_voters.iter();
-    let configured = voters.find(|it| it.0 == settings.node_id).map(|(_, host, _)| host.as_str());
+    let configured =
+        voters.find(|voter| voter.0 == settings.node_id).map(|(_, host, _)| host.as_str());
     configured.or_else(|| {
-        let own = settings.controller_endpoint();
-        (!own.is_wildcard()).then_some(own.host.as_str())
+        let endpoint = settings.controller_endpoint();
+        (!endpoint.is_wildcard()).then_some(endpoint.host.as_str())
     })
 }

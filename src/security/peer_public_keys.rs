@@ -17,15 +17,15 @@ use crate::sockets::ConnectionStream;
 use crate::tls::x509::CertificateInfo;
 
 /// The controllers are asked at most this often, however many clients have unknown keys.
-const ASKED_EVERY: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a connection to a controller.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A controller connects to others before it listens, so its key is waited for this long.
-const WAITED_WITHIN: Duration = Duration::from_secs(3);
+const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of controllers that are asked.
-const ASKED_MAX: usize = 32;
+const PROBED_CONTROLLERS_MAX: usize = 32;
 /// Maximum number of addresses whose keys are remembered. A quorum that moves leaves old ones behind.
-const REMEMBERED_MAX: usize = 1_024;
+const CACHED_KEYS_MAX: usize = 1_024;
 
 /// The public key of a client's certificate.
 #[derive(Clone)]
@@ -50,16 +50,16 @@ type Address = (String, u16);
 
 /// The last known public keys of servers, by address.
 #[derive(Default)]
-pub(super) struct ShownKeys {
+pub(super) struct PeerKeyCache {
     by_address: watch::Sender<BTreeMap<Address, Vec<u8>>>,
     /// Held by the task that asks all controllers.
-    rounds: Mutex<Rounds>,
+    rounds: Mutex<ProbeRounds>,
 }
 
 /// The last time that all controllers were asked.
 #[derive(Default)]
-struct Rounds {
-    begun: Option<Instant>,
+struct ProbeRounds {
+    started_at: Option<Instant>,
     /// When the last finished round began, and whether all controllers answered.
     finished: Option<(Instant, bool)>,
 }
@@ -68,11 +68,13 @@ fn address(endpoint: &Endpoint) -> Address {
     (endpoint.host.clone(), endpoint.port)
 }
 
-impl ShownKeys {
+impl PeerKeyCache {
     /// Stores the key of a server whose certificate was verified.
-    pub(super) fn note(&self, endpoint: &Endpoint, stream: &ConnectionStream) {
+    pub(super) fn record(&self, endpoint: &Endpoint, stream: &ConnectionStream) {
         let leaf = stream.certificates().and_then(<[_]>::first);
-        let Some(key) = leaf.and_then(|it| CertificateInfo::read(it)).map(|it| it.public_key)
+        let Some(key) = leaf
+            .and_then(|certificate| CertificateInfo::read(certificate))
+            .map(|certificate| certificate.public_key)
         else {
             return;
         };
@@ -81,7 +83,7 @@ impl ShownKeys {
             if keys.get(&address) == Some(&key) {
                 return false;
             }
-            if keys.len() >= REMEMBERED_MAX {
+            if keys.len() >= CACHED_KEYS_MAX {
                 keys.clear();
             }
             keys.insert(address, key);
@@ -96,7 +98,7 @@ fn holder<'a>(
     controllers: &'a [Vec<Endpoint>],
 ) -> Option<&'a Endpoint> {
     let mut endpoints = controllers.iter().flatten();
-    endpoints.find(|it| keys.get(&address(it)).is_some_and(|shown| shown == key))
+    endpoints.find(|endpoint| keys.get(&address(endpoint)).is_some_and(|cached| cached == key))
 }
 
 impl ConnectionSecurity {
@@ -106,46 +108,48 @@ impl ConnectionSecurity {
         key: &ClientKey,
         controllers: &'a [Vec<Endpoint>],
     ) -> Option<&'a Endpoint> {
-        holder(&self.0.shown.by_address.borrow(), &key.0, controllers)
+        holder(&self.0.peer_keys.by_address.borrow(), &key.0, controllers)
     }
 
     /// Connects to these controllers to find the one with this key. Ends as soon as it is found, when all
     /// have other keys, or after some seconds.
     pub async fn look_for_holder(self, key: ClientKey, controllers: Vec<Vec<Endpoint>>) {
-        let mut keys = self.0.shown.by_address.subscribe();
-        let found = async {
-            let found = keys.wait_for(|keys| holder(keys, &key.0, &controllers).is_some());
-            drop(found.await);
+        let mut keys = self.0.peer_keys.by_address.subscribe();
+        let key_found = async {
+            let key_found = keys.wait_for(|keys| holder(keys, &key.0, &controllers).is_some());
+            drop(key_found.await);
         };
         tokio::select! {
-            () = found => {}
+            () = key_found => {}
             () = self.wait_until_no_holder_found(&controllers) => {}
         }
     }
 
     async fn wait_until_no_holder_found(&self, controllers: &[Vec<Endpoint>]) {
-        let came = Instant::now();
-        if !self.ask_for_keys(came, controllers).await {
-            sleep_until(came + WAITED_WITHIN).await;
+        let start = Instant::now();
+        if !self.probe_controllers(start, controllers).await {
+            sleep_until(start + KEY_WAIT_TIMEOUT).await;
         }
     }
 
     /// Whether all controllers answered in a round that began after this time. [`Self::connect`] stores each
     /// key.
-    async fn ask_for_keys(&self, since: Instant, controllers: &[Vec<Endpoint>]) -> bool {
-        let mut rounds = self.0.shown.rounds.lock().await;
-        if let Some((_, all)) = rounds.finished.filter(|(begun, _)| *begun >= since) {
-            return all;
+    async fn probe_controllers(&self, since: Instant, controllers: &[Vec<Endpoint>]) -> bool {
+        let mut rounds = self.0.peer_keys.rounds.lock().await;
+        if let Some((_, all_responded)) =
+            rounds.finished.filter(|(started_at, _)| *started_at >= since)
+        {
+            return all_responded;
         }
-        if let Some(begun) = rounds.begun {
-            sleep_until(begun + ASKED_EVERY).await;
+        if let Some(started_at) = rounds.started_at {
+            sleep_until(started_at + PROBE_INTERVAL).await;
         }
-        let begun = Instant::now();
-        rounds.begun = Some(begun);
-        let asked = controllers.iter().take(ASKED_MAX);
-        let asked = asked.map(|endpoints| self.connect(endpoints, CONNECTED_WITHIN));
-        let all = join_all(asked).await.iter().all(Result::is_ok);
-        rounds.finished = Some((begun, all));
-        all
+        let started_at = Instant::now();
+        rounds.started_at = Some(started_at);
+        let probes = controllers.iter().take(PROBED_CONTROLLERS_MAX);
+        let probes = probes.map(|endpoints| self.connect(endpoints, CONNECT_TIMEOUT));
+        let all_responded = join_all(probes).await.iter().all(Result::is_ok);
+        rounds.finished = Some((started_at, all_responded));
+        all_responded
     }
 }

@@ -8,8 +8,8 @@ use crate::tls;
 
 /// Why the TLS handshake failed, as the rest of a sentence about the other side.
 pub fn describe_tls_error(error: &io::Error) -> String {
-    let told = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
-    match told {
+    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    match tls_error {
         Some(Error::InvalidMessage(_)) => {
             "it does not use TLS: its security.protocol, or listener.security.protocol.map, must \
              be the same as here".to_owned()
@@ -25,8 +25,8 @@ pub fn describe_tls_error(error: &io::Error) -> String {
         Some(Error::NoCertificatesPresented) => {
             "it has no certificate, which ssl.client.auth=required requires: it needs ssl.keystore.location".to_owned()
         }
-        Some(Error::PeerIncompatible(what)) => {
-            format!("it has no version or cipher suite of TLS in common with this node ({what:?})")
+        Some(Error::PeerIncompatible(reason)) => {
+            format!("it has no version or cipher suite of TLS in common with this node ({reason:?})")
         }
         Some(error @ Error::InvalidCertificate(_)) => {
             format!("its certificate is refused: {}", tls::describe_error(error))

@@ -23,17 +23,17 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 type UnresolvedKeys = BTreeMap<String, String>;
 
 /// The objects that have been read from the Kubernetes API so far.
-type ObjectsRead = RefCell<BTreeMap<ObjectReference, Result<BTreeMap<String, String>, String>>>;
+type ObjectCache = RefCell<BTreeMap<ObjectReference, Result<BTreeMap<String, String>, String>>>;
 
 /// Replaces the variables. One that cannot be looked up stays unchanged, as in Kafka, unless YAKt reads the
 /// key: then it is an error, a sentence that names key, variable and reason. Kubernetes is asked only for keys
 /// that YAKt reads.
 pub fn resolve(
-    given: &mut UnresolvedKeys,
+    properties: &mut UnresolvedKeys,
     environment: &BTreeMap<String, String>,
     objects: ObjectReader<'_>,
 ) -> Result<(), String> {
-    let names = given
+    let names = properties
         .get("config.providers")
         .map(String::as_str)
         .unwrap_or_default()
@@ -41,42 +41,44 @@ pub fn resolve(
         .map(str::trim);
     let providers: BTreeMap<String, ConfigProvider> = names
         .filter(|name| !name.is_empty())
-        .map(|name| (name.to_owned(), ConfigProvider::named(name, given)))
+        .map(|name| (name.to_owned(), ConfigProvider::from_properties(name, properties)))
         .collect();
     if providers.is_empty() {
         return Ok(());
     }
-    let read = ObjectsRead::default();
-    let read_once = |object: &ObjectReference| {
-        read.borrow_mut().entry(object.clone()).or_insert_with(|| objects(object)).clone()
+    let cache = ObjectCache::default();
+    let read_cached = |object: &ObjectReference| {
+        cache.borrow_mut().entry(object.clone()).or_insert_with(|| objects(object)).clone()
     };
     let mut failures = Vec::new();
-    let mut replace = |given: &mut UnresolvedKeys, key: String| {
-        let (filled, failure) = fill(&given[&key], |variable| {
+    let mut replace = |properties: &mut UnresolvedKeys, key: String| {
+        let (resolved, failure) = substitute_variables(&properties[&key], |variable| {
             let provider = providers.get(variable.provider)?;
-            Some(provider.get(variable, environment, &read_once))
+            Some(provider.get(variable, environment, &read_cached))
         });
-        failures.extend(failure.map(|why| (key.clone(), why)));
-        given.insert(key, filled);
+        failures.extend(failure.map(|reason| (key.clone(), reason)));
+        properties.insert(key, resolved);
     };
     let needs_kubernetes = |value: &str| {
-        let found = Cell::new(false);
-        fill(value, |variable| {
+        let uses_kubernetes = Cell::new(false);
+        substitute_variables(value, |variable| {
             let provider = providers.get(variable.provider);
-            found.set(found.get() || matches!(provider, Some(ConfigProvider::Kubernetes(_))));
+            uses_kubernetes.set(
+                uses_kubernetes.get() || matches!(provider, Some(ConfigProvider::Kubernetes(_))),
+            );
             None
         });
-        found.get()
+        uses_kubernetes.get()
     };
     let (remote, local): (Vec<String>, Vec<String>) =
-        given.keys().cloned().partition(|key| needs_kubernetes(&given[key]));
-    local.into_iter().for_each(|key| replace(given, key));
-    let is_read = reader(given);
-    remote.into_iter().filter(|key| is_read(key)).for_each(|key| replace(given, key));
-    match failures.into_iter().find(|(key, _)| is_read(key)) {
+        properties.keys().cloned().partition(|key| needs_kubernetes(&properties[key]));
+    local.into_iter().for_each(|key| replace(properties, key));
+    let is_used = used_key_filter(properties);
+    remote.into_iter().filter(|key| is_used(key)).for_each(|key| replace(properties, key));
+    match failures.into_iter().find(|(key, _)| is_used(key)) {
         None => Ok(()),
-        Some((key, why)) => Err(format!(
-            "{key}: {why}; write the value itself, or set {}",
+        Some((key, reason)) => Err(format!(
+            "{key}: {reason}; write the value itself, or set {}",
             supported_keys::environment_name(&key)
         )),
     }
@@ -84,21 +86,22 @@ pub fn resolve(
 
 /// Returns which keys YAKt reads with this configuration. Keys for authentication matter only if a listener
 /// requires authentication.
-fn reader(given: &UnresolvedKeys) -> impl Fn(&str) -> bool + use<> {
-    let get = |key: &str| given.get(key).map(String::as_str).unwrap_or_default();
+fn used_key_filter(properties: &UnresolvedKeys) -> impl Fn(&str) -> bool + use<> {
+    let get = |key: &str| properties.get(key).map(String::as_str).unwrap_or_default();
     let names = listeners::parse_names(get("controller.listener.names"));
     let names = names.unwrap_or_else(|_| Settings::default().controller_listener_names);
-    let map = given.get("listener.security.protocol.map");
+    let map = properties.get("listener.security.protocol.map");
     let map = map.and_then(|map| listeners::parse_protocols(map).ok());
-    let is_plain = |name: &String| {
-        listeners::protocol_of(name, map.as_ref(), &names).is_none_or(|it| it == PLAINTEXT)
+    let is_plaintext = |name: &String| {
+        listeners::protocol_of(name, map.as_ref(), &names)
+            .is_none_or(|protocol| protocol == PLAINTEXT)
     };
     // The file of a client has `security.protocol` in the place of listeners.
-    let is_secure = !names.iter().all(is_plain)
+    let is_secure = !names.iter().all(is_plaintext)
         || get("yakt.http.listeners").contains("https:")
-        || given
+        || properties
             .get("security.protocol")
-            .is_some_and(|it| !it.trim().eq_ignore_ascii_case(PLAINTEXT));
+            .is_some_and(|protocol| !protocol.trim().eq_ignore_ascii_case(PLAINTEXT));
     let prefixes = names.iter().map(|name| format!("listener.name.{}.", name.to_lowercase()));
     let prefixes: Vec<String> = prefixes.chain(["ssl.".to_owned(), "sasl.".to_owned()]).collect();
     move |key| {
@@ -118,7 +121,7 @@ struct Variable<'a> {
 
 impl<'a> Variable<'a> {
     /// `text` begins with `${`; the variable ends at the next closing brace.
-    fn read(text: &'a str) -> Option<Self> {
+    fn parse(text: &'a str) -> Option<Self> {
         let text = &text[..=text.find('}')?];
         let (provider, rest) = text[2..text.len() - 1].split_once(':')?;
         let (path, key) = rest.split_once(':').unwrap_or(("", rest));
@@ -126,65 +129,66 @@ impl<'a> Variable<'a> {
     }
 }
 
-/// Replaces the variables of a value. `look_up` returns `None` for an unknown provider. Replaced text is not
+/// Replaces the variables of a value. `lookup` returns `None` for an unknown provider. Replaced text is not
 /// searched for variables again. The second result is the first error.
-fn fill(
+fn substitute_variables(
     value: &str,
-    look_up: impl Fn(Variable<'_>) -> Option<Result<String, String>>,
+    lookup: impl Fn(Variable<'_>) -> Option<Result<String, String>>,
 ) -> (String, Option<String>) {
-    let (mut filled, mut rest, mut failure) = (String::new(), value, None);
+    let (mut resolved, mut rest, mut failure) = (String::new(), value, None);
     while let Some(start) = rest.find("${") {
-        filled.push_str(&rest[..start]);
+        resolved.push_str(&rest[..start]);
         rest = &rest[start..];
-        let Some(variable) = Variable::read(rest) else {
+        let Some(variable) = Variable::parse(rest) else {
             break;
         };
-        match look_up(variable) {
-            Some(Ok(found)) => filled.push_str(&found),
-            Some(Err(why)) => {
-                filled.push_str(variable.text);
-                failure
-                    .get_or_insert_with(|| format!("{} cannot be resolved: {why}", variable.text));
+        match lookup(variable) {
+            Some(Ok(replacement)) => resolved.push_str(&replacement),
+            Some(Err(reason)) => {
+                resolved.push_str(variable.text);
+                failure.get_or_insert_with(|| {
+                    format!("{} cannot be resolved: {reason}", variable.text)
+                });
             }
-            None => filled.push_str(variable.text),
+            None => resolved.push_str(variable.text),
         }
         rest = &rest[variable.text.len()..];
     }
-    filled.push_str(rest);
-    (filled, failure)
+    resolved.push_str(rest);
+    (resolved, failure)
 }
 
 /// A config provider with its restrictions.
 enum ConfigProvider {
     /// `FileConfigProvider`: the path is that of a properties file.
-    File(Allowed),
+    File(AllowedPaths),
     /// `DirectoryConfigProvider`: the path is a directory, and the key the name of a file in it.
-    Directory(Allowed),
+    Directory(AllowedPaths),
     /// `EnvVarConfigProvider`: the key is an environment variable.
     Environment(Option<JavaRegex>),
     /// Strimzi's providers: the path is that of a Secret or a ConfigMap.
     Kubernetes(KubernetesProvider),
     /// The provider cannot be used, for this reason.
-    None(String),
+    Invalid(String),
 }
 
 /// `allowed.paths`: only files below these paths are read. Without the key, all files are allowed.
-struct Allowed(Option<Vec<PathBuf>>);
+struct AllowedPaths(Option<Vec<PathBuf>>);
 
 impl ConfigProvider {
-    fn named(name: &str, given: &UnresolvedKeys) -> Self {
+    fn from_properties(name: &str, properties: &UnresolvedKeys) -> Self {
         let class_key = format!("config.providers.{name}.class");
-        let parameter = |name_of: &str| {
-            let value = given.get(&format!("config.providers.{name}.param.{name_of}"));
+        let parameter = |param: &str| {
+            let value = properties.get(&format!("config.providers.{name}.param.{param}"));
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
         };
         let allowed = || {
             let list = parameter("allowed.paths")
-                .map(|list| list.split(',').map(|path| normal(path.trim())));
-            Allowed(list.map(Iterator::collect))
+                .map(|list| list.split(',').map(|path| normalize_path(path.trim())));
+            AllowedPaths(list.map(Iterator::collect))
         };
-        let class = given.get(&class_key).map(|class| class.trim()).unwrap_or_default();
-        if let Some(provider) = KubernetesProvider::of_class(class, parameter("separator")) {
+        let class = properties.get(&class_key).map(|class| class.trim()).unwrap_or_default();
+        if let Some(provider) = KubernetesProvider::from_class(class, parameter("separator")) {
             return Self::Kubernetes(provider);
         }
         match class.strip_prefix(PACKAGE) {
@@ -193,13 +197,13 @@ impl ConfigProvider {
             Some("EnvVarConfigProvider") => {
                 match parameter("allowlist.pattern").map(JavaRegex::of_java).transpose() {
                     Ok(pattern) => Self::Environment(pattern),
-                    Err(why) => Self::None(format!(
-                        "config.providers.{name}.param.allowlist.pattern: {why}"
+                    Err(reason) => Self::Invalid(format!(
+                        "config.providers.{name}.param.allowlist.pattern: {reason}"
                     )),
                 }
             }
-            _ if class.is_empty() => Self::None(format!("{class_key} is not set")),
-            _ => Self::None(format!(
+            _ if class.is_empty() => Self::Invalid(format!("{class_key} is not set")),
+            _ => Self::Invalid(format!(
                 "{class_key}={class}: YAKt has only Kafka's own FileConfigProvider, DirectoryConfigProvider and \
                  EnvVarConfigProvider, and Strimzi's for Kubernetes"
             )),
@@ -214,7 +218,7 @@ impl ConfigProvider {
     ) -> Result<String, String> {
         let Variable { path, key, .. } = variable;
         match self {
-            Self::None(why) => Err(why.clone()),
+            Self::Invalid(reason) => Err(reason.clone()),
             Self::Kubernetes(provider) => provider.value(&objects(&provider.object(path)?)?, key),
             Self::Environment(pattern) => {
                 if pattern.as_ref().is_some_and(|pattern| !pattern.whole.is_match(key)) {
@@ -236,7 +240,7 @@ impl ConfigProvider {
             Self::Directory(allowed) => {
                 if key.is_empty()
                     || Path::new(key).components().count() != 1
-                    || normal(key).as_os_str().is_empty()
+                    || normalize_path(key).as_os_str().is_empty()
                 {
                     return Err("its last part must be the name of a file".to_owned());
                 }
@@ -246,10 +250,14 @@ impl ConfigProvider {
     }
 }
 
-impl Allowed {
+impl AllowedPaths {
     fn read(&self, path: &Path) -> Result<String, String> {
-        let whole = normal(path);
-        if self.0.as_ref().is_some_and(|allowed| !allowed.iter().any(|it| whole.starts_with(it))) {
+        let normalized = normalize_path(path);
+        if self
+            .0
+            .as_ref()
+            .is_some_and(|allowed| !allowed.iter().any(|prefix| normalized.starts_with(prefix)))
+        {
             return Err(format!("allowed.paths excludes {}", path.display()));
         }
         let mut bytes = Vec::new();
@@ -260,7 +268,7 @@ impl Allowed {
             return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", path.display()));
         }
         match text_normalization::read(&bytes) {
-            Ok(Text::Letters(letters)) => Ok(letters),
+            Ok(Text::Letters(text)) => Ok(text),
             Ok(Text::Bytes(bytes)) => Ok(String::from_utf8_lossy(bytes).into_owned()),
             Err(error) => Err(format!("{}: {error}", path.display())),
         }
@@ -268,18 +276,18 @@ impl Allowed {
 }
 
 /// Removes `.` and `..` without accessing the disk.
-fn normal(path: impl AsRef<Path>) -> PathBuf {
-    let mut normal = PathBuf::new();
+fn normalize_path(path: impl AsRef<Path>) -> PathBuf {
+    let mut normalized = PathBuf::new();
     for part in path.as_ref().components() {
         match part {
             Component::CurDir => {}
             Component::ParentDir => {
-                normal.pop();
+                normalized.pop();
             }
-            part => normal.push(part),
+            part => normalized.push(part),
         }
     }
-    normal
+    normalized
 }
 
 #[cfg(test)]
@@ -289,9 +297,9 @@ mod tests {
     use super::*;
 
     /// The result of `value` in this key, with providers for a directory that the texts call DIR.
-    fn filled(key: &str, value: &str, more: &str) -> Result<String, String> {
+    fn resolve_value(key: &str, value: &str, extra_lines: &str) -> Result<String, String> {
         let directory = tempfile::tempdir().unwrap();
-        let place = directory.path().display().to_string();
+        let dir_path = directory.path().display().to_string();
         fs::create_dir(directory.path().join("secrets")).unwrap();
         fs::write(directory.path().join("secrets/a.properties"), "pw = s\\u00e4fe: x\nü=1\n")
             .unwrap();
@@ -303,23 +311,25 @@ mod tests {
             config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
             config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
             config.providers.vault.class=com.example.Vault
-            {more}
+            {extra_lines}
             {key}={value}"
         );
-        let text = text.replace("DIR", &place);
+        let text = text.replace("DIR", &dir_path);
         let entries = text.lines().filter_map(|line| line.trim().split_once('='));
-        let mut given: UnresolvedKeys =
+        let mut properties: UnresolvedKeys =
             entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let environment = [("PASSWORD".to_owned(), "${env:PASSWORD}!".to_owned())].into();
-        let result = resolve(&mut given, &environment, &|object| match object.name.as_str() {
+        let result = resolve(&mut properties, &environment, &|object| match object.name.as_str() {
             "tls" => Ok([("a.key".to_owned(), "${env:PASSWORD}".to_owned())].into()),
             _ => Err(format!("{object} does not exist")),
         });
-        result.map(|()| given[key].replace(&place, "DIR")).map_err(|why| why.replace(&place, "DIR"))
+        result
+            .map(|()| properties[key].replace(&dir_path, "DIR"))
+            .map_err(|reason| reason.replace(&dir_path, "DIR"))
     }
 
     #[test]
-    fn values_come_from_where_they_are() {
+    fn variables_are_resolved_by_each_provider() {
         for (value, expected) in [
             ("${file:DIR/secrets/a.properties:pw}", "säfe: x"),
             ("a${file:DIR/secrets/a.properties:ü}b${env:PASSWORD}c", "a1b${env:PASSWORD}!c"),
@@ -329,13 +339,13 @@ mod tests {
             // Not variables of a provider, so they stay text.
             ("${x:y} ${HOME} ${", "${x:y} ${HOME} ${"),
         ] {
-            assert_eq!(filled("log.dirs", value, "").as_deref(), Ok(expected), "{value}");
+            assert_eq!(resolve_value("log.dirs", value, "").as_deref(), Ok(expected), "{value}");
         }
     }
 
     #[test]
-    fn what_cannot_be_looked_up_matters_where_it_is_read() {
-        for (value, more, why) in [
+    fn unresolved_variable_fails_only_in_used_keys() {
+        for (value, extra_lines, reason) in [
             (
                 "${vault:a:b}",
                 "",
@@ -365,26 +375,32 @@ mod tests {
             ),
         ] {
             let variable = &value[..=value.find('}').unwrap()];
-            let expected = format!("log.dirs: {variable} cannot be resolved: {why}");
-            let error = filled("log.dirs", value, more).expect_err(value);
+            let expected = format!("log.dirs: {variable} cannot be resolved: {reason}");
+            let error = resolve_value("log.dirs", value, extra_lines).expect_err(value);
             assert!(error.starts_with(&expected), "{error}");
             // YAKt does not read the key, or the listener uses no certificate.
-            assert_eq!(filled("ssl.key.password", value, more).as_deref(), Ok(value));
-            assert!(filled("listener.name.external.ssl.key.password", value, more).is_ok());
+            assert_eq!(resolve_value("ssl.key.password", value, extra_lines).as_deref(), Ok(value));
+            assert!(
+                resolve_value("listener.name.external.ssl.key.password", value, extra_lines)
+                    .is_ok()
+            );
         }
         let secure =
             "controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:SSL";
         for key in ["ssl.key.password", "listener.name.controller.ssl.key.password"] {
-            assert!(filled(key, "${vault:a:b}", secure).unwrap_err().starts_with(key));
+            assert!(resolve_value(key, "${vault:a:b}", secure).unwrap_err().starts_with(key));
         }
-        assert!(filled("listener.name.external.ssl.key.password", "${vault:a:b}", secure).is_ok());
+        assert!(
+            resolve_value("listener.name.external.ssl.key.password", "${vault:a:b}", secure)
+                .is_ok()
+        );
         let allowed = "config.providers.dir.param.allowed.paths=DIR/secrets";
-        assert!(filled("log.dirs", "${dir:DIR/secrets:tls.key}", allowed).is_ok());
+        assert!(resolve_value("log.dirs", "${dir:DIR/secrets:tls.key}", allowed).is_ok());
     }
 
     #[test]
     fn client_file_gets_values_from_secrets() {
-        let mut given: UnresolvedKeys = [
+        let mut properties: UnresolvedKeys = [
             ("config.providers", "secrets"),
             ("config.providers.secrets.class", "io.strimzi.kafka.KubernetesSecretConfigProvider"),
             ("security.protocol", "SSL"),
@@ -393,7 +409,7 @@ mod tests {
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into();
         let secret = |_: &ObjectReference| Ok([("ca.crt".to_owned(), "PEM".to_owned())].into());
-        assert_eq!(resolve(&mut given, &BTreeMap::new(), &secret), Ok(()));
-        assert_eq!(given["ssl.truststore.certificates"], "PEM");
+        assert_eq!(resolve(&mut properties, &BTreeMap::new(), &secret), Ok(()));
+        assert_eq!(properties["ssl.truststore.certificates"], "PEM");
     }
 }

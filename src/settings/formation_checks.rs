@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use super::Settings;
 use super::suggestions::{KafkaKeys, closest_name};
 use super::supported_keys;
-use super::supported_keys::is_ours;
+use super::supported_keys::is_yakt_key;
 
 /// If one of these is set, the configuration describes a controller and does not just use the defaults of
 /// `yakt`.
-pub(super) const DESCRIBE: [&str; 8] = [
+pub(super) const CONTROLLER_KEYS: [&str; 8] = [
     "process.roles",
     "node.id",
     "broker.id",
@@ -25,55 +25,58 @@ pub(super) const DESCRIBE: [&str; 8] = [
     "advertised.listeners",
 ];
 /// An empty entry in one of these means that a node is missing.
-const ADDRESSES: [&str; 4] = [
+const ADDRESS_KEYS: [&str; 4] = [
     "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
     "listeners",
     "advertised.listeners",
 ];
-const DIRECTORIES: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
+const DIRECTORY_KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 
-type GivenKeys = BTreeMap<String, String>;
+type Properties = BTreeMap<String, String>;
 
-/// The missing keys of a controller, if `described` contains keys of a controller at all. `given` also
+/// The missing keys of a controller, if `base_properties` contains keys of a controller at all. `properties` also
 /// includes the overrides. `source` is the file, or otherwise the environment.
 pub(super) fn missing_controller_keys(
     source: &str,
-    described: &GivenKeys,
-    given: &GivenKeys,
-    kafkas: KafkaKeys<'_>,
+    base_properties: &Properties,
+    properties: &Properties,
+    kafka_keys: KafkaKeys<'_>,
 ) -> Option<String> {
-    let misspellings: Vec<(&str, &str)> = given
+    let misspellings: Vec<(&str, &str)> = properties
         .keys()
-        .filter(|key| !kafkas.contains(key))
-        .filter_map(|key| Some((key.as_str(), closest_name(key, DESCRIBE)?)))
+        .filter(|key| !kafka_keys.contains(key))
+        .filter_map(|key| Some((key.as_str(), closest_name(key, CONTROLLER_KEYS)?)))
         .collect();
-    if misspellings.is_empty() && !DESCRIBE.iter().any(|key| described.contains_key(*key)) {
+    if misspellings.is_empty()
+        && !CONTROLLER_KEYS.iter().any(|key| base_properties.contains_key(*key))
+    {
         return None;
     }
-    let has = |key: &str| given.get(key).is_some_and(|value| !value.trim().is_empty());
-    let mut lacking = Vec::new();
-    if !has("process.roles") {
-        lacking.push("process.roles=controller");
+    let is_set = |key: &str| properties.get(key).is_some_and(|value| !value.trim().is_empty());
+    let mut missing_keys = Vec::new();
+    if !is_set("process.roles") {
+        missing_keys.push("process.roles=controller");
     }
-    if !has("node.id") && !has("broker.id") {
-        lacking.push("node.id");
+    if !is_set("node.id") && !is_set("broker.id") {
+        missing_keys.push("node.id");
     }
-    if !has("listeners") {
-        lacking.push("listeners");
+    if !is_set("listeners") {
+        missing_keys.push("listeners");
     }
-    let has_quorum = has("controller.quorum.voters") || has("controller.quorum.bootstrap.servers");
-    if !has_quorum && !has_random_port(given) {
-        lacking.push("controller.quorum.voters or controller.quorum.bootstrap.servers");
+    let has_quorum =
+        is_set("controller.quorum.voters") || is_set("controller.quorum.bootstrap.servers");
+    if !has_quorum && !has_random_port(properties) {
+        missing_keys.push("controller.quorum.voters or controller.quorum.bootstrap.servers");
     }
-    if lacking.is_empty() {
+    if missing_keys.is_empty() {
         return None;
     }
-    let mut text = format!("{source} describes a controller without {}", lacking.join(", "));
-    for (typed, meant) in misspellings {
-        text.push_str(&format!("; it has {typed}, which is no key: {meant} is"));
+    let mut text = format!("{source} describes a controller without {}", missing_keys.join(", "));
+    for (misspelled, suggestion) in misspellings {
+        text.push_str(&format!("; it has {misspelled}, which is no key: {suggestion} is"));
     }
-    if given.contains_key("zookeeper.connect") {
+    if properties.contains_key("zookeeper.connect") {
         text.push_str("; with zookeeper.connect it is the file of a broker before Kafka 4.0");
     }
     Some(text)
@@ -81,17 +84,17 @@ pub(super) fn missing_controller_keys(
 
 /// Whether the system chooses the port. Such a node can only be the single voter, so the voters need not be
 /// configured.
-fn has_random_port(given: &GivenKeys) -> bool {
-    let listeners = given.get("listeners").map_or("", String::as_str).trim();
+fn has_random_port(properties: &Properties) -> bool {
+    let listeners = properties.get("listeners").map_or("", String::as_str).trim();
     !listeners.is_empty() && listeners.split(',').all(|listener| listener.trim().ends_with(":0"))
 }
 
 /// Values that are probably mistakes.
 pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
-    let given = &settings.given;
+    let properties = &settings.given;
     let mut error_texts = Vec::new();
-    for key in ADDRESSES {
-        let value = given.get(key).map_or("", |value| value.trim());
+    for key in ADDRESS_KEYS {
+        let value = properties.get(key).map_or("", |value| value.trim());
         if !value.is_empty() && value.split(',').any(|entry| entry.trim().is_empty()) {
             error_texts.push(format!(
                 "{key}={value}: it has an empty entry; if more was to follow in the next line, the backslash \
@@ -100,27 +103,27 @@ pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
         }
     }
     let migration = "zookeeper.metadata.migration.enable";
-    if given.get(migration).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+    if properties.get(migration).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
         error_texts.push(format!(
             "{migration}=true: YAKt does not migrate from ZooKeeper. Finalize that migration with Apache Kafka's \
              controllers, remove the key, and use yakt take-over"
         ));
     }
     let voters = &settings.controller_quorum_voters;
-    for (place, (id, host, port)) in voters.iter().enumerate() {
-        let same = voters[..place].iter().find(|other| (&other.1, other.2) == (host, *port));
-        if let Some((other, ..)) = same {
+    for (index, (id, host, port)) in voters.iter().enumerate() {
+        let duplicate = voters[..index].iter().find(|other| (&other.1, other.2) == (host, *port));
+        if let Some((other, ..)) = duplicate {
             error_texts.push(format!(
                 "controller.quorum.voters: {} and {} have the same address, {host}:{port}",
                 other.0, id.0
             ));
         }
     }
-    for key in DIRECTORIES {
-        let directories = given.get(key).into_iter().flat_map(|value| value.split(','));
-        let why =
+    for key in DIRECTORY_KEYS {
+        let directories = properties.get(key).into_iter().flat_map(|value| value.split(','));
+        let error_text =
             |directory| Some(format!("{key}={directory}: {}", implausible_directory(directory)?));
-        error_texts.extend(directories.map(str::trim).filter_map(why));
+        error_texts.extend(directories.map(str::trim).filter_map(error_text));
     }
     error_texts
 }
@@ -149,44 +152,48 @@ fn implausible_directory(directory: &str) -> Option<String> {
         }
         _ if directory.contains('\u{fffd}') => "its name is not in UTF-8".into(),
         _ => {
-            let meant = saved_as_utf_8(directory)?;
-            let escaped = super::properties::escape(&meant);
-            format!("Java's properties files are no UTF-8; for {meant} write {escaped}")
+            let decoded = redecode_as_utf_8(directory)?;
+            let escaped = super::properties::escape(&decoded);
+            format!("Java's properties files are no UTF-8; for {decoded} write {escaped}")
         }
     })
 }
 
 /// The original text, if its UTF-8 was read as ISO-8859-1.
-pub(super) fn saved_as_utf_8(text: &str) -> Option<String> {
-    let bytes: Option<Vec<u8>> = text.chars().map(|letter| u8::try_from(letter).ok()).collect();
+pub(super) fn redecode_as_utf_8(text: &str) -> Option<String> {
+    let bytes: Option<Vec<u8>> = text.chars().map(|ch| u8::try_from(ch).ok()).collect();
     bytes.filter(|bytes| !bytes.is_ascii()).and_then(|bytes| String::from_utf8(bytes).ok())
 }
 
 /// Why a file is not the configuration of a controller: it has keys, but none of Kafka's.
-pub(super) fn not_a_kafka_config(file: &GivenKeys, kafkas: KafkaKeys<'_>) -> Option<String> {
-    let is_kafkas = |key: &String| {
-        is_ours(key) || kafkas.contains(key) || closest_name(key, kafkas.all()).is_some()
+pub(super) fn not_a_kafka_config(file: &Properties, kafka_keys: KafkaKeys<'_>) -> Option<String> {
+    let is_known_key = |key: &String| {
+        is_yakt_key(key)
+            || kafka_keys.contains(key)
+            || closest_name(key, kafka_keys.all()).is_some()
     };
     let first = file.keys().next()?;
     if file.keys().all(|key| key.starts_with(['{', '}', '[', ']', '"'])) {
         return Some("it must have lines like node.id=1, not JSON".to_owned());
     }
-    if file.contains_key("bootstrap.servers") && !DESCRIBE.iter().any(|key| file.contains_key(*key))
+    if file.contains_key("bootstrap.servers")
+        && !CONTROLLER_KEYS.iter().any(|key| file.contains_key(*key))
     {
         return Some("with bootstrap.servers it is the file of a client".to_owned());
     }
-    let has_none = !file.keys().any(is_kafkas);
-    has_none.then(|| format!("it has no key of a controller; {first} is none"))
+    let has_no_known_key = !file.keys().any(is_known_key);
+    has_no_known_key.then(|| format!("it has no key of a controller; {first} is none"))
 }
 
 /// Unknown keys, with suggestions.
-pub(super) fn unknown_keys(given: &GivenKeys, kafkas: KafkaKeys<'_>) -> Option<String> {
-    let describe = |key: &String| match closest_name(key, kafkas.all()) {
-        Some(meant) => format!("{key} (is {meant} meant?)"),
+pub(super) fn unknown_keys(properties: &Properties, kafka_keys: KafkaKeys<'_>) -> Option<String> {
+    let describe = |key: &String| match closest_name(key, kafka_keys.all()) {
+        Some(suggestion) => format!("{key} (is {suggestion} meant?)"),
         None => key.clone(),
     };
-    let unknown =
-        given.keys().filter(|key| supported_keys::find(key).is_none() && !kafkas.contains(key));
+    let unknown = properties
+        .keys()
+        .filter(|key| supported_keys::find(key).is_none() && !kafka_keys.contains(key));
     let unknown: Vec<String> = unknown.map(describe).collect();
     (!unknown.is_empty())
         .then(|| format!("neither Kafka nor YAKt has these keys: {}", unknown.join(", ")))

@@ -29,11 +29,11 @@ const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 impl JaasEntry {
     /// Parses `Module flag key="value" ...;`. The error describes the problem without any value.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let mut tokens = JaasTokenizer::of(text);
+        let mut tokens = JaasTokenizer::new(text);
         let Some(JaasToken::Word(module)) = tokens.next()? else {
             return Err("it must begin with a login module, a Java class".to_owned());
         };
-        let entry = Self::after_module(module, &mut tokens)?;
+        let entry = Self::parse_after_module(module, &mut tokens)?;
         match tokens.next()? {
             None => Ok(entry),
             Some(_) => Err("it must have one login module, and nothing after its ;".to_owned()),
@@ -41,27 +41,27 @@ impl JaasEntry {
     }
 
     /// Reads the rest of an entry after its login module, up to the `;`.
-    fn after_module(module: String, tokens: &mut JaasTokenizer<'_>) -> Result<Self, String> {
+    fn parse_after_module(module: String, tokens: &mut JaasTokenizer<'_>) -> Result<Self, String> {
         match tokens.next()? {
-            Some(JaasToken::Word(flag)) if FLAGS.iter().any(|it| flag.eq_ignore_ascii_case(it)) => {
-            }
+            Some(JaasToken::Word(flag))
+                if FLAGS.iter().any(|known| flag.eq_ignore_ascii_case(known)) => {}
             _ => return Err(format!("one of {} must follow the module", FLAGS.join(", "))),
         }
         let mut options = BTreeMap::new();
-        let mut read = 0;
+        let mut option_count = 0;
         loop {
             match tokens.next()? {
-                Some(JaasToken::Sign(';')) => break,
+                Some(JaasToken::Symbol(';')) => break,
                 Some(JaasToken::Word(key)) => {
-                    let has_value = tokens.next()? == Some(JaasToken::Sign('='));
+                    let has_value = tokens.next()? == Some(JaasToken::Symbol('='));
                     let Some(JaasToken::Word(value)) = tokens.next()?.filter(|_| has_value) else {
-                        return Err(no_option(read + 1));
+                        return Err(invalid_option_error(option_count + 1));
                     };
-                    read += 1;
+                    option_count += 1;
                     options.insert(key, value);
                 }
-                Some(JaasToken::Sign(_)) => return Err(no_option(read + 1)),
-                None => return Err(tokens.unfinished()),
+                Some(JaasToken::Symbol(_)) => return Err(invalid_option_error(option_count + 1)),
+                None => return Err(tokens.unterminated_error()),
             }
         }
         Ok(Self { module, options })
@@ -69,17 +69,17 @@ impl JaasEntry {
 
     /// The text that [`Self::parse`] reads as this entry.
     pub fn text(&self) -> String {
-        let quoted = |text: &str| {
-            let escaped = text.chars().map(|letter| match letter {
-                '"' | '\\' => format!("\\{letter}"),
+        let quote = |text: &str| {
+            let escaped = text.chars().map(|ch| match ch {
+                '"' | '\\' => format!("\\{ch}"),
                 '\n' => "\\n".to_owned(),
                 '\r' => "\\r".to_owned(),
-                _ => letter.to_string(),
+                _ => ch.to_string(),
             });
             format!("\"{}\"", escaped.collect::<String>())
         };
         let options = self.options.iter();
-        let options = options.map(|(name, value)| format!(" {}={}", quoted(name), quoted(value)));
+        let options = options.map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
         format!("{} required{};", self.module, options.collect::<String>())
     }
 
@@ -96,29 +96,36 @@ impl JaasEntry {
 
 /// Reads a JAAS file: the login modules of each section, by its name. The error shows no value.
 pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>, String> {
-    let mut tokens = JaasTokenizer::of(text);
-    tokens.has_stars = true;
+    let mut tokens = JaasTokenizer::new(text);
+    tokens.allows_asterisk = true;
     let mut sections = BTreeMap::new();
     while let Some(token) = tokens.next()? {
         let JaasToken::Word(name) = token else {
             return Err("a section must begin with its name, as in KafkaServer { ... };".to_owned());
         };
-        let of = |why: String| format!("section {name}: {why}");
-        if tokens.next()? != Some(JaasToken::Sign('{')) {
-            return Err(of("a { must follow its name".to_owned()));
+        let section_error = |reason: String| format!("section {name}: {reason}");
+        if tokens.next()? != Some(JaasToken::Symbol('{')) {
+            return Err(section_error("a { must follow its name".to_owned()));
         }
         let mut entries = Vec::new();
         loop {
             match tokens.next()? {
                 Some(JaasToken::Word(module)) => {
-                    entries.push(JaasEntry::after_module(module, &mut tokens).map_err(of)?);
+                    entries.push(
+                        JaasEntry::parse_after_module(module, &mut tokens)
+                            .map_err(section_error)?,
+                    );
                 }
-                Some(JaasToken::Sign('}')) => break,
-                _ => return Err(of("it must have login modules, and a } at its end".to_owned())),
+                Some(JaasToken::Symbol('}')) => break,
+                _ => {
+                    return Err(section_error(
+                        "it must have login modules, and a } at its end".to_owned(),
+                    ));
+                }
             }
         }
-        if tokens.next()? != Some(JaasToken::Sign(';')) {
-            return Err(of("a ; must follow its }".to_owned()));
+        if tokens.next()? != Some(JaasToken::Symbol(';')) {
+            return Err(section_error("a ; must follow its }".to_owned()));
         }
         if sections.insert(name.clone(), entries).is_some() {
             return Err(format!("section {name} appears twice"));
@@ -132,38 +139,39 @@ enum JaasToken {
     /// A name or a value, quoted or not.
     Word(String),
     /// Any other character, including the first one of a number.
-    Sign(char),
+    Symbol(char),
 }
 
 struct JaasTokenizer<'a> {
-    letters: Peekable<Chars<'a>>,
+    chars: Peekable<Chars<'a>>,
     /// Whether a comment was skipped; it may be part of an unquoted password.
     has_comment: bool,
     /// Whether `*` is part of a word, which is the case only in a JAAS file.
-    has_stars: bool,
+    allows_asterisk: bool,
 }
 
 impl<'a> JaasTokenizer<'a> {
-    fn of(text: &'a str) -> Self {
-        Self { letters: text.chars().peekable(), has_comment: false, has_stars: false }
+    fn new(text: &'a str) -> Self {
+        Self { chars: text.chars().peekable(), has_comment: false, allows_asterisk: false }
     }
 
     fn next(&mut self) -> Result<Option<JaasToken>, String> {
-        while let Some(letter) = self.letters.next() {
-            match letter {
-                letter if letter <= ' ' => {}
+        while let Some(ch) = self.chars.next() {
+            match ch {
+                ch if ch <= ' ' => {}
                 '/' => self.skip_comment(),
-                '"' | '\'' => return self.quoted(letter).map(|word| Some(JaasToken::Word(word))),
-                letter if begins_word(letter) || self.has_stars && letter == '*' => {
-                    let mut word = letter.to_string();
-                    let has_stars = self.has_stars;
-                    let goes_on = |it: &char| continues_word(*it) || has_stars && *it == '*';
-                    while let Some(letter) = self.letters.next_if(goes_on) {
-                        word.push(letter);
+                '"' | '\'' => return self.read_quoted(ch).map(|word| Some(JaasToken::Word(word))),
+                ch if begins_word(ch) || self.allows_asterisk && ch == '*' => {
+                    let mut word = ch.to_string();
+                    let allows_asterisk = self.allows_asterisk;
+                    let is_word_char =
+                        |ch: &char| continues_word(*ch) || allows_asterisk && *ch == '*';
+                    while let Some(ch) = self.chars.next_if(is_word_char) {
+                        word.push(ch);
                     }
                     return Ok(Some(JaasToken::Word(word)));
                 }
-                other => return Ok(Some(JaasToken::Sign(other))),
+                other => return Ok(Some(JaasToken::Symbol(other))),
             }
         }
         Ok(None)
@@ -173,31 +181,31 @@ impl<'a> JaasTokenizer<'a> {
     /// the line.
     fn skip_comment(&mut self) {
         self.has_comment = true;
-        let mut before = ' ';
-        let is_long = self.letters.next_if_eq(&'*').is_some();
-        for letter in self.letters.by_ref() {
-            if is_long && before == '*' && letter == '/' || !is_long && letter == '\n' {
+        let mut previous = ' ';
+        let is_block_comment = self.chars.next_if_eq(&'*').is_some();
+        for ch in self.chars.by_ref() {
+            if is_block_comment && previous == '*' && ch == '/' || !is_block_comment && ch == '\n' {
                 return;
             }
-            before = letter;
+            previous = ch;
         }
     }
 
-    fn quoted(&mut self, quote: char) -> Result<String, String> {
+    fn read_quoted(&mut self, quote: char) -> Result<String, String> {
         let mut word = String::new();
-        while let Some(letter) = self.letters.next() {
-            match letter {
-                letter if letter == quote => return Ok(word),
+        while let Some(ch) = self.chars.next() {
+            match ch {
+                ch if ch == quote => return Ok(word),
                 '\n' | '\r' => break,
-                '\\' => word.extend(self.escaped()),
-                letter => word.push(letter),
+                '\\' => word.extend(self.read_escape()),
+                ch => word.push(ch),
             }
         }
         Err("a quote in it is not closed".to_owned())
     }
 
-    fn escaped(&mut self) -> Option<char> {
-        Some(match self.letters.next()? {
+    fn read_escape(&mut self) -> Option<char> {
+        Some(match self.chars.next()? {
             'a' => '\u{7}',
             'b' => '\u{8}',
             'f' => '\u{c}',
@@ -207,10 +215,10 @@ impl<'a> JaasTokenizer<'a> {
             'v' => '\u{b}',
             first @ '0'..='7' => {
                 // At most three octal digits, up to 377.
-                let more = if first <= '3' { 2 } else { 1 };
+                let digits_max = if first <= '3' { 2 } else { 1 };
                 let mut code = first as u32 - '0' as u32;
-                for _ in 0..more {
-                    let Some(digit) = self.letters.next_if(|it| ('0'..='7').contains(it)) else {
+                for _ in 0..digits_max {
+                    let Some(digit) = self.chars.next_if(|ch| ('0'..='7').contains(ch)) else {
                         break;
                     };
                     code = code * 8 + (digit as u32 - '0' as u32);
@@ -221,7 +229,7 @@ impl<'a> JaasTokenizer<'a> {
         })
     }
 
-    fn unfinished(&self) -> String {
+    fn unterminated_error(&self) -> String {
         match self.has_comment {
             true => "it must end with a ; (outside of quotes a / begins a comment)".to_owned(),
             false => "it must end with a ;".to_owned(),
@@ -229,19 +237,19 @@ impl<'a> JaasTokenizer<'a> {
     }
 }
 
-fn no_option(place: usize) -> String {
+fn invalid_option_error(position: usize) -> String {
     format!(
-        "its option {place} cannot be read: options are key=\"value\" with blanks between them, and a value with a \
+        "its option {position} cannot be read: options are key=\"value\" with blanks between them, and a value with a \
          blank or a sign in it, or a digit in front, needs the quotes"
     )
 }
 
-fn begins_word(letter: char) -> bool {
-    letter.is_ascii_alphabetic() || matches!(letter, '_' | '$' | '\u{a0}'..)
+fn begins_word(ch: char) -> bool {
+    ch.is_ascii_alphabetic() || matches!(ch, '_' | '$' | '\u{a0}'..)
 }
 
-fn continues_word(letter: char) -> bool {
-    begins_word(letter) || letter.is_ascii_digit() || matches!(letter, '.' | '-')
+fn continues_word(ch: char) -> bool {
+    begins_word(ch) || ch.is_ascii_digit() || matches!(ch, '.' | '-')
 }
 
 #[cfg(test)]
@@ -256,8 +264,8 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_as_java_reads_them() {
-        for (typed, read) in [
+    fn option_values_are_parsed_as_in_java() {
+        for (input, expected) in [
             ("username=\"c\" password='p';", "password=p username=c"),
             ("password=a1234;", "password=a1234"),
             ("password = a.b-c_d$é ;", "password=a.b-c_d$é"),
@@ -271,7 +279,7 @@ mod tests {
             (";", ""),
             ("a='';", "a="),
         ] {
-            assert_eq!(options(typed).as_deref(), Ok(read), "{typed}");
+            assert_eq!(options(input).as_deref(), Ok(expected), "{input}");
         }
         for flag in ["REQUIRED", "Optional", "requisite", "sufficient"] {
             let entry = JaasEntry::parse(&format!("\n a.B\t{flag} ;")).expect(flag);
@@ -280,8 +288,8 @@ mod tests {
     }
 
     #[test]
-    fn what_java_refuses_is_refused_without_a_word_of_it() {
-        for (typed, expected) in [
+    fn invalid_entry_is_rejected_without_leaking_values() {
+        for (input, expected) in [
             ("password=7secret;", "option 1 cannot"),
             ("password=-secret;", "option 1 cannot"),
             ("password=.secret;", "option 1 cannot"),
@@ -296,33 +304,33 @@ mod tests {
             ("password=\"sec\nret\";", "a quote in it is not closed"),
             ("password=secret; a.B required;", "one login module"),
         ] {
-            let error = options(typed).expect_err(typed);
-            assert!(error.contains(expected), "{typed}: {error}");
-            assert!(!error.contains("secret"), "{typed}: {error}");
+            let error = options(input).expect_err(input);
+            assert!(error.contains(expected), "{input}: {error}");
+            assert!(!error.contains("secret"), "{input}: {error}");
         }
-        for wrong in ["", ";", "a.B", "a.B needed a=b;", "a.B a=b;", "7.B required;"] {
-            JaasEntry::parse(wrong).expect_err(wrong);
+        for invalid in ["", ";", "a.B", "a.B needed a=b;", "a.B a=b;", "7.B required;"] {
+            JaasEntry::parse(invalid).expect_err(invalid);
         }
     }
 
     #[test]
-    fn an_entry_can_be_written_and_read_again() {
+    fn entry_round_trips_through_text() {
         let text = r#"a.B required password="a\"\\b\n c" user_é=x;"#;
         let entry = JaasEntry::parse(text).expect("valid");
         assert_eq!(JaasEntry::parse(&entry.text()), Ok(entry));
     }
 
     #[test]
-    fn a_file_has_sections_with_login_modules() {
+    fn file_is_parsed_into_sections() {
         let file = "// brokers\nKafkaServer {\n  a.Plain required\n  username=\"c\"\n  password=\"p*\";\n  a.Scram required;\n};\n\
                     controller.KafkaServer { a.Plain required password=a*b; };\n";
-        let found = sections(file).expect("valid");
-        let password = |section: &str| found[section][0].get("password");
-        assert_eq!(found["KafkaServer"].len(), 2);
+        let parsed = sections(file).expect("valid");
+        let password = |section: &str| parsed[section][0].get("password");
+        assert_eq!(parsed["KafkaServer"].len(), 2);
         assert_eq!(password("KafkaServer"), Some("p*"));
         assert_eq!(password("controller.KafkaServer"), Some("a*b"));
         assert_eq!(sections(" /* nothing */ "), Ok(BTreeMap::new()));
-        for (wrong, expected) in [
+        for (invalid, expected) in [
             ("KafkaServer a.B required;", "section KafkaServer: a { must follow"),
             ("KafkaServer { a.B required password=secret }", "section KafkaServer: its option 2"),
             ("KafkaServer { a.B required; }", "a ; must follow its }"),
@@ -331,13 +339,13 @@ mod tests {
             ("{ a.B required; };", "must begin with its name"),
             ("A { a.B required; }; A { a.B required; };", "section A appears twice"),
         ] {
-            let error = sections(wrong).expect_err(wrong);
-            assert!(error.contains(expected) && !error.contains("secret"), "{wrong}: {error}");
+            let error = sections(invalid).expect_err(invalid);
+            assert!(error.contains(expected) && !error.contains("secret"), "{invalid}: {error}");
         }
     }
 
     #[test]
-    fn no_debug_shows_a_password() {
+    fn debug_output_hides_passwords() {
         let entry = JaasEntry::parse("a.B required password=secret;").expect("valid");
         assert_eq!(format!("{entry:?}"), "Entry { module: \"a.B\", .. }");
     }

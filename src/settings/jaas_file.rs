@@ -11,36 +11,37 @@ use crate::text_normalization::list;
 
 const OPTION: &str = "-Djava.security.auth.login.config=";
 
-type Given = BTreeMap<String, String>;
+type Properties = BTreeMap<String, String>;
 
 /// Adds the logins of that file to the keys, each as the `sasl.jaas.config` that it replaces. Existing keys
 /// take precedence. The error contains no password.
-pub fn resolve(given: &mut Given, environment: &Given) -> Result<(), String> {
+pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<(), String> {
     let options = environment.get("KAFKA_OPTS").map(String::as_str).unwrap_or_default();
     // Java uses the last one. A second `=` means "only this file".
-    let path = options.split_whitespace().filter_map(|it| it.strip_prefix(OPTION)).next_back();
-    let Some(path) = path.map(|it| it.trim_start_matches('=')) else { return Ok(()) };
-    let missing = missing(given);
+    let path =
+        options.split_whitespace().filter_map(|option| option.strip_prefix(OPTION)).next_back();
+    let Some(path) = path.map(|path| path.trim_start_matches('=')) else { return Ok(()) };
+    let missing = missing_logins(properties);
     if missing.is_empty() {
         return Ok(());
     }
     let path = path.strip_prefix("file:").unwrap_or(path);
-    let named = |why: String| format!("KAFKA_OPTS has {OPTION}{path}: {why}");
+    let file_error = |reason: String| format!("KAFKA_OPTS has {OPTION}{path}: {reason}");
     let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| named(format!("the file cannot be read: {error}")))?;
-    let sections = jaas::sections(&text).map_err(named)?;
-    for Missing { key, sections: names, mechanism } in missing {
+    let text = text.map_err(|error| file_error(format!("the file cannot be read: {error}")))?;
+    let sections = jaas::sections(&text).map_err(file_error)?;
+    for MissingLogin { key, sections: names, mechanism } in missing {
         let Some(entries) = names.iter().find_map(|name| sections.get(name)) else {
-            return Err(named(format!("the file must have a section {}", names.join(" or "))));
+            return Err(file_error(format!("the file must have a section {}", names.join(" or "))));
         };
         let entry = entries.iter().find(|entry| entry.module == mechanism.module());
-        given.extend(entry.map(JaasEntry::text).map(|text| (key, text)));
+        properties.extend(entry.map(JaasEntry::text).map(|text| (key, text)));
     }
     Ok(())
 }
 
 /// A login that no key has.
-struct Missing {
+struct MissingLogin {
     /// The key that would have it.
     key: String,
     /// The sections of a JAAS file that may contain it; the first existing one applies.
@@ -48,32 +49,35 @@ struct Missing {
     mechanism: Mechanism,
 }
 
-fn missing(given: &Given) -> Vec<Missing> {
-    let text = |key: &str| given.get(key).map(|value| value.trim()).filter(|it| !it.is_empty());
+fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
+    let text =
+        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     if let Some(protocol) = text("security.protocol") {
         // The configuration of a client.
         let mechanism = text("sasl.mechanism").and_then(Mechanism::of_name);
-        let is_asked = protocol.to_uppercase().starts_with("SASL_") && !given.contains_key(JAAS);
+        let needs_login =
+            protocol.to_uppercase().starts_with("SASL_") && !properties.contains_key(JAAS);
         let sections = vec!["KafkaClient".to_owned()];
-        let missing = mechanism.filter(|_| is_asked);
+        let missing = mechanism.filter(|_| needs_login);
         let missing =
-            missing.map(|mechanism| Missing { key: JAAS.to_owned(), sections, mechanism });
+            missing.map(|mechanism| MissingLogin { key: JAAS.to_owned(), sections, mechanism });
         return missing.into_iter().collect();
     }
     // Invalid values are reported when these keys are parsed.
     let names = parse_names(text("controller.listener.names").unwrap_or("CONTROLLER"));
     let map = text("listener.security.protocol.map").map(parse_protocols).transpose();
     let (Ok(names), Ok(map)) = (names, map) else { return Vec::new() };
-    let is_asked = |name: &&String| {
-        protocol_of(name, map.as_ref(), &names).is_some_and(|it| it.starts_with("SASL_"))
+    let uses_sasl = |name: &&String| {
+        protocol_of(name, map.as_ref(), &names)
+            .is_some_and(|protocol| protocol.starts_with("SASL_"))
     };
-    let of_listener = |name: &String| {
-        let scoped = PerListenerKeys::new(given, name);
+    let missing_for_listener = |name: &String| {
+        let scoped = PerListenerKeys::new(properties, name);
         let enabled = list(scoped.get(sasl::ENABLED).unwrap_or_default());
-        let used: Vec<&str> = enabled.chain(scoped.get(sasl::DIALLED)).collect();
-        let used = Mechanism::ALL.into_iter().filter(|it| used.contains(&it.name()));
-        let used = used.filter(|it| scoped.of(it.name(), JAAS).is_none());
-        let missing = used.map(|mechanism| Missing {
+        let used: Vec<&str> = enabled.chain(scoped.get(sasl::OUTBOUND_MECHANISM)).collect();
+        let used = Mechanism::ALL.into_iter().filter(|mechanism| used.contains(&mechanism.name()));
+        let used = used.filter(|mechanism| scoped.of(mechanism.name(), JAAS).is_none());
+        let missing = used.map(|mechanism| MissingLogin {
             key: scoped.name_of(mechanism.name(), JAAS),
             sections: vec![
                 format!("{}.KafkaServer", name.to_lowercase()),
@@ -83,7 +87,7 @@ fn missing(given: &Given) -> Vec<Missing> {
         });
         missing.collect::<Vec<_>>()
     };
-    names.iter().filter(is_asked).flat_map(of_listener).collect()
+    names.iter().filter(uses_sasl).flat_map(missing_for_listener).collect()
 }
 
 #[cfg(test)]
@@ -106,9 +110,10 @@ mod tests {
         let options = format!("-Xmx1g {OPTION}/not/this {OPTION}{} -Da=b", path.display());
         let environment = [("KAFKA_OPTS".to_owned(), options)].into();
         let lines = lines.iter().filter_map(|line| line.split_once('='));
-        let mut given: Given = lines.map(|(key, value)| (key.into(), value.into())).collect();
-        resolve(&mut given, &environment)?;
-        let entries = given.into_iter().filter(|(key, _)| key.ends_with(JAAS));
+        let mut properties: Properties =
+            lines.map(|(key, value)| (key.into(), value.into())).collect();
+        resolve(&mut properties, &environment)?;
+        let entries = properties.into_iter().filter(|(key, _)| key.ends_with(JAAS));
         let password = |(key, text): (String, String)| {
             let entry = JaasEntry::parse(&text).expect("valid");
             (key, entry.get("password").unwrap_or_default().to_owned())
@@ -117,25 +122,28 @@ mod tests {
     }
 
     #[test]
-    fn a_jaas_file_has_what_no_key_has() {
+    fn jaas_file_supplies_missing_logins() {
         const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
         const SASL: &str =
             "listener.security.protocol.map=CONTROLLER:SASL_SSL,C2:SASL_PLAINTEXT,C3:SSL";
-        let of = |listener: &str, mechanism: &str, password: &str| {
+        let login = |listener: &str, mechanism: &str, password: &str| {
             (format!("listener.name.{listener}.{mechanism}.{JAAS}"), password.to_owned())
         };
-        let own = of("controller", "plain", "own");
-        assert_eq!(passwords(&[SASL, PLAIN], FILE), Ok(vec![own.clone()]));
+        let controller_login = login("controller", "plain", "own");
+        assert_eq!(passwords(&[SASL, PLAIN], FILE), Ok(vec![controller_login.clone()]));
         let names = "controller.listener.names=CONTROLLER,C2,C3";
-        let both = vec![of("c2", "plain", "general"), own.clone()];
+        let both = vec![login("c2", "plain", "general"), controller_login.clone()];
         assert_eq!(passwords(&[SASL, PLAIN, names], FILE), Ok(both));
-        let dials = "sasl.mechanism.controller.protocol=SCRAM-SHA-512";
-        let scram = of("controller", "scram-sha-512", "other");
-        assert_eq!(passwords(&[SASL, PLAIN, dials], FILE), Ok(vec![own, scram]));
+        let outbound_mechanism = "sasl.mechanism.controller.protocol=SCRAM-SHA-512";
+        let scram = login("controller", "scram-sha-512", "other");
+        assert_eq!(
+            passwords(&[SASL, PLAIN, outbound_mechanism], FILE),
+            Ok(vec![controller_login, scram])
+        );
         let key = "listener.name.controller.plain.sasl.jaas.config=a.B required password=key;";
         assert_eq!(
             passwords(&[SASL, PLAIN, key], "no JAAS"),
-            Ok(vec![of("controller", "plain", "key")])
+            Ok(vec![login("controller", "plain", "key")])
         );
         // No login is required.
         assert_eq!(passwords(&[PLAIN], "no JAAS"), Ok(Vec::new()));

@@ -20,8 +20,8 @@ impl JavaRegex {
     /// Parses a `java.util.regex.Pattern`. The error says what is not supported.
     pub fn of_java(pattern: &str) -> Result<Self, String> {
         let compile = |text: &str| {
-            let built = RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build();
-            built.map_err(|error| reason(&error))
+            let regex = RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build();
+            regex.map_err(|error| reason(&error))
         };
         let translated = translate::translate(pattern)?;
         let part = compile(&translated)?;
@@ -32,6 +32,6 @@ impl JavaRegex {
 /// The reason why a pattern is invalid, in one line.
 fn reason(error: &regex::Error) -> String {
     let text = error.to_string();
-    let last = text.lines().next_back().unwrap_or_default();
-    last.trim_start_matches("error: ").to_owned()
+    let last_line = text.lines().next_back().unwrap_or_default();
+    last_line.trim_start_matches("error: ").to_owned()
 }

@@ -20,22 +20,22 @@ pub struct ListenerSecurityKeys {
 }
 
 impl ListenerSecurityKeys {
-    /// Reads the keys that this protocol needs; `logins` reads those for SASL.
+    /// Reads the keys that this protocol needs; `read_sasl` reads those for SASL.
     fn read(
         protocol: &str,
         scoped: &PerListenerKeys<'_>,
-        logins: impl FnOnce(&PerListenerKeys<'_>) -> Result<SaslKeys, String>,
+        read_sasl: impl FnOnce(&PerListenerKeys<'_>) -> Result<SaslKeys, String>,
     ) -> Result<Self, String> {
         let is_sasl = protocol.starts_with("SASL_");
         let tls = protocol.ends_with("SSL").then(|| TlsKeys::read(scoped, is_sasl)).transpose()?;
-        let sasl = is_sasl.then(|| logins(scoped)).transpose()?;
+        let sasl = is_sasl.then(|| read_sasl(scoped)).transpose()?;
         Ok(Self { tls, sasl })
     }
 
     /// The notes for the log at start.
     pub fn notes(&self) -> impl Iterator<Item = &String> {
-        let of_tls = self.tls.iter().flat_map(|tls| &tls.notes);
-        of_tls.chain(self.sasl.iter().flat_map(|sasl| &sasl.notes))
+        let tls_notes = self.tls.iter().flat_map(|tls| &tls.notes);
+        tls_notes.chain(self.sasl.iter().flat_map(|sasl| &sasl.notes))
     }
 
     /// Whether clients can authenticate.
@@ -48,16 +48,17 @@ impl ListenerSecurityKeys {
 /// How a broker with this configuration connects to the controllers: the name of their listener, and its
 /// keys.
 pub fn of_broker(
-    given: &BTreeMap<String, String>,
+    properties: &BTreeMap<String, String>,
 ) -> Result<(String, ListenerSecurityKeys), String> {
-    let text = |key: &str| given.get(key).map(|value| value.trim()).filter(|it| !it.is_empty());
+    let text =
+        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     let names = parse_names(text("controller.listener.names").unwrap_or("CONTROLLER"))?;
     let map = text("listener.security.protocol.map").map(parse_protocols).transpose()?;
     let name = names[0].clone();
     let protocol = protocol_of(&name, map.as_ref(), &names).unwrap_or("PLAINTEXT");
     let keys = ListenerSecurityKeys::read(
         protocol,
-        &PerListenerKeys::new(given, &name),
+        &PerListenerKeys::new(properties, &name),
         SaslKeys::to_dial,
     )?;
     Ok((name, keys))
@@ -65,32 +66,34 @@ pub fn of_broker(
 
 /// The same for a file that Kafka's tools accept as `--command-config`, whose keys have no listener names.
 pub fn of_client(
-    given: &BTreeMap<String, String>,
+    properties: &BTreeMap<String, String>,
 ) -> Result<(String, ListenerSecurityKeys), String> {
     const NAME: &str = "CLIENT";
-    let text = |key: &str| given.get(key).map(|value| value.trim()).filter(|it| !it.is_empty());
+    let text =
+        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     let protocol = text("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
     if !SECURITY_PROTOCOLS.contains(&protocol.as_str()) {
         let known = SECURITY_PROTOCOLS.join(", ");
         return Err(format!("security.protocol={protocol}: it must be one of {known}"));
     }
     let mechanism = text("sasl.mechanism").unwrap_or("GSSAPI").to_owned();
-    let own = format!("listener.name.client.{}.", mechanism.to_lowercase());
-    let mut given = given.clone();
+    let prefix = format!("listener.name.client.{}.", mechanism.to_lowercase());
+    let mut properties = properties.clone();
     for key in ["sasl.jaas.config", "sasl.login.callback.handler.class", "sasl.login.class"] {
-        if let Some(value) = given.remove(key) {
-            given.insert(format!("{own}{key}"), value);
+        if let Some(value) = properties.remove(key) {
+            properties.insert(format!("{prefix}{key}"), value);
         }
     }
-    given.insert("sasl.mechanism.controller.protocol".to_owned(), mechanism);
+    properties.insert("sasl.mechanism.controller.protocol".to_owned(), mechanism);
     let keys = ListenerSecurityKeys::read(
         &protocol,
-        &PerListenerKeys::new(&given, NAME),
+        &PerListenerKeys::new(&properties, NAME),
         SaslKeys::to_dial,
     );
     // With the key names in the file.
-    let as_written = |why: String| why.replace(&own, "").replace(".controller.protocol", "");
-    Ok((NAME.to_owned(), keys.map_err(as_written)?))
+    let with_client_key_names =
+        |reason: String| reason.replace(&prefix, "").replace(".controller.protocol", "");
+    Ok((NAME.to_owned(), keys.map_err(with_client_key_names)?))
 }
 
 /// Whether this key has an effect on one of these listeners, or on a config provider.
@@ -102,12 +105,12 @@ pub(super) fn is_key_used(
         return true;
     }
     let mut listeners = keys_by_listener.keys();
-    let of_one = key.strip_prefix("listener.name.").map(|rest| {
+    let is_for_listener = key.strip_prefix("listener.name.").map(|rest| {
         listeners.any(|name| {
-            rest.strip_prefix(&name.to_lowercase()).is_some_and(|it| it.starts_with('.'))
+            rest.strip_prefix(&name.to_lowercase()).is_some_and(|suffix| suffix.starts_with('.'))
         })
     });
-    of_one.unwrap_or_else(|| {
+    is_for_listener.unwrap_or_else(|| {
         keys_by_listener.values().any(|keys| {
             keys.tls.is_some() && key.starts_with("ssl.")
                 || keys.sasl.is_some() && key.starts_with("sasl.")
@@ -129,10 +132,12 @@ pub(super) fn read(settings: &Settings) -> Result<BTreeMap<String, ListenerSecur
         })?;
         // The first listener decides how this node connects to other controllers.
         let scoped = PerListenerKeys::new(&settings.given, name);
-        let dials = names.first() == Some(name);
+        let is_outbound = names.first() == Some(name);
         Ok((
             name.clone(),
-            ListenerSecurityKeys::read(protocol, &scoped, |it| SaslKeys::read(it, dials))?,
+            ListenerSecurityKeys::read(protocol, &scoped, |keys| {
+                SaslKeys::read(keys, is_outbound)
+            })?,
         ))
     };
     listeners.map(read).collect()

@@ -20,15 +20,15 @@ pub const VOTERS_MAX: usize = 100;
 
 /// Parses `listeners`. An empty host means all interfaces. Names and ports must be unique, as in Kafka.
 pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
-    let endpoints: Vec<Endpoint> = list(text).map(endpoint).collect::<Result<_, _>>()?;
+    let endpoints: Vec<Endpoint> = list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
     if endpoints.is_empty() {
         return Err("it must name at least one listener as NAME://host:port".to_owned());
     }
     if endpoints.len() > ENDPOINTS_MAX {
         return Err(format!("it must name at most {ENDPOINTS_MAX} listeners"));
     }
-    for (place, endpoint) in endpoints.iter().enumerate() {
-        let earlier = &endpoints[..place];
+    for (index, endpoint) in endpoints.iter().enumerate() {
+        let earlier = &endpoints[..index];
         if earlier.iter().any(|other| other.name == endpoint.name) {
             return Err(format!("listener names must be unique: {} appears twice", endpoint.name));
         }
@@ -42,7 +42,7 @@ pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
 /// Parses `advertised.listeners`. The format is that of [`parse_listeners`], but wildcard hosts and port 0
 /// are refused, because other nodes must be able to connect.
 pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
-    let endpoints: Vec<Endpoint> = list(text).map(endpoint).collect::<Result<_, _>>()?;
+    let endpoints: Vec<Endpoint> = list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
     for endpoint in &endpoints {
         if endpoint.is_wildcard() || endpoint.port == 0 {
             return Err("it must name a host and a port that others can connect to".to_owned());
@@ -55,12 +55,12 @@ pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
 pub fn parse_voters(text: &str) -> Result<Vec<(BrokerId, String, u16)>, String> {
     let mut voters: Vec<(BrokerId, String, u16)> = Vec::new();
     for entry in list(text) {
-        let wrong = || format!("it must be id@host:port,..., but {entry} is not");
-        let (id, address) = entry.split_once('@').ok_or_else(wrong)?;
-        let id = id.trim().parse().ok().filter(|id| *id >= 0).map(BrokerId).ok_or_else(wrong)?;
-        let (host, port) = host_port(address).ok_or_else(wrong)?;
+        let invalid = || format!("it must be id@host:port,..., but {entry} is not");
+        let (id, address) = entry.split_once('@').ok_or_else(invalid)?;
+        let id = id.trim().parse().ok().filter(|id| *id >= 0).map(BrokerId).ok_or_else(invalid)?;
+        let (host, port) = host_port(address).ok_or_else(invalid)?;
         if host.is_empty() || port == 0 {
-            return Err(wrong());
+            return Err(invalid());
         }
         if voters.iter().any(|(other, ..)| *other == id) {
             return Err(format!("voter ids must be unique: {} appears twice", id.0));
@@ -76,8 +76,8 @@ pub fn parse_voters(text: &str) -> Result<Vec<(BrokerId, String, u16)>, String> 
 /// Parses `controller.quorum.bootstrap.servers`: `host:port,...`.
 pub fn parse_servers(text: &str) -> Result<Vec<(String, u16)>, String> {
     let server = |entry| {
-        let found = host_port(entry).filter(|(host, port)| !host.is_empty() && *port != 0);
-        found.ok_or_else(|| format!("it must be host:port,..., but {entry} is not"))
+        let address = host_port(entry).filter(|(host, port)| !host.is_empty() && *port != 0);
+        address.ok_or_else(|| format!("it must be host:port,..., but {entry} is not"))
     };
     list(text).map(server).collect()
 }
@@ -163,12 +163,12 @@ impl fmt::Display for HttpListener {
 /// interfaces.
 pub fn parse_http(text: &str) -> Result<Vec<HttpListener>, String> {
     let listener = |entry: &str| {
-        let found = entry.split_once("://").and_then(|(scheme, rest)| {
-            let is_tls = ["http", "https"].iter().position(|it| *it == scheme)? == 1;
+        let listener = entry.split_once("://").and_then(|(scheme, rest)| {
+            let is_tls = ["http", "https"].iter().position(|known| *known == scheme)? == 1;
             let (host, port) = host_port(rest.trim_end_matches('/'))?;
             Some(HttpListener { is_tls, host, port })
         });
-        found.ok_or_else(|| {
+        listener.ok_or_else(|| {
             format!("it must be http://host:port or https://host:port,..., but {entry} is neither")
         })
     };
@@ -178,7 +178,7 @@ pub fn parse_http(text: &str) -> Result<Vec<HttpListener>, String> {
 /// The same for listeners without TLS.
 pub fn parse_plain_http(text: &str) -> Result<Vec<HttpListener>, String> {
     let listeners = parse_http(text)?;
-    match listeners.iter().find(|it| it.is_tls) {
+    match listeners.iter().find(|listener| listener.is_tls) {
         None => Ok(listeners),
         Some(listener) => Err(format!("it must be http://host:port,..., but {listener} has TLS")),
     }
@@ -189,13 +189,13 @@ pub fn join(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-fn endpoint(entry: &str) -> Result<Endpoint, String> {
-    let wrong = || format!("it must be NAME://host:port,..., but {entry} is not");
-    let (name, address) = entry.split_once("://").ok_or_else(wrong)?;
-    let (host, port) = host_port(address).ok_or_else(wrong)?;
+fn parse_endpoint(entry: &str) -> Result<Endpoint, String> {
+    let invalid = || format!("it must be NAME://host:port,..., but {entry} is not");
+    let (name, address) = entry.split_once("://").ok_or_else(invalid)?;
+    let (host, port) = host_port(address).ok_or_else(invalid)?;
     let name = name.to_uppercase();
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        return Err(wrong());
+        return Err(invalid());
     }
     Ok(Endpoint { name, host, port })
 }
@@ -214,8 +214,8 @@ pub fn host_port(text: &str) -> Option<(String, u16)> {
 }
 
 fn is_host(text: &str) -> bool {
-    let known = |letter: char| letter.is_ascii_alphanumeric() || "-%._:".contains(letter);
-    text.len() <= NAME_BYTES_MAX && text.chars().all(known)
+    let is_host_char = |ch: char| ch.is_ascii_alphanumeric() || "-%._:".contains(ch);
+    text.len() <= NAME_BYTES_MAX && text.chars().all(is_host_char)
 }
 
 /// Whether this is an IPv6 address, possibly with an interface: `fe80::1%eth0`.
@@ -227,7 +227,7 @@ fn is_ipv6(host: &str) -> bool {
 /// because clients could not connect to one with a scheme or a port.
 pub fn host_alone(text: &str) -> Result<String, String> {
     let host = text_normalization::trim(text);
-    let host = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
+    let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     if is_host(host) && (!host.contains(':') || is_ipv6(host)) {
         return Ok(host.to_owned());
     }
@@ -251,11 +251,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses() {
+    fn host_and_port_are_parsed() {
         let check = |text: &str, expected: Option<(&str, u16)>| {
-            let found = host_port(text);
+            let actual = host_port(text);
             assert_eq!(
-                found.as_ref().map(|(host, port)| (host.as_str(), *port)),
+                actual.as_ref().map(|(host, port)| (host.as_str(), *port)),
                 expected,
                 "{text}"
             );
@@ -277,29 +277,36 @@ mod tests {
     }
 
     #[test]
-    fn clients_get_a_host_alone() {
-        for (typed, host) in [
+    fn advertised_host_has_no_scheme_or_port() {
+        for (input, host) in [
             (" 127.0.0.1\r\n", "127.0.0.1"),
             ("[::1]", "::1"),
             ("::1", "::1"),
             ("a_b-1.example.", "a_b-1.example."),
         ] {
-            assert_eq!(host_alone(typed).as_deref(), Ok(host));
+            assert_eq!(host_alone(input).as_deref(), Ok(host));
         }
-        for wrong in ["http://h", "127.0.0.1:9092", "h/", "a b", "Büro-PC", "[::1]:9092"] {
-            host_alone(wrong).expect_err(wrong);
+        for invalid in ["http://h", "127.0.0.1:9092", "h/", "a b", "Büro-PC", "[::1]:9092"] {
+            host_alone(invalid).expect_err(invalid);
         }
     }
 
     #[test]
-    fn listeners_differ_in_name_and_port() {
-        let both = parse_listeners("controller://[::1]:9093, SECOND://:0").expect("valid");
-        assert_eq!(both[0], Endpoint { name: "CONTROLLER".into(), host: "::1".into(), port: 9093 });
-        assert_eq!(both[1].host, "");
-        let many = |count| (0..count).map(|n| format!("N{n}://h:{}", 1 + n)).collect::<Vec<_>>();
-        let (most, too_many) = (many(ENDPOINTS_MAX).join(","), many(ENDPOINTS_MAX + 1).join(","));
-        parse_listeners(&most).expect("valid");
-        for wrong in [
+    fn listener_names_and_ports_must_be_unique() {
+        let listeners = parse_listeners("controller://[::1]:9093, SECOND://:0").expect("valid");
+        assert_eq!(
+            listeners[0],
+            Endpoint { name: "CONTROLLER".into(), host: "::1".into(), port: 9093 }
+        );
+        assert_eq!(listeners[1].host, "");
+        let numbered_listeners =
+            |count| (0..count).map(|n| format!("N{n}://h:{}", 1 + n)).collect::<Vec<_>>();
+        let (at_limit, too_many) = (
+            numbered_listeners(ENDPOINTS_MAX).join(","),
+            numbered_listeners(ENDPOINTS_MAX + 1).join(","),
+        );
+        parse_listeners(&at_limit).expect("valid");
+        for invalid in [
             "",
             "CONTROLLER",
             "://h:1",
@@ -309,26 +316,27 @@ mod tests {
             &format!("{}://h:1", "A".repeat(256)),
             &too_many,
         ] {
-            parse_listeners(wrong).expect_err(wrong);
+            parse_listeners(invalid).expect_err(invalid);
         }
     }
 
     #[test]
-    fn advertised_listeners_can_be_reached() {
+    fn advertised_listeners_must_be_reachable() {
         parse_advertised("CONTROLLER://example.org:9093").expect("valid");
-        for wrong in ["A://0.0.0.0:1", "A://[::]:1", "A://:1", "A://h:0"] {
-            parse_advertised(wrong).expect_err(wrong);
+        for invalid in ["A://0.0.0.0:1", "A://[::]:1", "A://:1", "A://h:0"] {
+            parse_advertised(invalid).expect_err(invalid);
         }
     }
 
     #[test]
-    fn voters() {
+    fn voters_are_parsed_and_validated() {
         let voters = parse_voters("1@a:9093, 2@[::1]:9094").expect("valid");
         assert_eq!(voters[1], (BrokerId(2), "::1".to_owned(), 9094));
-        let many = (0..=VOTERS_MAX).map(|id| format!("{id}@h:1")).collect::<Vec<_>>();
-        let wrong = ["a:9093", "1@a", "-1@a:1", "1@a:1,1@b:2", "1@:9093", "1@a:0", &many.join(",")];
-        for wrong in wrong {
-            parse_voters(wrong).expect_err(wrong);
+        let too_many = (0..=VOTERS_MAX).map(|id| format!("{id}@h:1")).collect::<Vec<_>>();
+        let invalid =
+            ["a:9093", "1@a", "-1@a:1", "1@a:1,1@b:2", "1@:9093", "1@a:0", &too_many.join(",")];
+        for invalid in invalid {
+            parse_voters(invalid).expect_err(invalid);
         }
     }
 
@@ -349,16 +357,16 @@ mod tests {
     }
 
     #[test]
-    fn http() {
-        let one = |host: &str, port| Ok(vec![HttpListener::plain(host, port)]);
-        assert_eq!(parse_http("http://127.0.0.1:5012"), one("127.0.0.1", 5012));
+    fn http_listeners_are_parsed() {
+        let single_listener = |host: &str, port| Ok(vec![HttpListener::plain(host, port)]);
+        assert_eq!(parse_http("http://127.0.0.1:5012"), single_listener("127.0.0.1", 5012));
         assert_eq!(parse_http(""), Ok(Vec::new()));
-        assert_eq!(parse_http("http://:80/"), one("", 80));
-        let both = parse_http("http://[::1]:1, https://a:2").expect("valid");
-        let shown: Vec<String> = both.iter().map(HttpListener::to_string).collect();
-        assert_eq!(shown, ["http://[::1]:1", "https://a:2"]);
-        for wrong in ["a:1", "ftp://a:1", "https://a", "https:/a:1"] {
-            parse_http(wrong).expect_err(wrong);
+        assert_eq!(parse_http("http://:80/"), single_listener("", 80));
+        let listeners = parse_http("http://[::1]:1, https://a:2").expect("valid");
+        let urls: Vec<String> = listeners.iter().map(HttpListener::to_string).collect();
+        assert_eq!(urls, ["http://[::1]:1", "https://a:2"]);
+        for invalid in ["a:1", "ftp://a:1", "https://a", "https:/a:1"] {
+            parse_http(invalid).expect_err(invalid);
         }
     }
 }

@@ -272,19 +272,20 @@ impl Settings {
     /// Whether the first controller listener authenticates its clients. Where it does not, brokers and other controllers are
     /// [`ANONYMOUS`], and Kafka accepts none of them unless `super.users` has that.
     pub fn authenticates(&self) -> bool {
-        let first = self
+        let security = self
             .controller_listener_names
             .first()
             .and_then(|name| self.listener_security.get(name));
-        first.is_some_and(ListenerSecurityKeys::authenticates)
+        security.is_some_and(ListenerSecurityKeys::authenticates)
     }
 
     /// The address of this node's controller listener for other nodes: `advertised.listeners`, otherwise
     /// `listeners`. An empty host stands for the address that they connected to.
     pub fn controller_endpoint(&self) -> &Endpoint {
         let name = &self.controller_listener_names[0];
-        let all = self.advertised_listeners.iter().chain(&self.listeners);
-        all.into_iter()
+        let endpoints = self.advertised_listeners.iter().chain(&self.listeners);
+        endpoints
+            .into_iter()
             .find(|listener| listener.name == *name)
             .expect("check_listeners found the first controller listener among listeners")
     }

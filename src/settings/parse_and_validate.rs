@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use super::listeners::HttpListener;
 use super::listeners::join;
 use super::suggestions::KafkaKeys;
-use super::supported_keys::is_ours;
+use super::supported_keys::is_yakt_key;
 use super::{Settings, formation_checks, https, listener_security, supported_keys};
 use crate::ids::Endpoint;
 
@@ -17,51 +17,52 @@ const HEARTBEATS_PER_FETCH_TIMEOUT: u64 = 3;
 
 impl Settings {
     /// Parses and checks these keys, and derives further values.
-    pub fn from_given(given: BTreeMap<String, String>) -> anyhow::Result<Self> {
-        let mut settings = Self::typed(given)?;
+    pub fn from_given(properties: BTreeMap<String, String>) -> anyhow::Result<Self> {
+        let mut settings = Self::parse(properties)?;
         settings.check(true)?;
         settings.add_startup_notes(KafkaKeys::default());
         Ok(settings)
     }
 
     /// Parses each key, and derives further values.
-    pub(super) fn typed(mut given: BTreeMap<String, String>) -> anyhow::Result<Self> {
+    pub(super) fn parse(mut properties: BTreeMap<String, String>) -> anyhow::Result<Self> {
         // Java never reads YAKt's own keys, so their values can be UTF-8.
-        for (_, value) in given.iter_mut().filter(|(key, _)| is_ours(key)) {
-            if let Some(decoded) = formation_checks::saved_as_utf_8(value) {
+        for (_, value) in properties.iter_mut().filter(|(key, _)| is_yakt_key(key)) {
+            if let Some(decoded) = formation_checks::redecode_as_utf_8(value) {
                 *value = decoded;
             }
         }
-        let mut settings = Self { given, ..Self::default() };
-        let given = settings.given.clone();
+        let mut settings = Self { given: properties, ..Self::default() };
+        let properties = settings.given.clone();
         if let Some(unknown) =
-            given.keys().find(|key| is_ours(key) && supported_keys::find(key).is_none())
+            properties.keys().find(|key| is_yakt_key(key) && supported_keys::find(key).is_none())
         {
             let known: Vec<&str> = supported_keys::TABLE
                 .iter()
                 .map(|key| key.name)
-                .filter(|key| is_ours(key))
+                .filter(|key| is_yakt_key(key))
                 .collect();
-            let value = &given[unknown];
+            let value = &properties[unknown];
             bail!("{unknown}={value}: there is no such key; known are {}", known.join(", "));
         }
-        if given.contains_key("log.dirs") || given.contains_key("log.dir") {
+        if properties.contains_key("log.dirs") || properties.contains_key("log.dir") {
             settings.log_dirs.clear();
         }
         for key in supported_keys::TABLE {
-            if let Some(value) = given.get(key.name) {
+            if let Some(value) = properties.get(key.name) {
                 key.set(&mut settings, value).map_err(anyhow::Error::msg)?;
             }
         }
-        settings.derive();
+        settings.derive_defaults();
         Ok(settings)
     }
 
     /// Checks that the keys are consistent. Certificates and logins may be missing where the node does not connect.
-    pub(super) fn check(&mut self, connects: bool) -> anyhow::Result<()> {
-        self.check_id()?;
+    pub(super) fn check(&mut self, needs_security: bool) -> anyhow::Result<()> {
+        self.check_node_id()?;
         self.check_listeners()?;
-        self.read_listener_security().or_else(|why| if connects { Err(why) } else { Ok(()) })?;
+        self.read_listener_security()
+            .or_else(|error| if needs_security { Err(error) } else { Ok(()) })?;
         self.check_quorum()
     }
 
@@ -73,19 +74,21 @@ impl Settings {
     }
 
     /// Derives values that are not set.
-    fn derive(&mut self) {
+    fn derive_defaults(&mut self) {
         if !self.given.contains_key("metadata.log.dir") {
             self.metadata_log_dir.clone_from(&self.log_dirs[0]);
         }
         if !self.given.contains_key("yakt.http.writes") {
             let mut listeners = self.yakt_http_listeners.iter();
-            self.yakt_http_writes = listeners.all(|it| it.is_tls || it.is_loopback());
+            self.yakt_http_writes =
+                listeners.all(|listener| listener.is_tls || listener.is_loopback());
         }
         // A long election timeout allows a long heartbeat interval, but several heartbeats must fit into a
         // fetch timeout.
-        let slowest = self.controller_quorum_fetch_timeout_ms as u64 / HEARTBEATS_PER_FETCH_TIMEOUT;
-        let slowest = slowest.max(Self::default().raft_heartbeat_ms);
-        self.raft_heartbeat_ms = self.raft_heartbeat_ms.min(slowest);
+        let heartbeat_ms_max =
+            self.controller_quorum_fetch_timeout_ms as u64 / HEARTBEATS_PER_FETCH_TIMEOUT;
+        let heartbeat_ms_max = heartbeat_ms_max.max(Self::default().raft_heartbeat_ms);
+        self.raft_heartbeat_ms = self.raft_heartbeat_ms.min(heartbeat_ms_max);
     }
 
     /// `KafkaConfig.validateValues`, 4.3.1, for a node that is only a controller.
@@ -99,7 +102,9 @@ impl Settings {
         );
         let bound = self.listeners.iter().map(|listener| ("listeners", listener));
         let advertised = self.advertised_listeners.iter();
-        for (key, listener) in bound.chain(advertised.map(|it| ("advertised.listeners", it))) {
+        for (key, listener) in
+            bound.chain(advertised.map(|listener| ("advertised.listeners", listener)))
+        {
             ensure!(
                 names.contains(&listener.name),
                 "{key}={}: a controller may only have listeners that controller.listener.names names",
@@ -116,12 +121,12 @@ impl Settings {
 
     /// A Kafka listener and an HTTP listener cannot have the same port.
     fn check_ports(&self) -> anyhow::Result<()> {
-        let is_everywhere = |host: &str| matches!(host, "" | "0.0.0.0" | "::");
-        for http in self.all_http_listeners().filter(|it| it.port != 0) {
-            let overlaps = |it: &&Endpoint| {
-                let is_same = it.host.eq_ignore_ascii_case(&http.host);
-                it.port == http.port
-                    && (is_same || is_everywhere(&it.host) || is_everywhere(&http.host))
+        let is_wildcard = |host: &str| matches!(host, "" | "0.0.0.0" | "::");
+        for http in self.all_http_listeners().filter(|listener| listener.port != 0) {
+            let overlaps = |listener: &&Endpoint| {
+                let is_same_host = listener.host.eq_ignore_ascii_case(&http.host);
+                listener.port == http.port
+                    && (is_same_host || is_wildcard(&listener.host) || is_wildcard(&http.host))
             };
             if let Some(kafka) = self.listeners.iter().find(overlaps) {
                 bail!(
@@ -135,11 +140,13 @@ impl Settings {
     }
 
     /// `KafkaConfig.validateValues`, 4.3.1.
-    fn check_id(&self) -> anyhow::Result<()> {
-        if let (Some(old), Some(new)) = (self.given.get("broker.id"), self.given.get("node.id")) {
+    fn check_node_id(&self) -> anyhow::Result<()> {
+        if let (Some(broker_id), Some(node_id)) =
+            (self.given.get("broker.id"), self.given.get("node.id"))
+        {
             ensure!(
-                old.trim() == new.trim(),
-                "broker.id={old}: it must be the same as node.id={new}"
+                broker_id.trim() == node_id.trim(),
+                "broker.id={broker_id}: it must be the same as node.id={node_id}"
             );
         }
         Ok(())
@@ -154,10 +161,10 @@ impl Settings {
                 self.given.get("controller.quorum.voters").map_or("", String::as_str)
             );
         }
-        let least = (HEARTBEATS_PER_FETCH_TIMEOUT * self.raft_heartbeat_ms) as i64;
+        let timeout_ms_min = (HEARTBEATS_PER_FETCH_TIMEOUT * self.raft_heartbeat_ms) as i64;
         ensure!(
-            self.controller_quorum_fetch_timeout_ms >= least,
-            "controller.quorum.fetch.timeout.ms={}: it must be at least {least}, three heartbeats of the quorum",
+            self.controller_quorum_fetch_timeout_ms >= timeout_ms_min,
+            "controller.quorum.fetch.timeout.ms={}: it must be at least {timeout_ms_min}, three heartbeats of the quorum",
             self.controller_quorum_fetch_timeout_ms
         );
         Ok(())

@@ -7,29 +7,29 @@ use std::collections::BTreeMap;
 /// The configuration from the point of view of one listener.
 #[derive(Clone, Debug)]
 pub struct PerListenerKeys<'a> {
-    given: &'a BTreeMap<String, String>,
+    properties: &'a BTreeMap<String, String>,
     prefix: String,
 }
 
 impl<'a> PerListenerKeys<'a> {
     /// The configuration of the listener with this name.
-    pub fn new(given: &'a BTreeMap<String, String>, listener: &str) -> Self {
-        Self { given, prefix: format!("listener.name.{}.", listener.to_lowercase()) }
+    pub fn new(properties: &'a BTreeMap<String, String>, listener: &str) -> Self {
+        Self { properties, prefix: format!("listener.name.{}.", listener.to_lowercase()) }
     }
 
     /// The value of this key for the listener, trimmed. An empty value counts as set.
     pub fn get(&self, key: &str) -> Option<&'a str> {
-        self.alone(key).or_else(|| self.at(key))
+        self.alone(key).or_else(|| self.get_exact(key))
     }
 
     /// The value that is set only for this listener.
     pub fn alone(&self, key: &str) -> Option<&'a str> {
-        self.at(&self.name(key))
+        self.get_exact(&self.name(key))
     }
 
     /// The value that is set only for this mechanism of the listener.
     pub fn of(&self, mechanism: &str, key: &str) -> Option<&'a str> {
-        self.at(&self.name_of(mechanism, key))
+        self.get_exact(&self.name_of(mechanism, key))
     }
 
     /// The full name of the key for this listener, for messages.
@@ -49,11 +49,11 @@ impl<'a> PerListenerKeys<'a> {
 
     /// All keys of the configuration, for suggestions.
     pub fn given(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.given.keys().map(String::as_str)
+        self.properties.keys().map(String::as_str)
     }
 
-    fn at(&self, name: &str) -> Option<&'a str> {
-        self.given.get(name).map(|value| value.trim())
+    fn get_exact(&self, name: &str) -> Option<&'a str> {
+        self.properties.get(name).map(|value| value.trim())
     }
 }
 
@@ -62,23 +62,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_narrower_name_counts() {
-        let given = [
+    fn listener_prefixed_key_takes_precedence() {
+        let properties = [
             ("ssl.client.auth", "none"),
             ("listener.name.plane-1.ssl.client.auth", " required "),
             ("listener.name.plane-1.scram-sha-512.sasl.jaas.config", "x;"),
         ];
-        let given = given.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let (here, other) =
-            (PerListenerKeys::new(&given, "PLANE-1"), PerListenerKeys::new(&given, "OTHER"));
-        assert_eq!(here.get("ssl.client.auth"), Some("required"));
-        assert_eq!(here.found_as("ssl.client.auth"), "listener.name.plane-1.ssl.client.auth");
+        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let (plane, other) = (
+            PerListenerKeys::new(&properties, "PLANE-1"),
+            PerListenerKeys::new(&properties, "OTHER"),
+        );
+        assert_eq!(plane.get("ssl.client.auth"), Some("required"));
+        assert_eq!(plane.found_as("ssl.client.auth"), "listener.name.plane-1.ssl.client.auth");
         assert_eq!(
             (other.get("ssl.client.auth"), other.alone("ssl.client.auth")),
             (Some("none"), None)
         );
         assert_eq!(other.found_as("ssl.client.auth"), "ssl.client.auth");
-        assert_eq!(here.of("SCRAM-SHA-512", "sasl.jaas.config"), Some("x;"));
-        assert_eq!(here.of("PLAIN", "sasl.jaas.config"), None);
+        assert_eq!(plane.of("SCRAM-SHA-512", "sasl.jaas.config"), Some("x;"));
+        assert_eq!(plane.of("PLAIN", "sasl.jaas.config"), None);
     }
 }

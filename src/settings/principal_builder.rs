@@ -36,9 +36,9 @@ mod tests {
     use crate::settings::sasl::SaslKeys;
 
     #[test]
-    fn strimzis_builder_is_accepted_where_it_gives_the_default_principals() {
+    fn strimzi_builder_is_accepted_without_oauth_or_plain() {
         let scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
-        let given = |mechanisms: &str| {
+        let properties = |mechanisms: &str| {
             [
                 (KEY, STRIMZI_OAUTH),
                 ("sasl.enabled.mechanisms", mechanisms),
@@ -47,15 +47,15 @@ mod tests {
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into()
         };
-        assert_eq!(check(&PerListenerKeys::new(&given(""), "C"), false), Ok(()));
-        let read = |mechanisms| {
-            SaslKeys::read(&PerListenerKeys::new(&given(mechanisms), "C"), false).err()
+        assert_eq!(check(&PerListenerKeys::new(&properties(""), "C"), false), Ok(()));
+        let read_error = |mechanisms| {
+            SaslKeys::read(&PerListenerKeys::new(&properties(mechanisms), "C"), false).err()
         };
-        assert_eq!(read("SCRAM-SHA-512"), None);
+        assert_eq!(read_error("SCRAM-SHA-512"), None);
         for mechanisms in ["SCRAM-SHA-512,PLAIN", "OAUTHBEARER"] {
             assert!(
-                read(mechanisms)
-                    .is_some_and(|it| it.contains("on a listener with OAUTHBEARER or PLAIN"))
+                read_error(mechanisms)
+                    .is_some_and(|error| error.contains("on a listener with OAUTHBEARER or PLAIN"))
             );
         }
     }

@@ -29,17 +29,17 @@ pub fn parse_properties(bytes: &[u8]) -> anyhow::Result<BTreeMap<String, String>
 pub fn letters(bytes: &[u8]) -> anyhow::Result<String> {
     Ok(match text_normalization::read(bytes)? {
         Text::Bytes(bytes) => bytes.iter().copied().map(char::from).collect(),
-        Text::Letters(letters) => letters,
+        Text::Letters(text) => text,
     })
 }
 
 /// Encodes this text as Java reads it.
-pub fn bytes(letters: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(letters.len());
-    for letter in letters.chars() {
-        match u8::try_from(letter) {
+pub fn bytes(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for ch in text.chars() {
+        match u8::try_from(ch) {
             Ok(byte) => bytes.push(byte),
-            Err(_) => bytes.extend(escape(letter.encode_utf8(&mut [0; 4])).into_bytes()),
+            Err(_) => bytes.extend(escape(ch.encode_utf8(&mut [0; 4])).into_bytes()),
         }
     }
     bytes
@@ -47,48 +47,51 @@ pub fn bytes(letters: &str) -> Vec<u8> {
 
 /// All entries, comments and empty lines of a file.
 pub fn lines(text: &str) -> anyhow::Result<Vec<PropertiesLine<'_>>> {
-    let (mut found, mut rest, mut number) = (Vec::new(), text, 1);
+    let (mut lines, mut rest, mut line_number) = (Vec::new(), text, 1);
     while !rest.is_empty() {
-        let (mut joined, mut length, first) = (String::new(), 0, number);
+        let (mut joined, mut length, entry_line) = (String::new(), 0, line_number);
         while length < rest.len() {
             let line = first_line(&rest[length..]);
             length += line.len();
-            number += 1;
+            line_number += 1;
             let line = line.trim_end_matches(['\r', '\n']).trim_start_matches(BLANKS);
             // A continuation line is never a comment.
             if joined.is_empty() && line.starts_with(['#', '!']) {
                 break;
             }
             let backslashes = line.len() - line.trim_end_matches('\\').len();
-            let goes_on = backslashes % 2 == 1;
-            joined.push_str(&line[..line.len() - usize::from(goes_on)]);
-            if !goes_on {
+            let is_continued = backslashes % 2 == 1;
+            joined.push_str(&line[..line.len() - usize::from(is_continued)]);
+            if !is_continued {
                 break;
             }
         }
-        let (text, behind) = rest.split_at(length);
-        rest = behind;
-        let entry = (!joined.is_empty()).then(|| entry(&joined)).transpose();
-        found.push(PropertiesLine { text, entry: entry.with_context(|| format!("line {first}"))? });
+        let (text, remainder) = rest.split_at(length);
+        rest = remainder;
+        let entry = (!joined.is_empty()).then(|| parse_entry(&joined)).transpose();
+        lines.push(PropertiesLine {
+            text,
+            entry: entry.with_context(|| format!("line {entry_line}"))?,
+        });
     }
-    Ok(found)
+    Ok(lines)
 }
 
 /// The first line with its line end.
 fn first_line(text: &str) -> &str {
-    let end = text.find(['\r', '\n']).map_or(text.len(), |at| {
-        let both = text[at..].starts_with("\r\n");
-        at + if both { 2 } else { 1 }
+    let end = text.find(['\r', '\n']).map_or(text.len(), |index| {
+        let is_crlf = text[index..].starts_with("\r\n");
+        index + if is_crlf { 2 } else { 1 }
     });
     &text[..end]
 }
 
-fn entry(line: &str) -> anyhow::Result<(String, String)> {
+fn parse_entry(line: &str) -> anyhow::Result<(String, String)> {
     let mut escaped = false;
-    let ends_key = |letter: char| {
-        let ends = !escaped && (BLANKS.contains(&letter) || matches!(letter, '=' | ':'));
-        escaped = letter == '\\' && !escaped;
-        ends
+    let ends_key = |ch: char| {
+        let is_end = !escaped && (BLANKS.contains(&ch) || matches!(ch, '=' | ':'));
+        escaped = ch == '\\' && !escaped;
+        is_end
     };
     let (key, rest) = line.split_at(line.find(ends_key).unwrap_or(line.len()));
     let rest = rest.trim_start_matches(BLANKS);
@@ -98,30 +101,31 @@ fn entry(line: &str) -> anyhow::Result<(String, String)> {
 
 fn unescape(text: &str) -> anyhow::Result<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
-    let mut letters = text.chars();
-    while let Some(mut letter) = letters.next() {
-        if letter == '\\' {
-            letter = match letters.next() {
+    let mut chars = text.chars();
+    while let Some(mut ch) = chars.next() {
+        if ch == '\\' {
+            ch = match chars.next() {
                 Some('t') => '\t',
                 Some('n') => '\n',
                 Some('r') => '\r',
                 Some('f') => '\x0c',
                 Some('u') => {
-                    let digits = letters.as_str().get(..4);
-                    let digits = digits.filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
+                    let digits = chars.as_str().get(..4);
+                    let digits =
+                        digits.filter(|digit| digit.bytes().all(|digit| digit.is_ascii_hexdigit()));
                     let unit = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
                     units.push(unit.context(
                         "\\u must be followed by four hex digits, as in \\u00fc; write a backslash \
                          itself as two, as in C:\\\\users",
                     )?);
-                    letters = letters.as_str()[4..].chars();
+                    chars = chars.as_str()[4..].chars();
                     continue;
                 }
                 Some(other) => other,
                 None => break,
             };
         }
-        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
+        units.extend_from_slice(ch.encode_utf16(&mut [0; 2]));
     }
     // A single surrogate is valid only in Java.
     Ok(String::from_utf16_lossy(&units))
@@ -130,15 +134,15 @@ fn unescape(text: &str) -> anyhow::Result<String> {
 /// Escapes a value like `java.util.Properties.store`.
 pub fn escape(value: &str) -> String {
     let mut escaped = String::new();
-    for (place, unit) in value.encode_utf16().enumerate() {
+    for (index, unit) in value.encode_utf16().enumerate() {
         match char::from_u32(u32::from(unit)) {
-            Some(' ') if place == 0 => escaped.push_str("\\ "),
+            Some(' ') if index == 0 => escaped.push_str("\\ "),
             Some('\t') => escaped.push_str("\\t"),
             Some('\n') => escaped.push_str("\\n"),
             Some('\r') => escaped.push_str("\\r"),
             Some('\x0c') => escaped.push_str("\\f"),
-            Some(letter @ ('\\' | '=' | ':' | '#' | '!')) => escaped.extend(['\\', letter]),
-            Some(letter @ ' '..='~') => escaped.push(letter),
+            Some(ch @ ('\\' | '=' | ':' | '#' | '!')) => escaped.extend(['\\', ch]),
+            Some(ch @ ' '..='~') => escaped.push(ch),
             _ => write!(escaped, "\\u{unit:04X}").expect("a String takes everything"),
         }
     }
@@ -163,7 +167,7 @@ mod tests {
 
     /// The expected values are those of Java 17.
     #[test]
-    fn a_file_is_read_as_java_reads_it() {
+    fn file_is_parsed_as_in_java() {
         check("a=1\nb:2\nc 3\n d = 4 \n", &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4 ")]);
         check("a = = 1\nb  :=2\nc", &[("a", "= 1"), ("b", "=2"), ("c", "")]);
         check("a\\ b\\=c\\:d=1\n=2", &[("a b=c:d", "1"), ("", "2")]);
@@ -178,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_are_skipped_unread() {
+    fn comments_are_skipped_without_unescaping() {
         check("# runs as CORP\\user\nk=v", &[("k", "v")]);
         check("  ! \\u\r\n\tk=v", &[("k", "v")]);
         check("# ends in a backslash \\\nk=v", &[("k", "v")]);
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_with_its_line() {
+    fn parse_error_names_the_line() {
         for text in ["# one\r\n# two\nk=\\u", "a=1\n\nk=\\u12", "a=1,\\\n2\nk=C:\\users"] {
             let error = format!("{:#}", parse_properties(text.as_bytes()).expect_err("no number"));
             assert!(error.starts_with("line 3: \\u must be followed by"), "{error}");
@@ -201,7 +205,7 @@ mod tests {
     proptest! {
         /// Line ends and blanks depend on the editor, and must not matter.
         #[test]
-        fn the_way_it_is_saved_changes_nothing(
+        fn encoding_and_line_ends_are_irrelevant(
             entries in proptest::collection::btree_map("[a-z.]{1,8}", "[!-~äß€]{0,8}", 0..5),
             end in prop_oneof!["\n", "\r\n", "\r"],
             blanks in "[ \t]{0,2}",
@@ -210,17 +214,17 @@ mod tests {
                 format!("{blanks}{key}{blanks}={blanks}{}{end}", escape(value))
             };
             let text: String = entries.iter().map(line).collect();
-            let marked = format!("\u{feff}{text}");
+            let with_bom = format!("\u{feff}{text}");
             let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
             prop_assert_eq!(&read(text.as_bytes()), &entries);
-            prop_assert_eq!(&read(marked.as_bytes()), &entries);
-            prop_assert_eq!(&read(&utf_16(&marked)), &entries);
-            let again: String = lines(&text).expect("it can be read").iter().map(|it| it.text).collect();
-            prop_assert_eq!(again, text);
+            prop_assert_eq!(&read(with_bom.as_bytes()), &entries);
+            prop_assert_eq!(&read(&utf_16(&with_bom)), &entries);
+            let rejoined: String = lines(&text).expect("it can be read").iter().map(|line| line.text).collect();
+            prop_assert_eq!(rejoined, text);
         }
 
         #[test]
-        fn letters_come_back(text in "[ -~\n¡-î]{0,40}") {
+        fn text_round_trips_through_bytes(text in "[ -~\n¡-î]{0,40}") {
             prop_assert_eq!(letters(&bytes(&text)).expect("text"), text);
         }
     }

@@ -16,12 +16,12 @@ use oauth::OauthKeys;
 use oauth_client::OauthClientKeys;
 
 pub(super) const ENABLED: &str = "sasl.enabled.mechanisms";
-pub(super) const DIALLED: &str = "sasl.mechanism.controller.protocol";
+pub(super) const OUTBOUND_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 pub(super) const JAAS: &str = "sasl.jaas.config";
 /// The prefix of the options that define users in a PLAIN entry.
-const USER: &str = "user_";
+const USER_PREFIX: &str = "user_";
 /// The option of an entry that Kafka does not have, and ignores.
-const SECONDARY: &str = "secondary_password";
+const SECONDARY_PASSWORD: &str = "secondary_password";
 /// Kafka's default.
 const KERBEROS: &str = "GSSAPI";
 
@@ -144,32 +144,33 @@ impl SaslKeys {
         )
     }
 
-    /// Reads the keys of a SASL listener. `dials`: this node connects to other controllers through it. The
+    /// Reads the keys of a SASL listener. `is_outbound`: this node connects to other controllers through it. The
     /// error names the key and contains no password.
-    pub fn read(scoped: &PerListenerKeys<'_>, dials: bool) -> Result<Self, String> {
-        let enabled = enabled(scoped)?;
+    pub fn read(scoped: &PerListenerKeys<'_>, is_outbound: bool) -> Result<Self, String> {
+        let enabled = enabled_mechanisms(scoped)?;
         let is_oauth_or_plain =
-            |it: &Mechanism| matches!(it, Mechanism::OauthBearer | Mechanism::Plain);
+            |mechanism: &Mechanism| matches!(mechanism, Mechanism::OauthBearer | Mechanism::Plain);
         super::principal_builder::check(scoped, enabled.iter().any(is_oauth_or_plain))?;
         let enabled =
             enabled.into_iter().map(|mechanism| EnabledMechanism::read(scoped, mechanism));
         let enabled: Vec<EnabledMechanism> = enabled.collect::<Result<_, _>>()?;
-        let dialled = dials.then(|| outbound_login(scoped)).transpose()?;
-        let idle = number(scoped, "connections.max.idle.ms", -1..=i64::MAX, 600_000)?;
+        let outbound = is_outbound.then(|| outbound_login(scoped)).transpose()?;
+        let idle_ms = read_number(scoped, "connections.max.idle.ms", -1..=i64::MAX, 600_000)?;
         // A client that waits longer for a response than for an idle connection would never get one.
-        let longest = if idle < 0 { i64::MAX } else { idle.saturating_sub(1).max(0) };
-        let notes =
-            dialled.as_ref().and_then(|dialled| outbound_login_problem(scoped, &enabled, dialled));
+        let delay_ms_max = if idle_ms < 0 { i64::MAX } else { idle_ms.saturating_sub(1).max(0) };
+        let notes = outbound
+            .as_ref()
+            .and_then(|outbound| outbound_login_problem(scoped, &enabled, outbound));
         Ok(Self {
             enabled,
-            outbound: dialled,
-            connection_failed_authentication_delay_ms: number(
+            outbound,
+            connection_failed_authentication_delay_ms: read_number(
                 scoped,
                 "connection.failed.authentication.delay.ms",
-                0..=longest,
-                100.min(longest),
+                0..=delay_ms_max,
+                100.min(delay_ms_max),
             )?,
-            sasl_server_max_receive_size: number(
+            sasl_server_max_receive_size: read_number(
                 scoped,
                 "sasl.server.max.receive.size",
                 1..=i64::from(i32::MAX),
@@ -204,22 +205,23 @@ impl SaslKeys {
 impl EnabledMechanism {
     fn read(scoped: &PerListenerKeys<'_>, mechanism: Mechanism) -> Result<Self, String> {
         let name = mechanism.name();
-        let entry = entry(scoped, mechanism, mechanism == Mechanism::Plain)?;
+        let entry = jaas_entry(scoped, mechanism, mechanism == Mechanism::Plain)?;
         let oauth = match mechanism {
             Mechanism::OauthBearer => Some(OauthKeys::read(scoped, entry.as_ref())?),
             _ => {
-                no_class(scoped, mechanism, "sasl.server.callback.handler.class")?;
+                reject_custom_class(scoped, mechanism, "sasl.server.callback.handler.class")?;
                 None
             }
         };
         let connections_max_reauth_ms =
             match mechanism_value(scoped, mechanism, "connections.max.reauth.ms") {
-                Some((key, value)) => whole(&key, value, -1..=i64::MAX)?,
+                Some((key, value)) => parse_integer(&key, value, -1..=i64::MAX)?,
                 None => 0,
             };
         let mut users = BTreeMap::new();
         for (option, password) in entry.iter().flat_map(JaasEntry::options) {
-            if let Some(user) = option.strip_prefix(USER).filter(|_| mechanism == Mechanism::Plain)
+            if let Some(user) =
+                option.strip_prefix(USER_PREFIX).filter(|_| mechanism == Mechanism::Plain)
             {
                 if user.is_empty() || password.is_empty() {
                     return Err(format!(
@@ -230,22 +232,30 @@ impl EnabledMechanism {
                 users.insert(user.to_owned(), password.as_bytes().to_vec().into());
             }
         }
-        let own = entry.as_ref().and_then(login);
-        let secondary_password = entry.as_ref().and_then(|entry| entry.get(SECONDARY));
-        let secondary_password = secondary_password.filter(|it| !it.is_empty());
-        let secondary_password = secondary_password.map(|it| it.as_bytes().to_vec().into());
-        Ok(Self { mechanism, connections_max_reauth_ms, own, secondary_password, users, oauth })
+        let credentials = entry.as_ref().and_then(credentials_in);
+        let secondary_password = entry.as_ref().and_then(|entry| entry.get(SECONDARY_PASSWORD));
+        let secondary_password = secondary_password.filter(|password| !password.is_empty());
+        let secondary_password =
+            secondary_password.map(|password| password.as_bytes().to_vec().into());
+        Ok(Self {
+            mechanism,
+            connections_max_reauth_ms,
+            own: credentials,
+            secondary_password,
+            users,
+            oauth,
+        })
     }
 }
 
 /// `sasl.enabled.mechanisms`, each once.
-fn enabled(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
+fn enabled_mechanisms(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
     let mut mechanisms = Vec::new();
-    let given = scoped.get(ENABLED);
-    for name in list(given.unwrap_or(KERBEROS)) {
-        let mechanism = known(name).map_err(|why| match given {
-            Some(value) => format!("{}={value}: {why}", scoped.found_as(ENABLED)),
-            None => format!("{} is not set: {why}", scoped.name(ENABLED)),
+    let configured = scoped.get(ENABLED);
+    for name in list(configured.unwrap_or(KERBEROS)) {
+        let mechanism = parse_mechanism(name).map_err(|reason| match configured {
+            Some(value) => format!("{}={value}: {reason}", scoped.found_as(ENABLED)),
+            None => format!("{} is not set: {reason}", scoped.name(ENABLED)),
         })?;
         if !mechanisms.contains(&mechanism) {
             mechanisms.push(mechanism);
@@ -261,11 +271,14 @@ fn enabled(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
 }
 
 /// The mechanism with this name; the error lists the supported ones.
-fn known(name: &str) -> Result<Mechanism, String> {
+fn parse_mechanism(name: &str) -> Result<Mechanism, String> {
     Mechanism::of_name(name).ok_or_else(|| {
         let names = Mechanism::names();
-        match Mechanism::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name)) {
-            Some(meant) => format!("{name} must be written {}", meant.name()),
+        match Mechanism::ALL
+            .into_iter()
+            .find(|mechanism| mechanism.name().eq_ignore_ascii_case(name))
+        {
+            Some(suggestion) => format!("{name} must be written {}", suggestion.name()),
             None if name == KERBEROS => {
                 format!(
                     "GSSAPI (Kerberos), Kafka's default, is not supported; YAKt supports {names}"
@@ -278,26 +291,27 @@ fn known(name: &str) -> Result<Mechanism, String> {
 
 /// The mechanism and the user of this node's login to other controllers.
 fn outbound_login(scoped: &PerListenerKeys<'_>) -> Result<OutboundLogin, String> {
-    let given = scoped.get(DIALLED);
-    let mechanism = known(given.unwrap_or(KERBEROS)).map_err(|why| match given {
-        Some(value) => format!("{DIALLED}={value}: {why}"),
-        None => format!("{DIALLED} is not set: {why}"),
-    })?;
-    no_class(scoped, mechanism, "sasl.login.class")?;
+    let configured = scoped.get(OUTBOUND_MECHANISM);
+    let mechanism =
+        parse_mechanism(configured.unwrap_or(KERBEROS)).map_err(|reason| match configured {
+            Some(value) => format!("{OUTBOUND_MECHANISM}={value}: {reason}"),
+            None => format!("{OUTBOUND_MECHANISM} is not set: {reason}"),
+        })?;
+    reject_custom_class(scoped, mechanism, "sasl.login.class")?;
     if mechanism == Mechanism::OauthBearer {
-        let entry = entry(scoped, mechanism, true)?;
+        let entry = jaas_entry(scoped, mechanism, true)?;
         return Ok(OutboundLogin::Token(Box::new(OauthClientKeys::read(scoped, entry.as_ref())?)));
     }
-    no_class(scoped, mechanism, "sasl.login.callback.handler.class")?;
+    reject_custom_class(scoped, mechanism, "sasl.login.callback.handler.class")?;
     let key = scoped.name_of(mechanism.name(), JAAS);
-    let entry = entry(scoped, mechanism, true)?;
+    let entry = jaas_entry(scoped, mechanism, true)?;
     if entry.as_ref().and_then(|entry| entry.get("tokenauth")) == Some("true") {
         return Err(format!(
             "{key}: tokenauth must not be set, since a delegation token expires and the \
              controllers could no longer connect"
         ));
     }
-    let login = entry.as_ref().and_then(login);
+    let login = entry.as_ref().and_then(credentials_in);
     let login = login.ok_or_else(|| {
         format!(
             "{key}: it must have username=\"...\" and password=\"...\", with which this node logs \
@@ -307,7 +321,7 @@ fn outbound_login(scoped: &PerListenerKeys<'_>) -> Result<OutboundLogin, String>
     Ok(OutboundLogin::Password(mechanism, login))
 }
 
-fn login(entry: &JaasEntry) -> Option<LoginCredentials> {
+fn credentials_in(entry: &JaasEntry) -> Option<LoginCredentials> {
     let option = |name| entry.get(name).filter(|value| !value.is_empty());
     let (username, password) = (option("username")?, option("password")?);
     Some(LoginCredentials {
@@ -320,23 +334,23 @@ fn login(entry: &JaasEntry) -> Option<LoginCredentials> {
 fn outbound_login_problem(
     scoped: &PerListenerKeys<'_>,
     enabled: &[EnabledMechanism],
-    dialled: &OutboundLogin,
+    outbound: &OutboundLogin,
 ) -> Option<String> {
-    let (mechanism, login) = match dialled {
+    let (mechanism, login) = match outbound {
         OutboundLogin::Password(mechanism, login) => (*mechanism, Some(login)),
         OutboundLogin::Token(_) => (Mechanism::OauthBearer, None),
     };
     let name = mechanism.name();
-    let Some(enabled) = enabled.iter().find(|it| it.mechanism == mechanism) else {
+    let Some(enabled) = enabled.iter().find(|candidate| candidate.mechanism == mechanism) else {
         return Some(format!(
-            "{DIALLED}={name}, but {} does not contain it: controllers with this configuration \
+            "{OUTBOUND_MECHANISM}={name}, but {} does not contain it: controllers with this configuration \
              refuse each other",
             scoped.found_as(ENABLED)
         ));
     };
     let login = login.filter(|_| mechanism == Mechanism::Plain)?;
-    let is_let_in = enabled.users.get(&login.username) == Some(&login.password);
-    (!is_let_in).then(|| {
+    let is_accepted = enabled.users.get(&login.username) == Some(&login.password);
+    (!is_accepted).then(|| {
         format!(
             "{}: it has no user_{user} with the password of username=\"{user}\": controllers with this configuration \
              refuse each other",
@@ -348,23 +362,23 @@ fn outbound_login_problem(
 
 /// The JAAS entry of a mechanism. It may be missing if none is needed, unless there is one under a similar
 /// name.
-fn entry(
+fn jaas_entry(
     scoped: &PerListenerKeys<'_>,
     mechanism: Mechanism,
     is_needed: bool,
 ) -> Result<Option<JaasEntry>, String> {
     let key = scoped.name_of(mechanism.name(), JAAS);
     let Some(text) = scoped.of(mechanism.name(), JAAS) else {
-        let form = format!("{key}={} required ...;", mechanism.module());
-        return match near_miss(scoped, mechanism, &key) {
-            Some(found) => {
-                Err(format!("{found} has no effect on this listener; its name must be {key}"))
+        let template = format!("{key}={} required ...;", mechanism.module());
+        return match find_misnamed_entry(scoped, mechanism, &key) {
+            Some(misnamed) => {
+                Err(format!("{misnamed} has no effect on this listener; its name must be {key}"))
             }
-            None if is_needed => Err(format!("{} needs a line {form}", mechanism.name())),
+            None if is_needed => Err(format!("{} needs a line {template}", mechanism.name())),
             None => Ok(None),
         };
     };
-    let entry = JaasEntry::parse(text).map_err(|why| format!("{key}: {why}"))?;
+    let entry = JaasEntry::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
     if entry.module != mechanism.module() {
         return Err(format!("{key}: its module must be {}", mechanism.module()));
     }
@@ -372,20 +386,29 @@ fn entry(
 }
 
 /// An entry that is probably meant for this mechanism but has a wrong name.
-fn near_miss<'a>(scoped: &PerListenerKeys<'a>, mechanism: Mechanism, key: &str) -> Option<&'a str> {
-    let bare = format!("{}.{JAAS}", mechanism.name().to_lowercase());
-    let of_listener = scoped.name(JAAS);
-    let letters = |name: &str| -> String {
+fn find_misnamed_entry<'a>(
+    scoped: &PerListenerKeys<'a>,
+    mechanism: Mechanism,
+    key: &str,
+) -> Option<&'a str> {
+    let unprefixed = format!("{}.{JAAS}", mechanism.name().to_lowercase());
+    let listener_key = scoped.name(JAAS);
+    let normalize = |name: &str| -> String {
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_lowercase()
     };
-    let is_meant =
-        |name: &&str| letters(name) == letters(key) || [JAAS, &bare, &of_listener].contains(name);
+    let is_similar = |name: &&str| {
+        normalize(name) == normalize(key) || [JAAS, &unprefixed, &listener_key].contains(name)
+    };
     // The longest matching name is the likeliest.
-    scoped.given().filter(is_meant).max_by_key(|name| name.len())
+    scoped.given().filter(is_similar).max_by_key(|name| name.len())
 }
 
 /// A Java class cannot be run, and its decisions cannot be guessed.
-fn no_class(scoped: &PerListenerKeys<'_>, mechanism: Mechanism, key: &str) -> Result<(), String> {
+fn reject_custom_class(
+    scoped: &PerListenerKeys<'_>,
+    mechanism: Mechanism,
+    key: &str,
+) -> Result<(), String> {
     match scoped.of(mechanism.name(), key) {
         None | Some("") => Ok(()),
         Some(class) => {
@@ -402,24 +425,24 @@ fn mechanism_value<'a>(
     key: &str,
 ) -> Option<(String, &'a str)> {
     let name = mechanism.name();
-    let of_mechanism = scoped.of(name, key).map(|value| (scoped.name_of(name, key), value));
-    of_mechanism.or_else(|| scoped.get(key).map(|value| (scoped.found_as(key), value)))
+    let mechanism_entry = scoped.of(name, key).map(|value| (scoped.name_of(name, key), value));
+    mechanism_entry.or_else(|| scoped.get(key).map(|value| (scoped.found_as(key), value)))
 }
 
-fn number(
+fn read_number(
     scoped: &PerListenerKeys<'_>,
     key: &str,
     range: RangeInclusive<i64>,
     default: i64,
 ) -> Result<i64, String> {
-    let value = scoped.get(key).map(|value| whole(&scoped.found_as(key), value, range));
+    let value = scoped.get(key).map(|value| parse_integer(&scoped.found_as(key), value, range));
     value.unwrap_or(Ok(default))
 }
 
-fn whole(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, String> {
+fn parse_integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, String> {
     value.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
-        let (least, most) = (range.start(), range.end());
-        format!("{key}={value}: it must be a whole number from {least} to {most}")
+        let (min, max) = (range.start(), range.end());
+        format!("{key}={value}: it must be a whole number from {min} to {max}")
     })
 }
 

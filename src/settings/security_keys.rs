@@ -12,8 +12,8 @@ pub struct SecurityKey {
     pub about: &'static str,
 }
 
-const fn key(name: &'static str, default: &'static str, about: &'static str) -> SecurityKey {
-    SecurityKey { name, default, about }
+const fn key(name: &'static str, default: &'static str, description: &'static str) -> SecurityKey {
+    SecurityKey { name, default, about: description }
 }
 
 /// All of them, in the order in which an operator needs them.

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 use super::config_providers::kubernetes::ObjectReader;
-use super::formation_checks::DESCRIBE;
+use super::formation_checks::CONTROLLER_KEYS;
 use super::suggestions::{KafkaKeys, OPEN_ENDED, closest_name};
 use super::{
     Settings, config_providers, formation_checks, jaas_file, parse_properties, supported_keys,
@@ -16,17 +16,17 @@ use crate::text_normalization;
 
 impl Settings {
     /// Reads a properties file (`None`: the built-in defaults), the environment and `key=value` overrides.
-    /// `kafkas` are the keys of Kafka that YAKt does not use, `objects` reads Secrets and ConfigMaps. The error is one sentence that names the key,
+    /// `kafka_keys` are the keys of Kafka that YAKt does not use, `objects` reads Secrets and ConfigMaps. The error is one sentence that names the key,
     /// the value and what is allowed. Problems that only prevent the creation of a cluster are in
     /// [`Settings::formation_errors`].
     pub fn load(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
         overrides: &[String],
-        kafkas: KafkaKeys<'_>,
+        kafka_keys: KafkaKeys<'_>,
         objects: ObjectReader<'_>,
     ) -> anyhow::Result<Self> {
-        Self::load_for(true, file, environment, overrides, kafkas, objects)
+        Self::load_with(true, file, environment, overrides, kafka_keys, objects)
     }
 
     /// The same for a process that only works on directories: certificates and logins may be missing, as for
@@ -34,60 +34,67 @@ impl Settings {
     pub fn load_offline(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
-        kafkas: KafkaKeys<'_>,
+        kafka_keys: KafkaKeys<'_>,
         objects: ObjectReader<'_>,
     ) -> anyhow::Result<Self> {
-        Self::load_for(false, file, environment, &[], kafkas, objects)
+        Self::load_with(false, file, environment, &[], kafka_keys, objects)
     }
 
-    fn load_for(
-        connects: bool,
+    fn load_with(
+        needs_security: bool,
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
         overrides: &[String],
-        kafkas: KafkaKeys<'_>,
+        kafka_keys: KafkaKeys<'_>,
         objects: ObjectReader<'_>,
     ) -> anyhow::Result<Self> {
-        let in_file = file.map(read_file).transpose()?.unwrap_or_default();
-        let source = file.map_or_else(|| "the environment".into(), |it| it.display().to_string());
-        if let Some(why) = formation_checks::not_a_kafka_config(&in_file, kafkas) {
-            bail!("{source} is not the configuration of a controller: {why}");
+        let file_properties = file.map(read_file).transpose()?.unwrap_or_default();
+        let source =
+            file.map_or_else(|| "the environment".into(), |path| path.display().to_string());
+        if let Some(reason) = formation_checks::not_a_kafka_config(&file_properties, kafka_keys) {
+            bail!("{source} is not the configuration of a controller: {reason}");
         }
-        let mut given = in_file.clone();
+        let mut properties = file_properties.clone();
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
-        let misspellings = misspelled_variables(&environment, kafkas);
-        given.extend(from_environment(environment.clone(), kafkas));
-        let described = given.clone();
+        let misspellings = misspelled_variables(&environment, kafka_keys);
+        properties.extend(from_environment(environment.clone(), kafka_keys));
+        let base_properties = properties.clone();
         for text in overrides {
             let (key, value) = text
                 .split_once('=')
                 .with_context(|| format!("--override {text}: it must be key=value"))?;
-            given.insert(text_normalization::trim(key).to_owned(), value.to_owned());
+            properties.insert(text_normalization::trim(key).to_owned(), value.to_owned());
         }
-        config_providers::resolve(&mut given, &environment, objects).map_err(anyhow::Error::msg)?;
-        let logins = jaas_file::resolve(&mut given, &environment);
-        logins.or_else(|why| if connects { Err(anyhow::Error::msg(why)) } else { Ok(()) })?;
-        check_roles(file, &given)?;
-        let lacking = formation_checks::missing_controller_keys(
-            &source, &described, &given, kafkas,
+        config_providers::resolve(&mut properties, &environment, objects)
+            .map_err(anyhow::Error::msg)?;
+        let jaas_result = jaas_file::resolve(&mut properties, &environment);
+        jaas_result.or_else(|reason| {
+            if needs_security { Err(anyhow::Error::msg(reason)) } else { Ok(()) }
+        })?;
+        check_roles(file, &properties)?;
+        let missing_keys = formation_checks::missing_controller_keys(
+            &source,
+            &base_properties,
+            &properties,
+            kafka_keys,
         )
-        .map(|lacking| {
-            misspellings
-                .iter()
-                .fold(lacking, |lacking, misspelling| format!("{lacking}; {misspelling}"))
+        .map(|missing_keys| {
+            misspellings.iter().fold(missing_keys, |missing_keys, misspelling| {
+                format!("{missing_keys}; {misspelling}")
+            })
         });
-        let mut settings = Self::typed(given)?;
+        let mut settings = Self::parse(properties)?;
         // Missing keys are the likely cause of the error, so they are reported first.
-        if let Err(error) = settings.check(connects) {
-            return Err(lacking.map_or(error, anyhow::Error::msg));
+        if let Err(error) = settings.check(needs_security) {
+            return Err(missing_keys.map_or(error, anyhow::Error::msg));
         }
         settings.keep_directory_with_a_comma();
-        if file.is_some() && in_file.is_empty() {
+        if file.is_some() && file_properties.is_empty() {
             settings.formation_errors.push(format!("{source} has no keys"));
         }
-        settings.formation_errors.extend(lacking);
+        settings.formation_errors.extend(missing_keys);
         settings.formation_errors.extend(formation_checks::implausible_values(&settings));
-        settings.add_startup_notes(kafkas);
+        settings.add_startup_notes(kafka_keys);
         settings.notes.extend(misspellings);
         Ok(settings)
     }
@@ -116,8 +123,9 @@ pub fn describe_controller<'a>(variables: impl IntoIterator<Item = &'a str>) -> 
         let name = name.strip_prefix("KAFKA_CFG_").or_else(|| name.strip_prefix("KAFKA_"))?;
         Some(supported_keys::name_in_environment(name))
     };
-    let describes = |key: String| key != "advertised.listeners" && DESCRIBE.contains(&key.as_str());
-    variables.into_iter().filter_map(key).any(describes)
+    let is_controller_key =
+        |key: String| key != "advertised.listeners" && CONTROLLER_KEYS.contains(&key.as_str());
+    variables.into_iter().filter_map(key).any(is_controller_key)
 }
 
 fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
@@ -127,10 +135,10 @@ fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 
 /// Refuses the configuration of a broker, or of a combined broker and controller, and explains the
 /// alternative.
-fn check_roles(file: Option<&Path>, given: &BTreeMap<String, String>) -> anyhow::Result<()> {
-    let roles = given.get("process.roles").map_or("", |roles| roles.trim());
-    let has = |wanted: &str| roles.split(',').any(|role| role.trim() == wanted);
-    match (has("broker"), has("controller"), file) {
+fn check_roles(file: Option<&Path>, properties: &BTreeMap<String, String>) -> anyhow::Result<()> {
+    let roles = properties.get("process.roles").map_or("", |roles| roles.trim());
+    let has_role = |expected: &str| roles.split(',').any(|role| role.trim() == expected);
+    match (has_role("broker"), has_role("controller"), file) {
         (false, ..) => Ok(()),
         (true, true, Some(file)) => bail!(
             "process.roles={roles}: YAKt is only the controller. `yakt split {}` writes one file \
@@ -152,17 +160,18 @@ fn check_roles(file: Option<&Path>, given: &BTreeMap<String, String>) -> anyhow:
 /// they do not prevent the start.
 fn misspelled_variables(
     environment: &BTreeMap<String, String>,
-    kafkas: KafkaKeys<'_>,
+    kafka_keys: KafkaKeys<'_>,
 ) -> Vec<String> {
-    let ours = environment.keys().filter(|it| it.starts_with("KAFKA_") || it.starts_with("YAKT_"));
+    let variables =
+        environment.keys().filter(|name| name.starts_with("KAFKA_") || name.starts_with("YAKT_"));
     let misspelling = |name: &String| {
-        let variable = supported_keys::environment_name(closest_name(name, kafkas.all())?);
-        let sets = variable == *name || variable.replacen("KAFKA_", "KAFKA_CFG_", 1) == *name;
-        (!sets).then(|| {
+        let variable = supported_keys::environment_name(closest_name(name, kafka_keys.all())?);
+        let is_exact = variable == *name || variable.replacen("KAFKA_", "KAFKA_CFG_", 1) == *name;
+        (!is_exact).then(|| {
             format!("{name} in the environment has no effect; the name must be {variable}")
         })
     };
-    ours.filter_map(misspelling).collect()
+    variables.filter_map(misspelling).collect()
 }
 
 /// The known keys in the environment, with the names of Apache's container image (`KAFKA_NODE_ID`) or
@@ -170,25 +179,28 @@ fn misspelled_variables(
 /// Kubernetes, for example, sets `YAKT_PORT`.
 pub(super) fn from_environment(
     environment: impl IntoIterator<Item = (String, String)>,
-    kafkas: KafkaKeys<'_>,
+    kafka_keys: KafkaKeys<'_>,
 ) -> BTreeMap<String, String> {
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
-    let set = |key: &str| {
+    let lookup = |key: &str| {
         let name = supported_keys::environment_name(key);
-        let bitnamis = name.strip_prefix("KAFKA_").map(|name| format!("KAFKA_CFG_{name}"));
-        let value = environment.get(&name).or_else(|| environment.get(&bitnamis?))?;
+        let bitnami_name = name.strip_prefix("KAFKA_").map(|name| format!("KAFKA_CFG_{name}"));
+        let value = environment.get(&name).or_else(|| environment.get(&bitnami_name?))?;
         Some((key.to_owned(), text_normalization::trim(value).to_owned()))
     };
-    let mut found: BTreeMap<String, String> = kafkas.all().filter_map(set).collect();
-    for begin in ["KAFKA_CFG_", "KAFKA_"] {
-        let named =
-            environment.iter().filter_map(|(name, value)| Some((name.strip_prefix(begin)?, value)));
-        let named = named.map(|(name, value)| {
+    let mut properties: BTreeMap<String, String> = kafka_keys.all().filter_map(lookup).collect();
+    for prefix in ["KAFKA_CFG_", "KAFKA_"] {
+        let entries = environment
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value)));
+        let entries = entries.map(|(name, value)| {
             (supported_keys::name_in_environment(name), text_normalization::trim(value).to_owned())
         });
-        found.extend(named.filter(|(key, _)| OPEN_ENDED.iter().any(|it| key.starts_with(it))));
+        properties.extend(
+            entries.filter(|(key, _)| OPEN_ENDED.iter().any(|prefix| key.starts_with(prefix))),
+        );
     }
-    found
+    properties
 }
 
 #[cfg(test)]

@@ -13,13 +13,13 @@ use crate::text_normalization::list;
 
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if
 /// the files of all nodes of a cluster are split separately.
-const BROKER_ID_ABOVE: i32 = 100;
+const BROKER_ID_OFFSET: i32 = 100;
 /// The same for the controllers, if the brokers keep their ids.
-const CONTROLLER_ID_ABOVE: i32 = 1_000;
+const CONTROLLER_ID_OFFSET: i32 = 1_000;
 /// Kafka's default of `log.dir`.
 const LOG_DIR: &str = "/tmp/kafka-logs";
 /// Keys of brokers only.
-const BROKERS_ALONE: [&str; 3] =
+const BROKER_ONLY_KEYS: [&str; 3] =
     ["inter.broker.listener.name", "security.inter.broker.protocol", "early.start.listeners"];
 
 /// Which half gets another `node.id`. Both cannot have the same one.
@@ -56,12 +56,13 @@ type KeyReplacements = BTreeMap<&'static str, Option<String>>;
 /// Splits the contents of a file.
 pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
     let text = letters(text)?;
-    let given: BTreeMap<String, String> =
+    let properties: BTreeMap<String, String> =
         lines(&text)?.into_iter().filter_map(|line| line.entry).collect();
-    let get = |key: &str| given.get(key).map(|value| value.trim()).filter(|it| !it.is_empty());
-    let need = |key: &str| get(key).with_context(|| format!("it has no {key}"));
+    let get =
+        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
+    let require = |key: &str| get(key).with_context(|| format!("it has no {key}"));
 
-    let roles: Vec<&str> = need("process.roles")?.split(',').map(str::trim).collect();
+    let roles: Vec<&str> = require("process.roles")?.split(',').map(str::trim).collect();
     ensure!(
         roles.contains(&"broker") && roles.contains(&"controller"),
         "process.roles={}: it must be broker,controller",
@@ -78,16 +79,16 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
             (node_id, id)
         }
         NewNodeId::Broker(None) => {
-            let first = node_id.saturating_add(BROKER_ID_ABOVE);
-            let free = (first..i32::MAX).find(is_free);
-            (node_id, free.context("set --broker-id")?)
+            let first = node_id.saturating_add(BROKER_ID_OFFSET);
+            let free_id = (first..i32::MAX).find(is_free);
+            (node_id, free_id.context("set --broker-id")?)
         }
         NewNodeId::Controller => (yakt_node_id(node_id)?, node_id),
     };
-    let names = parse_names(need("controller.listener.names")?)
+    let names = parse_names(require("controller.listener.names")?)
         .map_err(|error| anyhow::anyhow!("controller.listener.names: {error}"))?;
-    let (own, others) = split_listeners(need("listeners")?, &names);
-    ensure!(own.is_some(), "listeners has no {}", names[0]);
+    let (controller_listeners, broker_listeners) = split_listeners(require("listeners")?, &names);
+    ensure!(controller_listeners.is_some(), "listeners has no {}", names[0]);
     let advertised = split_listeners(get("advertised.listeners").unwrap_or_default(), &names);
     let log_dirs = get("log.dirs").or_else(|| get("log.dir")).unwrap_or(LOG_DIR);
     let metadata =
@@ -96,17 +97,17 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
     let controllers_dir = format!("{metadata_dir}-controller");
 
     let id = |id: i32| Some(id.to_string());
-    let mut for_controller = KeyReplacements::from([
+    let mut controller_changes = KeyReplacements::from([
         ("process.roles", Some("controller".to_owned())),
         ("node.id", id(controller_id)),
         ("broker.id", None),
-        ("listeners", own),
+        ("listeners", controller_listeners),
         ("advertised.listeners", advertised.0),
         ("log.dirs", Some(controllers_dir)),
         ("log.dir", None),
         ("metadata.log.dir", None),
     ]);
-    for_controller.extend(BROKERS_ALONE.map(|key| (key, None)));
+    controller_changes.extend(BROKER_ONLY_KEYS.map(|key| (key, None)));
     let addresses = voters.iter().map(|(_, host, port)| join(host, *port)).collect::<Vec<_>>();
     let servers = get("controller.quorum.bootstrap.servers").map(str::to_owned);
     let servers = servers.unwrap_or_else(|| addresses.join(","));
@@ -125,21 +126,21 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
             [] => ("controller.quorum.auto.join.enable", "true".to_owned()),
             voters => ("controller.quorum.voters", voters.join(",")),
         };
-        for_controller.insert(key, Some(value));
+        controller_changes.insert(key, Some(value));
     }
-    let for_broker = KeyReplacements::from([
+    let broker_changes = KeyReplacements::from([
         ("process.roles", Some("broker".to_owned())),
         ("node.id", id(broker_id)),
         ("broker.id", None),
-        ("listeners", others),
+        ("listeners", broker_listeners),
         ("advertised.listeners", advertised.1),
         ("controller.quorum.voters", None),
         ("controller.quorum.bootstrap.servers", Some(servers.clone())),
     ]);
     Ok(SplitConfig {
-        controller: changed(&text, &for_controller)?,
+        controller: apply_changes(&text, &controller_changes)?,
         controller_id,
-        broker: changed(&text, &for_broker)?,
+        broker: apply_changes(&text, &broker_changes)?,
         broker_id,
         log_dirs: log_dirs.split(',').map(|directory| PathBuf::from(directory.trim())).collect(),
         metadata_dir: PathBuf::from(metadata_dir),
@@ -150,25 +151,26 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
 /// The id of the YAKt node that replaces the controller of this combined server.
 fn yakt_node_id(node_id: i32) -> anyhow::Result<i32> {
     node_id
-        .checked_add(CONTROLLER_ID_ABOVE)
+        .checked_add(CONTROLLER_ID_OFFSET)
         .with_context(|| format!("node.id={node_id} is too large"))
 }
 
 /// Splits a list of listeners into those of the controller and those of the broker.
 fn split_listeners(listeners: &str, names: &[String]) -> (Option<String>, Option<String>) {
-    let is_controllers = |entry: &&str| {
+    let is_controller_listener = |entry: &&str| {
         let name = entry.split_once("://").map_or("", |(name, _)| name);
         names.contains(&name.to_uppercase())
     };
     let entries = list(listeners);
-    let (own, others): (Vec<&str>, Vec<&str>) = entries.partition(is_controllers);
+    let (controller_listeners, broker_listeners): (Vec<&str>, Vec<&str>) =
+        entries.partition(is_controller_listener);
     let list = |entries: Vec<&str>| (!entries.is_empty()).then(|| entries.join(","));
-    (list(own), list(others))
+    (list(controller_listeners), list(broker_listeners))
 }
 
 /// Applies these changes to a file. New keys are appended. Removing an entry removes its whole line.
-fn changed(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8>> {
-    let mut left = changes.clone();
+fn apply_changes(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8>> {
+    let mut pending = changes.clone();
     let mut out = String::with_capacity(text.len());
     let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let write = |out: &mut String, key: &str, value: &str| {
@@ -181,7 +183,7 @@ fn changed(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8>> {
             None => out.push_str(line.text),
             // The key is already written, so a duplicate is removed.
             Some((key, _)) => {
-                if let Some(Some(value)) = left.remove(key) {
+                if let Some(Some(value)) = pending.remove(key) {
                     write(&mut out, key, &value);
                 }
             }
@@ -190,7 +192,7 @@ fn changed(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8>> {
     if !out.is_empty() && !out.ends_with(['\r', '\n']) {
         out.push_str(line_end);
     }
-    for (key, value) in left {
+    for (key, value) in pending {
         if let Some(value) = value {
             write(&mut out, key, &value);
         }
@@ -223,8 +225,8 @@ num.partitions=3";
     }
 
     #[test]
-    fn both_get_what_they_need() {
-        let halves = split(COMBINED.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
+    fn combined_file_splits_into_controller_and_broker() {
+        let configs = split(COMBINED.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
         expect![[r#"
             # A server of the shop.
             process.roles=controller
@@ -237,7 +239,7 @@ num.partitions=3";
             log.dirs=/srv/kafka-controller
             num.partitions=3
         "#]]
-        .assert_eq(&text(&halves.controller));
+        .assert_eq(&text(&configs.controller));
         expect![[r#"
             # A server of the shop.
             process.roles=broker
@@ -251,17 +253,17 @@ num.partitions=3";
             log.dirs=/srv/kafka,/srv/more
             num.partitions=3
         "#]]
-        .assert_eq(&text(&halves.broker));
-        assert_eq!(halves.log_dirs, ["/srv/kafka", "/srv/more"].map(PathBuf::from));
+        .assert_eq(&text(&configs.broker));
+        assert_eq!(configs.log_dirs, ["/srv/kafka", "/srv/more"].map(PathBuf::from));
     }
 
     #[test]
-    fn a_broker_finds_the_voters_by_their_addresses() {
+    fn voters_become_broker_bootstrap_servers() {
         let voters = "controller.quorum.voters=1@a:9093,101@b:9093";
         let file = COMBINED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);
-        let halves = split(file.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
-        assert!(text(&halves.controller).contains(voters));
-        let broker = text(&halves.broker);
+        let configs = split(file.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
+        assert!(text(&configs.controller).contains(voters));
+        let broker = text(&configs.broker);
         assert!(broker.contains("node.id=102\n"), "{broker}");
         assert!(
             broker.ends_with("controller.quorum.bootstrap.servers=a:9093,b:9093\n"),
@@ -269,15 +271,15 @@ num.partitions=3";
         );
         assert!(!broker.contains("voters"), "{broker}");
         split(file.as_bytes(), NewNodeId::Broker(Some(101))).expect_err("a controller has it");
-        let seven = split(file.as_bytes(), NewNodeId::Broker(Some(7)));
-        assert_eq!(seven.expect("it is free").broker_id, 7);
+        let with_id_7 = split(file.as_bytes(), NewNodeId::Broker(Some(7)));
+        assert_eq!(with_id_7.expect("it is free").broker_id, 7);
     }
 
     #[test]
-    fn a_broker_with_data_keeps_its_id() {
+    fn broker_with_data_keeps_its_id() {
         let split = |file: &str| split(file.as_bytes(), NewNodeId::Controller).expect("split");
-        let halves = split(COMBINED);
-        let (controller, broker) = (text(&halves.controller), text(&halves.broker));
+        let configs = split(COMBINED);
+        let (controller, broker) = (text(&configs.controller), text(&configs.broker));
         assert!(controller.contains("node.id=1001\n"), "{controller}");
         assert!(controller.contains("controller.quorum.auto.join.enable=true\n"), "{controller}");
         assert!(controller.contains("log.dirs=/srv/kafka-controller\n"), "{controller}");
@@ -288,14 +290,14 @@ num.partitions=3";
 
         let voters = "controller.quorum.voters=1@a:9093,2@b:9093";
         let file = COMBINED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);
-        let halves = split(&file);
-        let controller = text(&halves.controller);
+        let configs = split(&file);
+        let controller = text(&configs.controller);
         assert!(controller.contains("quorum.voters=1001@a:9093,1002@b:9093\n"), "{controller}");
-        assert_eq!(halves.controllers, "a:9093,b:9093");
+        assert_eq!(configs.controllers, "a:9093,b:9093");
     }
 
     #[test]
-    fn what_cannot_be_split_is_said() {
+    fn unsplittable_file_is_rejected_with_reason() {
         for (from, to, expected) in [
             (
                 "broker,controller",

@@ -7,7 +7,7 @@ use super::suggestions::KafkaKeys;
 use super::{ANONYMOUS, Settings, formation_checks, supported_keys};
 
 impl Settings {
-    pub(super) fn add_startup_notes(&mut self, kafkas: KafkaKeys<'_>) {
+    pub(super) fn add_startup_notes(&mut self, kafka_keys: KafkaKeys<'_>) {
         if let Some(timeout) = self.given.get("controller.quorum.election.timeout.ms") {
             self.notes.push(format!(
                 "controller.quorum.election.timeout.ms={timeout}: the leader sends a heartbeat \
@@ -30,13 +30,13 @@ impl Settings {
         }
         self.notes.extend(self.notes_on_authorization());
         self.notes.extend(self.note_on_encoding());
-        let capitals: Vec<String> = self.notes_on_capitals().collect();
-        self.notes.extend(capitals);
-        let unused = self.given.keys().map(String::as_str).filter(|key| kafkas.contains(key));
+        let uppercase_notes: Vec<String> = self.notes_on_uppercase_listeners().collect();
+        self.notes.extend(uppercase_notes);
+        let unused = self.given.keys().map(String::as_str).filter(|key| kafka_keys.contains(key));
         let is_used = |key: &&str| {
             supported_keys::find(key).is_some()
                 || listener_security::is_key_used(&self.listener_security, key)
-                || self.use_for_https(key)
+                || self.is_https_key(key)
         };
         let unused: Vec<&str> = unused.filter(|key| !is_used(key)).collect();
         if !unused.is_empty() {
@@ -47,19 +47,19 @@ impl Settings {
         }
         self.notes
             .extend(self.listener_security.values().flat_map(ListenerSecurityKeys::notes).cloned());
-        let of_https = self.yakt_http_tls.iter().flat_map(|tls| &tls.notes);
-        let news = of_https.filter(|note| !self.notes.contains(note)).cloned();
-        self.notes.extend(news.collect::<Vec<_>>());
-        self.notes.extend(formation_checks::unknown_keys(&self.given, kafkas));
+        let https_notes = self.yakt_http_tls.iter().flat_map(|tls| &tls.notes);
+        let new_notes = https_notes.filter(|note| !self.notes.contains(note)).cloned();
+        self.notes.extend(new_notes.collect::<Vec<_>>());
+        self.notes.extend(formation_checks::unknown_keys(&self.given, kafka_keys));
     }
 
     /// Names the keys whose values look like UTF-8. The values may be secret.
     fn note_on_encoding(&self) -> Option<String> {
-        let garbled = self
+        let misdecoded = self
             .given
             .iter()
-            .filter(|(_, value)| formation_checks::saved_as_utf_8(value).is_some());
-        let keys: Vec<&str> = garbled.map(|(key, _)| key.as_str()).collect();
+            .filter(|(_, value)| formation_checks::redecode_as_utf_8(value).is_some());
+        let keys: Vec<&str> = misdecoded.map(|(key, _)| key.as_str()).collect();
         (!keys.is_empty()).then(|| {
             format!(
                 "saved as UTF-8, but read as ISO-8859-1, as by Kafka: {}. Write a character such as ü as \\u00fc",
@@ -90,19 +90,19 @@ impl Settings {
             return Vec::new();
         }
         let mut notes: Vec<String> = self.refuses_all_brokers().into_iter().collect();
-        let open = self.listener_security.iter().find(|(_, keys)| !keys.authenticates());
-        match open {
-            Some((open, _)) if self.super_users.contains(ANONYMOUS) => notes.push(format!(
-                "listener {open} has no authentication, and {ANONYMOUS} is in super.users: anyone who reaches the port has full \
+        let unauthenticated = self.listener_security.iter().find(|(_, keys)| !keys.authenticates());
+        match unauthenticated {
+            Some((unauthenticated, _)) if self.super_users.contains(ANONYMOUS) => notes.push(format!(
+                "listener {unauthenticated} has no authentication, and {ANONYMOUS} is in super.users: anyone who reaches the port has full \
                  access. Restrict it by a firewall, or authenticate brokers and controllers by SASL or client certificates"
             )),
-            Some((open, _)) if notes.is_empty() => notes.push(format!(
-                "listener {open} has no authentication, and {ANONYMOUS} is not in super.users: brokers and controllers that \
+            Some((unauthenticated, _)) if notes.is_empty() => notes.push(format!(
+                "listener {unauthenticated} has no authentication, and {ANONYMOUS} is not in super.users: brokers and controllers that \
                  still connect to it are refused. Add {ANONYMOUS} to super.users until none does"
             )),
             _ => {}
         }
-        if let Some(LoginCredentials { username, .. }) = self.own_login()
+        if let Some(LoginCredentials { username, .. }) = self.outbound_credentials()
             && !self.super_users.contains(&format!("User:{username}"))
         {
             notes.push(format!(
@@ -111,17 +111,17 @@ impl Settings {
                  log in with this configuration are refused. Add User:{username} to super.users"
             ));
         }
-        let is_odd = |user: &&String| !user.contains(':') || user.contains(",User:");
-        notes.extend(self.super_users.iter().filter(is_odd).map(|user| {
+        let is_invalid = |user: &&String| !user.contains(':') || user.contains(",User:");
+        notes.extend(self.super_users.iter().filter(is_invalid).map(|user| {
             format!("super.users has the invalid entry {user}: it must be User:name;User:name;...")
         }));
         notes
     }
 
     /// The user and password with which this node logs in to other controllers, if it uses one.
-    fn own_login(&self) -> Option<&LoginCredentials> {
-        let first = self.listener_security.get(self.controller_listener_names.first()?)?;
-        match first.sasl.as_ref()?.outbound.as_ref()? {
+    fn outbound_credentials(&self) -> Option<&LoginCredentials> {
+        let security = self.listener_security.get(self.controller_listener_names.first()?)?;
+        match security.sasl.as_ref()?.outbound.as_ref()? {
             OutboundLogin::Password(_, login) => Some(login),
             OutboundLogin::Token(_) => None,
         }
@@ -129,11 +129,11 @@ impl Settings {
 
     /// Whether this node logs in to other controllers by a password that the cluster may have, too.
     pub fn logs_in_by_scram(&self) -> bool {
-        let first = self
+        let security = self
             .controller_listener_names
             .first()
             .and_then(|name| self.listener_security.get(name));
-        first.and_then(|keys| keys.sasl.as_ref()).is_some_and(SaslKeys::logs_in_by_scram)
+        security.and_then(|keys| keys.sasl.as_ref()).is_some_and(SaslKeys::logs_in_by_scram)
     }
 
     /// The `sasl.jaas.config` in which controllers log in to each other as this user, and its value.
@@ -143,14 +143,14 @@ impl Settings {
         mechanism: Mechanism,
     ) -> Option<(String, &LoginCredentials)> {
         self.listener_security.iter().find_map(|(listener, keys)| {
-            let own = keys.sasl.as_ref()?.of(mechanism)?.own.as_ref()?;
+            let credentials = keys.sasl.as_ref()?.of(mechanism)?.own.as_ref()?;
             let key = PerListenerKeys::new(&self.given, listener).name_of(mechanism.name(), JAAS);
-            (own.username == user).then_some((key, own))
+            (credentials.username == user).then_some((key, credentials))
         })
     }
 
     /// Keys for one listener that name it in capitals: Kafka ignores them.
-    fn notes_on_capitals(&self) -> impl Iterator<Item = String> {
+    fn notes_on_uppercase_listeners(&self) -> impl Iterator<Item = String> {
         self.given.keys().filter_map(|key| {
             let (name, rest) = key.strip_prefix("listener.name.")?.split_once('.')?;
             let lower = name.to_lowercase();

@@ -4,25 +4,25 @@ use super::supported_keys;
 
 /// The name that was probably meant: equal except for one letter, upper and lower case, or the separators
 /// between the words.
-pub fn closest_name<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let typed = letters(typed);
-    names.into_iter().find(|name| differ_in_one_typo(&typed, &letters(name)))
+pub fn closest_name<'a>(input: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let input = normalize(input);
+    names.into_iter().find(|name| differ_in_one_typo(&input, &normalize(name)))
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
-fn letters(name: &str) -> Vec<u8> {
-    let letters: Vec<u8> = name.bytes().filter(u8::is_ascii_alphanumeric).collect();
-    let letters = letters.to_ascii_lowercase();
-    let bare = letters.strip_prefix(b"kafkacfg").or_else(|| letters.strip_prefix(b"kafka"));
-    bare.map_or_else(|| letters.clone(), <[u8]>::to_vec)
+fn normalize(name: &str) -> Vec<u8> {
+    let bytes: Vec<u8> = name.bytes().filter(u8::is_ascii_alphanumeric).collect();
+    let bytes = bytes.to_ascii_lowercase();
+    let unprefixed = bytes.strip_prefix(b"kafkacfg").or_else(|| bytes.strip_prefix(b"kafka"));
+    unprefixed.map_or_else(|| bytes.clone(), <[u8]>::to_vec)
 }
 
 /// Whether one letter is added, missing or different, or two are swapped.
 fn differ_in_one_typo(a: &[u8], b: &[u8]) -> bool {
-    let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&a[before..], &b[before..]);
-    let behind = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
-    match (&a[..a.len() - behind], &b[..b.len() - behind]) {
+    let prefix_len = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+    let (a, b) = (&a[prefix_len..], &b[prefix_len..]);
+    let suffix_len = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
+    match (&a[..a.len() - suffix_len], &b[..b.len() - suffix_len]) {
         ([a, c], [b, d]) => a == d && b == c,
         (a, b) => a.len() <= 1 && b.len() <= 1,
     }
@@ -38,13 +38,13 @@ pub struct KafkaKeys<'a>(pub &'a [&'a str]);
 impl<'a> KafkaKeys<'a> {
     /// All known keys.
     pub fn all(self) -> impl Iterator<Item = &'a str> {
-        let more = self.0.iter().copied().filter(|name| supported_keys::find(name).is_none());
-        supported_keys::TABLE.iter().map(|key| key.name).chain(more)
+        let kafka_only = self.0.iter().copied().filter(|name| supported_keys::find(name).is_none());
+        supported_keys::TABLE.iter().map(|key| key.name).chain(kafka_only)
     }
 
     /// Whether this key exists, including keys for a single listener or a config provider.
     pub fn contains(self, name: &str) -> bool {
-        OPEN_ENDED.iter().any(|begin| name.starts_with(begin))
+        OPEN_ENDED.iter().any(|prefix| name.starts_with(prefix))
             || self.all().any(|known| known == name)
     }
 }
@@ -54,9 +54,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_slip_is_seen_through() {
+    fn closest_name_tolerates_one_typo() {
         let names = ["listeners", "node.id", "controller.quorum.voters", "process.roles"];
-        for (typed, expected) in [
+        for (input, expected) in [
             ("controller.quorum.voter", Some("controller.quorum.voters")),
             ("controler.quorum.voters", Some("controller.quorum.voters")),
             ("controller_quorum_voters", Some("controller.quorum.voters")),
@@ -71,7 +71,7 @@ mod tests {
             ("id", None),
             ("", None),
         ] {
-            assert_eq!(closest_name(typed, names), expected, "{typed}");
+            assert_eq!(closest_name(input, names), expected, "{input}");
         }
     }
 }

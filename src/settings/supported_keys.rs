@@ -25,7 +25,7 @@ pub struct SupportedKey {
 }
 
 /// Hints about common mistakes in the file format, if this value shows one.
-fn misread(value: &str) -> &'static str {
+fn format_hint(value: &str) -> &'static str {
     if value.starts_with(['"', '\'']) {
         ", without quotes"
     } else if value.contains(" #") {
@@ -50,28 +50,32 @@ impl SupportedKey {
         name: &'static str,
         range: RangeInclusive<i64>,
         set: fn(&mut Settings, i64),
-        about: &'static str,
+        description: &'static str,
     ) -> Self {
-        Self { name, kind: ValueKind::Number(range, set), about }
+        Self { name, kind: ValueKind::Number(range, set), about: description }
     }
 
-    const fn flag(name: &'static str, set: fn(&mut Settings, bool), about: &'static str) -> Self {
-        Self { name, kind: ValueKind::Flag(set), about }
+    const fn flag(
+        name: &'static str,
+        set: fn(&mut Settings, bool),
+        description: &'static str,
+    ) -> Self {
+        Self { name, kind: ValueKind::Flag(set), about: description }
     }
 
     const fn text(
         name: &'static str,
         set: fn(&mut Settings, &str) -> Result<(), String>,
-        about: &'static str,
+        description: &'static str,
     ) -> Self {
-        Self { name, kind: ValueKind::Text(set), about }
+        Self { name, kind: ValueKind::Text(set), about: description }
     }
 
     /// Parses and stores the value. The error names the key, the value and what is allowed.
     pub fn set(&self, settings: &mut Settings, value: &str) -> Result<(), String> {
         let value = value.trim();
-        let set = self.try_set(settings, value);
-        set.map_err(|allowed| format!("{}={value}: {allowed}{}", self.name, misread(value)))
+        let result = self.try_set(settings, value);
+        result.map_err(|allowed| format!("{}={value}: {allowed}{}", self.name, format_hint(value)))
     }
 
     fn try_set(&self, settings: &mut Settings, value: &str) -> Result<(), String> {
@@ -94,8 +98,8 @@ impl SupportedKey {
     pub fn allowed(&self) -> String {
         match &self.kind {
             ValueKind::Number(range, _) => match (*range.start(), *range.end()) {
-                (least, LONG_MAX) => format!("it must be a whole number of at least {least}"),
-                (least, most) => format!("it must be a whole number from {least} to {most}"),
+                (min, LONG_MAX) => format!("it must be a whole number of at least {min}"),
+                (min, max) => format!("it must be a whole number from {min} to {max}"),
             },
             ValueKind::Flag(_) => "it must be true or false".to_owned(),
             ValueKind::Text(_) => "it must be text of the form that Kafka documents".to_owned(),
@@ -115,8 +119,8 @@ pub fn environment_name(key: &str) -> String {
     if !key.starts_with("yakt.") {
         name.push_str("KAFKA_");
     }
-    for letter in key.chars() {
-        match letter {
+    for ch in key.chars() {
+        match ch {
             '.' => name.push('_'),
             '_' => name.push_str("__"),
             '-' => name.push_str("___"),
@@ -134,7 +138,7 @@ pub fn name_in_environment(variable: &str) -> String {
 }
 
 /// Whether this is one of YAKt's own keys.
-pub(super) fn is_ours(key: &str) -> bool {
+pub(super) fn is_yakt_key(key: &str) -> bool {
     key.starts_with("yakt.")
 }
 
@@ -152,7 +156,7 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 const ELECTION_TIMEOUT_MS_MIN: i64 = 60;
 
 /// Policy classes are refused, because ignoring them would silently disable the operator's restrictions.
-fn no_policy(class: &str) -> Result<(), String> {
+fn reject_policy_class(class: &str) -> Result<(), String> {
     match class {
         "" => Ok(()),
         _ => Err("it must be empty, since YAKt cannot run Java classes. Rules of yakt policy replace it: see \"Replace a \
@@ -160,7 +164,7 @@ fn no_policy(class: &str) -> Result<(), String> {
     }
 }
 
-fn no_quota_callback(class: &str) -> Result<(), String> {
+fn reject_quota_callback(class: &str) -> Result<(), String> {
     match class {
         // Strimzi writes its plug-in to the files of controllers, too. It limits only requests to brokers.
         "" | "io.strimzi.kafka.quotas.StaticQuotaCallback" => Ok(()),
@@ -169,8 +173,8 @@ fn no_quota_callback(class: &str) -> Result<(), String> {
     }
 }
 
-fn put<T>(place: &mut T, read: Result<T, String>) -> Result<(), String> {
-    *place = read?;
+fn store<T>(field: &mut T, parsed: Result<T, String>) -> Result<(), String> {
+    *field = parsed?;
     Ok(())
 }
 
@@ -187,17 +191,17 @@ pub static TABLE: &[SupportedKey] = &[
         "the old name of node.id"),
     SupportedKey::number("node.id", 0..=INT_MAX, |settings, value| settings.node_id = BrokerId(value as i32),
         "this node's id; brokers may not use it"),
-    SupportedKey::text("controller.quorum.voters", |settings, value| put(&mut settings.controller_quorum_voters, listeners::parse_voters(value)),
+    SupportedKey::text("controller.quorum.voters", |settings, value| store(&mut settings.controller_quorum_voters, listeners::parse_voters(value)),
         "all voters as id@host:port,..."),
-    SupportedKey::text("controller.quorum.bootstrap.servers", |settings, value| put(&mut settings.controller_quorum_bootstrap_servers, listeners::parse_servers(value)),
+    SupportedKey::text("controller.quorum.bootstrap.servers", |settings, value| store(&mut settings.controller_quorum_bootstrap_servers, listeners::parse_servers(value)),
         "where other controllers are found, as host:port,..."),
-    SupportedKey::text("controller.listener.names", |settings, value| put(&mut settings.controller_listener_names, listeners::parse_names(value)),
+    SupportedKey::text("controller.listener.names", |settings, value| store(&mut settings.controller_listener_names, listeners::parse_names(value)),
         "names of the controller listeners; brokers use the first"),
-    SupportedKey::text("listeners", |settings, value| put(&mut settings.listeners, listeners::parse_listeners(value)),
+    SupportedKey::text("listeners", |settings, value| store(&mut settings.listeners, listeners::parse_listeners(value)),
         "where the Kafka listener binds, as NAME://host:port; no host: all interfaces"),
-    SupportedKey::text("advertised.listeners", |settings, value| put(&mut settings.advertised_listeners, listeners::parse_advertised(value)),
+    SupportedKey::text("advertised.listeners", |settings, value| store(&mut settings.advertised_listeners, listeners::parse_advertised(value)),
         "how brokers, clients and the other controllers reach this node"),
-    SupportedKey::text("listener.security.protocol.map", |settings, value| put(&mut settings.listener_security_protocol_map, listeners::parse_protocols(value).map(Some)),
+    SupportedKey::text("listener.security.protocol.map", |settings, value| store(&mut settings.listener_security_protocol_map, listeners::parse_protocols(value).map(Some)),
         "protocol of each listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
     SupportedKey::text("log.dirs", |settings, value| {
         settings.log_dirs = list(value).map(PathBuf::from).collect();
@@ -299,11 +303,11 @@ pub static TABLE: &[SupportedKey] = &[
     }, "principals with full access, as User:name;User:name;...: brokers, controllers and administrators"),
     SupportedKey::flag("allow.everyone.if.no.acl.found", |settings, value| settings.allow_everyone_if_no_acl_found = value,
         "whether all users may access a resource that has no ACL"),
-    SupportedKey::text("create.topic.policy.class.name", |_, value| no_policy(value),
+    SupportedKey::text("create.topic.policy.class.name", |_, value| reject_policy_class(value),
         "must be empty: YAKt cannot run a Java class that decides which topics are created; use yakt policy"),
-    SupportedKey::text("alter.config.policy.class.name", |_, value| no_policy(value),
+    SupportedKey::text("alter.config.policy.class.name", |_, value| reject_policy_class(value),
         "must be empty: YAKt cannot run a Java class that decides which configurations are altered; use yakt policy"),
-    SupportedKey::text("client.quota.callback.class", |_, value| no_quota_callback(value),
+    SupportedKey::text("client.quota.callback.class", |_, value| reject_quota_callback(value),
         "must be empty, or Strimzi's StaticQuotaCallback, which concerns only brokers: YAKt cannot run Java classes"),
     SupportedKey::text("delegation.token.secret.key", |settings, value| {
         settings.delegation_token_secret_key = Some(value.as_bytes().to_vec().into());
@@ -330,9 +334,9 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number("max.connection.creation.rate", 0..=INT_MAX, |_, _| (),
         "maximum number of new connections per second on each Kafka listener"),
 
-    SupportedKey::text("yakt.http.listeners", |settings, value| put(&mut settings.yakt_http_listeners, listeners::parse_http(value)),
+    SupportedKey::text("yakt.http.listeners", |settings, value| store(&mut settings.yakt_http_listeners, listeners::parse_http(value)),
         "where HTTP binds, as http://host:port or https://host:port,...; empty: no HTTP"),
-    SupportedKey::text("yakt.http.metrics.listeners", |settings, value| put(&mut settings.yakt_http_metrics_listeners, listeners::parse_plain_http(value)),
+    SupportedKey::text("yakt.http.metrics.listeners", |settings, value| store(&mut settings.yakt_http_metrics_listeners, listeners::parse_plain_http(value)),
         "where HTTP serves only /metrics, /healthz and /readyz, as http://host:port,...; for monitoring networks"),
     SupportedKey::flag("yakt.http.writes", |settings, value| settings.yakt_http_writes = value,
         "whether HTTP accepts writes; unset: over https with credentials, over http only if it listens on loopback only"),
@@ -381,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn environment_names_are_unique_and_spelled_as_kafkas_image_does() {
+    fn environment_names_are_unique_and_match_kafka() {
         let names: std::collections::BTreeSet<String> =
             TABLE.iter().map(SupportedKey::environment_name).collect();
         assert_eq!(names.len(), TABLE.len());
@@ -390,12 +394,12 @@ mod tests {
     }
 
     #[test]
-    fn every_row_says_what_it_does_and_refuses_nonsense() {
+    fn every_key_is_described_and_validated() {
         for key in TABLE {
             assert!(!key.about.is_empty(), "{}", key.name);
             if matches!(key.kind, ValueKind::Number(..) | ValueKind::Flag(_)) {
-                let refused = key.set(&mut Settings::default(), "soon").expect_err(key.name);
-                assert_eq!(refused, format!("{}=soon: {}", key.name, key.allowed()));
+                let error = key.set(&mut Settings::default(), "soon").expect_err(key.name);
+                assert_eq!(error, format!("{}=soon: {}", key.name, key.allowed()));
             }
         }
     }

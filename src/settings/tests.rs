@@ -2,58 +2,58 @@ use super::suggestions::KafkaKeys;
 use super::*;
 
 /// Some of Kafka's keys that YAKt does not use.
-const KAFKAS: KafkaKeys<'static> =
+const KAFKA_KEYS: KafkaKeys<'static> =
     KafkaKeys(&["log.retention.hours", "num.io.threads", "ssl.key.password"]);
 
 fn load(file: &str, environment: &[(&str, &str)], overrides: &[&str]) -> anyhow::Result<Settings> {
-    let mut given = parse_properties(file.as_bytes())?;
+    let mut properties = parse_properties(file.as_bytes())?;
     let environment =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    given.extend(sources::from_environment(environment, KAFKAS));
+    properties.extend(sources::from_environment(environment, KAFKA_KEYS));
     for text in overrides {
         let (key, value) = text.split_once('=').expect("tests write key=value");
-        given.insert(key.to_owned(), value.to_owned());
+        properties.insert(key.to_owned(), value.to_owned());
     }
-    let mut settings = Settings::typed(given)?;
+    let mut settings = Settings::parse(properties)?;
     settings.check(true)?;
-    settings.add_startup_notes(KAFKAS);
+    settings.add_startup_notes(KAFKA_KEYS);
     Ok(settings)
 }
 
 #[track_caller]
-fn refused(file: &str, expected: &str) {
+fn assert_rejected(file: &str, expected: &str) {
     let error = load(file, &[], &[]).expect_err("must be refused");
     assert_eq!(format!("{error:#}"), expected);
 }
 
 #[test]
-fn later_sources_win() {
+fn later_sources_take_precedence() {
     let file = "node.id=1\nnum.partitions = 2\ndefault.replication.factor: 3\n";
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_DEFAULT_REPLICATION_FACTOR", "5")];
     let settings = load(file, &environment, &["default.replication.factor=6"]).expect("valid");
-    let found = (settings.node_id.0, settings.num_partitions, settings.default_replication_factor);
-    assert_eq!(found, (1, 4, 6));
+    let actual = (settings.node_id.0, settings.num_partitions, settings.default_replication_factor);
+    assert_eq!(actual, (1, 4, 6));
     assert_eq!(settings.given["default.replication.factor"], "6");
     assert_eq!(settings.notes, Vec::<String>::new());
 }
 
 #[test]
-fn only_known_names_of_the_environment_count() {
-    let strange =
+fn unknown_environment_variables_are_ignored() {
+    let unrelated =
         [("YAKT_PORT", "tcp://10.0.0.1:80"), ("KAFKA_HEAP_OPTS", "-Xmx1G"), ("NODE_ID", "5")];
-    let settings = load("", &strange, &[]).expect("valid");
+    let settings = load("", &unrelated, &[]).expect("valid");
     assert_eq!(settings.given, BTreeMap::new());
 }
 
 #[test]
-fn nothing_given_is_the_embedded_default() {
+fn empty_configuration_equals_the_defaults() {
     let settings = load("", &[], &[]).expect("valid");
     assert_eq!(format!("{settings:?}"), format!("{:?}", Settings::default()));
     assert_eq!(settings.bootstrap_server(), "127.0.0.1:9093");
 }
 
 #[test]
-fn a_node_may_have_its_id_under_the_old_name() {
+fn broker_id_is_an_alias_of_node_id() {
     for text in ["broker.id=7", "broker.id=7\nnode.id=7"] {
         let settings = load(text, &[], &[]).expect("valid");
         assert_eq!((settings.node_id.0, settings.notes.len()), (7, 0), "{text}");
@@ -61,18 +61,21 @@ fn a_node_may_have_its_id_under_the_old_name() {
 }
 
 #[test]
-fn a_wrong_value_stops_the_start_with_key_value_and_what_is_allowed() {
-    refused("num.partitions=0", "num.partitions=0: it must be a whole number from 1 to 2147483647");
-    refused("node.id=-1", "node.id=-1: it must be a whole number from 0 to 2147483647");
-    refused(
+fn invalid_value_error_names_key_and_constraint() {
+    assert_rejected(
+        "num.partitions=0",
+        "num.partitions=0: it must be a whole number from 1 to 2147483647",
+    );
+    assert_rejected("node.id=-1", "node.id=-1: it must be a whole number from 0 to 2147483647");
+    assert_rejected(
         "auto.leader.rebalance.enable=yes",
         "auto.leader.rebalance.enable=yes: it must be true or false",
     );
-    refused(
+    assert_rejected(
         "process.roles=broker,controller",
         "process.roles=broker,controller: YAKt is a controller; it must be controller, and brokers run beside it",
     );
-    refused(
+    assert_rejected(
         "yakt.histroy=1",
         "yakt.histroy=1: there is no such key; known are yakt.http.listeners, yakt.http.metrics.listeners, \
          yakt.http.writes, yakt.http.console, yakt.cluster.name, yakt.crash.detection.enable, yakt.moves.max, \
@@ -80,47 +83,47 @@ fn a_wrong_value_stops_the_start_with_key_value_and_what_is_allowed() {
          yakt.moves.sizes, yakt.moves.client.config, yakt.moves.listener.name, yakt.log, \
          yakt.log.format, yakt.history.retention.ms, yakt.history.retention.bytes",
     );
-    refused(
+    assert_rejected(
         "yakt.history.retention.ms=-2",
         "yakt.history.retention.ms=-2: it must be a whole number of at least -1",
     );
-    refused("node.id=1\nbroker.id=2", "broker.id=2: it must be the same as node.id=1");
-    refused(
+    assert_rejected("node.id=1\nbroker.id=2", "broker.id=2: it must be the same as node.id=1");
+    assert_rejected(
         "node.id=3\ncontroller.quorum.voters=1@a:1,2@b:2",
         "node.id=3: it must be one of controller.quorum.voters=1@a:1,2@b:2",
     );
-    refused(
+    assert_rejected(
         "controller.listener.names=CTRL",
         "controller.listener.names=CTRL: its first name must be one of listeners",
     );
-    refused(
+    assert_rejected(
         "listeners=CONTROLLER://:9093,PLAINTEXT://:9092",
         "listeners=PLAINTEXT: a controller may only have listeners that controller.listener.names names",
     );
-    refused(
+    assert_rejected(
         "advertised.listeners=PLAINTEXT://a:9092",
         "advertised.listeners=PLAINTEXT: a controller may only have listeners that controller.listener.names names",
     );
-    refused(
+    assert_rejected(
         "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN",
         "PLAIN needs a line listener.name.controller.plain.sasl.jaas.config=\
          org.apache.kafka.common.security.plain.PlainLoginModule required ...;",
     );
-    refused(
+    assert_rejected(
         "listener.security.protocol.map=OTHER:PLAINTEXT",
         "listener.security.protocol.map: it must contain the protocol of CONTROLLER, like CONTROLLER:PLAINTEXT or \
          CONTROLLER:SASL_SSL",
     );
-    refused(
+    assert_rejected(
         "controller.quorum.fetch.timeout.ms=100",
         "controller.quorum.fetch.timeout.ms=100: it must be at least 180, three heartbeats of the quorum",
     );
-    refused(
+    assert_rejected(
         "process.roles=\"controller\"",
         "process.roles=\"controller\": YAKt is a controller; it must be controller, and brokers run beside it, \
          without quotes",
     );
-    refused(
+    assert_rejected(
         "num.partitions=3 # three",
         "num.partitions=3 # three: it must be a whole number from 1 to 2147483647, and a comment needs a line of \
          its own",
@@ -128,11 +131,18 @@ fn a_wrong_value_stops_the_start_with_key_value_and_what_is_allowed() {
 }
 
 #[test]
-fn the_election_timeout_gives_rafts_three_times() {
-    let check = |file: &str, times| {
-        let it = load(file, &[], &[]).expect(file);
-        assert_eq!((it.raft_heartbeat_ms, it.raft_election_min_ms, it.raft_election_max_ms), times);
-        assert_eq!(it.notes.len(), 1);
+fn election_timeout_determines_raft_timers() {
+    let check = |file: &str, expected| {
+        let settings = load(file, &[], &[]).expect(file);
+        assert_eq!(
+            (
+                settings.raft_heartbeat_ms,
+                settings.raft_election_min_ms,
+                settings.raft_election_max_ms
+            ),
+            expected
+        );
+        assert_eq!(settings.notes.len(), 1);
     };
     check("controller.quorum.election.timeout.ms=1000", (166, 500, 1000));
     // Three heartbeats fit into the fetch timeout, whether it is Kafka's default or configured.
@@ -142,7 +152,7 @@ fn the_election_timeout_gives_rafts_three_times() {
 }
 
 #[test]
-fn a_long_fetch_timeout_gets_a_note_that_names_the_election_timeout() {
+fn fetch_timeout_note_names_the_election_timeout() {
     let settings = load("controller.quorum.fetch.timeout.ms=20000", &[], &[]).expect("valid");
     let expected = "controller.quorum.fetch.timeout.ms=20000: unlike in Kafka it does not delay \
      elections, which begin after 200 to 350 ms without a heartbeat; see \
@@ -151,7 +161,7 @@ fn a_long_fetch_timeout_gets_a_note_that_names_the_election_timeout() {
 }
 
 #[test]
-fn http_may_write_by_default_only_on_loopback() {
+fn http_writes_default_to_loopback_only() {
     let writes = |file: &str| load(file, &[], &[]).expect("valid").yakt_http_writes;
     assert!(writes(""));
     assert!(writes("yakt.http.listeners="));
@@ -163,7 +173,7 @@ fn http_may_write_by_default_only_on_loopback() {
 }
 
 #[test]
-fn the_metadata_directory() {
+fn metadata_dir_defaults_to_first_log_dir() {
     let dirs = |file: &str| {
         let settings = load(file, &[], &[]).expect("valid");
         (settings.metadata_log_dir, settings.log_dirs.len())
@@ -177,14 +187,14 @@ fn the_metadata_directory() {
 }
 
 #[test]
-fn an_authorizer_is_kafkas_own_or_none() {
+fn only_standard_authorizer_is_accepted() {
     let authorizer =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let settings = load(authorizer, &[], &[]).expect("valid");
     assert!(settings.authorizer_is_set);
     let settings = load("authorizer.class.name=", &[], &[]).expect("valid");
     assert!(!settings.authorizer_is_set && settings.notes.is_empty());
-    refused(
+    assert_rejected(
         "authorizer.class.name=com.example.Mine",
         "authorizer.class.name=com.example.Mine: it must be \
          org.apache.kafka.metadata.authorizer.StandardAuthorizer, or empty",
@@ -192,13 +202,13 @@ fn an_authorizer_is_kafkas_own_or_none() {
 }
 
 #[test]
-fn super_users_are_only_those_in_the_file() {
+fn super_users_come_only_from_configuration() {
     let settings = |file: &str| {
         let file = format!(
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n{file}"
         );
-        let given = parse_properties(file.as_bytes()).expect("a file");
-        Settings::from_given(given).expect("valid")
+        let properties = parse_properties(file.as_bytes()).expect("a file");
+        Settings::from_given(properties).expect("valid")
     };
     let check = |file: &str, users: &[&str], refuses: bool, expected: &[&str]| {
         let settings = settings(file);
@@ -218,13 +228,13 @@ fn super_users_are_only_those_in_the_file() {
         true,
         &["Set super.users=User:CN=b,O=c;User:a;User:ANONYMOUS,"],
     );
-    let open = "anyone who reaches the port has full access";
-    check("super.users=User:ANONYMOUS", &[anonymous], false, &[open]);
+    let open_note = "anyone who reaches the port has full access";
+    check("super.users=User:ANONYMOUS", &[anonymous], false, &[open_note]);
     check(
         "super.users=a;User:ANONYMOUS",
         &[anonymous, "a"],
         false,
-        &[open, "super.users has the invalid entry a"],
+        &[open_note, "super.users has the invalid entry a"],
     );
     check("super.users=User:a,User:b", &["User:a,User:b"], true, &["Set", "has the invalid entry"]);
     let protocol = |protocol: &str, more: &str| {
@@ -239,21 +249,26 @@ fn super_users_are_only_those_in_the_file() {
         check(&protocol(sasl, "super.users=User:c"), &["User:c"], false, &[]);
         check(&protocol(sasl, ""), &[], false, &["Add User:c to super.users"]);
     }
-    for asks_nobody in ["", "ssl.client.auth=none"] {
-        check(&protocol("SSL", asks_nobody), &[], true, &["listener CONTROLLER has no authentic"]);
+    for no_client_auth in ["", "ssl.client.auth=none"] {
+        check(
+            &protocol("SSL", no_client_auth),
+            &[],
+            true,
+            &["listener CONTROLLER has no authentic"],
+        );
     }
     check(&protocol("SSL", "listener.name.controller.ssl.client.auth=required"), &[], false, &[]);
     // Kafka ignores it, too, and the listener stays open.
-    let capitals = protocol("SSL", "listener.name.CONTROLLER.ssl.client.auth=required");
-    check(&capitals, &[], true, &["listener CONTROLLER has no authentication"]);
-    let notes = settings(&capitals).notes.join("\n");
+    let uppercase = protocol("SSL", "listener.name.CONTROLLER.ssl.client.auth=required");
+    check(&uppercase, &[], true, &["listener CONTROLLER has no authentication"]);
+    let notes = settings(&uppercase).notes.join("\n");
     assert!(notes.contains("in lower case, listener.name.controller.ssl.client.auth"), "{notes}");
 }
 
 #[test]
-fn a_policy_that_would_not_be_asked_stops_the_start() {
+fn policy_class_is_rejected() {
     for key in ["create.topic.policy.class.name", "alter.config.policy.class.name"] {
-        refused(
+        assert_rejected(
             &format!("{key}=com.example.Mine"),
             &format!(
                 "{key}=com.example.Mine: it must be empty, since YAKt cannot run Java classes. Rules of yakt policy \
@@ -266,7 +281,7 @@ fn a_policy_that_would_not_be_asked_stops_the_start() {
 }
 
 #[test]
-fn quota_callback_stops_the_start_unless_it_is_strimzis() {
+fn only_strimzi_quota_callback_is_accepted() {
     let error =
         load("client.quota.callback.class=com.example.Mine", &[], &[]).expect_err("refused");
     assert!(error.to_string().contains("com.example.Mine: it must be empty"), "{error}");
@@ -275,27 +290,30 @@ fn quota_callback_stops_the_start_unless_it_is_strimzis() {
 }
 
 #[test]
-fn utf_8_is_decoded_in_own_keys_and_reported_in_kafkas() {
+fn utf_8_is_decoded_only_in_yakt_keys() {
     let settings =
         load("yakt.cluster.name=Zürich\nsuper.users=User:jörg", &[], &[]).expect("valid");
     assert_eq!(settings.given["yakt.cluster.name"], "Zürich");
     assert_eq!(settings.given["super.users"], "User:jÃ¶rg");
     let note = "saved as UTF-8, but read as ISO-8859-1, as by Kafka: super.users. ";
-    assert!(settings.notes.iter().any(|it| it.starts_with(note)), "{:?}", settings.notes);
+    assert!(settings.notes.iter().any(|line| line.starts_with(note)), "{:?}", settings.notes);
 }
 
 #[test]
-fn what_was_given_is_not_shown() {
+fn debug_output_and_notes_hide_secrets() {
     let settings = load("delegation.token.secret.key=hush\nssl.key.password=hush", &[], &[]);
     let settings = settings.expect("valid");
     let secret_key = settings.delegation_token_secret_key.as_ref();
     assert_eq!(secret_key.map(|key| key.0.as_slice()), Some(&b"hush"[..]));
     assert!(!format!("{settings:?} {secret_key:?} {:?}", settings.notes).contains("hush"));
-    refused("delegation.token.secret.key=", "delegation.token.secret.key=: it must not be empty");
+    assert_rejected(
+        "delegation.token.secret.key=",
+        "delegation.token.secret.key=: it must not be empty",
+    );
 }
 
 #[test]
-fn tiered_storage_is_on_by_the_environment_as_by_the_file() {
+fn tiered_storage_is_enabled_by_file_or_environment() {
     for (file, environment) in [
         ("remote.log.storage.system.enable=true", &[][..]),
         ("", &[("KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE", "true")]),
@@ -307,7 +325,7 @@ fn tiered_storage_is_on_by_the_environment_as_by_the_file() {
 }
 
 #[test]
-fn keys_without_a_row_are_named_once() {
+fn unused_and_unknown_keys_are_reported_once() {
     let settings = load(
         "log.retention.hours=2\nnum.io.threads=8\nnode.id=1\nnum.partition=3\nmine=4",
         &[],
@@ -323,7 +341,7 @@ fn keys_without_a_row_are_named_once() {
 }
 
 #[test]
-fn others_reach_this_node_by_its_advertised_listener() {
+fn bootstrap_server_uses_the_advertised_listener() {
     let file =
         "listeners=CONTROLLER://0.0.0.0:9093\nadvertised.listeners=CONTROLLER://[fe80::1]:9193";
     assert_eq!(load(file, &[], &[]).expect("valid").bootstrap_server(), "[fe80::1]:9193");

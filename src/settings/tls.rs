@@ -13,7 +13,7 @@ use principal_mapping::PrincipalMappingRules;
 /// PKCS12.
 const STORE_TYPES: [&str; 3] = ["JKS", "PKCS12", "PEM"];
 /// Keys that choose among implementations inside Java.
-const JAVAS: [&str; 5] = [
+const JAVA_ONLY_KEYS: [&str; 5] = [
     "ssl.keymanager.algorithm",
     "ssl.trustmanager.algorithm",
     "ssl.provider",
@@ -105,15 +105,15 @@ impl TlsKeys {
         let keys = TlsKeyReader(scoped);
         keys.refuse_classes()?;
         let mut notes = keys.notes(is_sasl);
-        let (speaks_tls_12, speaks_tls_13) = keys.protocols(&mut notes)?;
+        let (has_tls_12, has_tls_13) = keys.protocols(&mut notes)?;
         Ok(Self {
             key_store: keys.key_store()?,
             trust_store: keys.trust_store()?,
             client_auth: keys.client_auth(is_sasl)?,
             checks_host_name: keys.checks_host_name()?,
-            speaks_tls_12,
-            speaks_tls_13,
-            cipher_suites: keys.cipher_suites(speaks_tls_12, speaks_tls_13, &mut notes)?,
+            speaks_tls_12: has_tls_12,
+            speaks_tls_13: has_tls_13,
+            cipher_suites: keys.cipher_suites(has_tls_12, has_tls_13, &mut notes)?,
             rules: if is_sasl { PrincipalMappingRules::default() } else { keys.rules()? },
             allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
             allows_san_changes: keys.flag("ssl.allow.san.changes")?,
@@ -136,8 +136,8 @@ impl TlsKeyReader<'_> {
     }
 
     /// `KEY=value: why`.
-    fn invalid_value(&self, key: &str, why: &str) -> String {
-        format!("{}={}: {why}", self.0.found_as(key), self.0.get(key).unwrap_or_default())
+    fn invalid_value(&self, key: &str, reason: &str) -> String {
+        format!("{}={}: {reason}", self.0.found_as(key), self.0.get(key).unwrap_or_default())
     }
 
     fn flag(&self, key: &str) -> Result<bool, String> {
@@ -150,18 +150,18 @@ impl TlsKeyReader<'_> {
 
     fn refuse_classes(&self) -> Result<(), String> {
         if self.get("ssl.engine.factory.class").is_some() {
-            let why = "it must be empty, since YAKt cannot run Java classes";
-            return Err(self.invalid_value("ssl.engine.factory.class", why));
+            let reason = "it must be empty, since YAKt cannot run Java classes";
+            return Err(self.invalid_value("ssl.engine.factory.class", reason));
         }
         super::principal_builder::check(self.0, false)
     }
 
     fn notes(&self, is_sasl: bool) -> Vec<String> {
-        let given = JAVAS.iter().filter(|key| self.get(key).is_some());
-        let javas: Vec<String> = given.map(|key| self.0.found_as(key)).collect();
+        let set_keys = JAVA_ONLY_KEYS.iter().filter(|key| self.get(key).is_some());
+        let java_keys: Vec<String> = set_keys.map(|key| self.0.found_as(key)).collect();
         let mut notes = Vec::new();
-        if !javas.is_empty() {
-            notes.push(format!("{} has an effect only in Java", javas.join(", ")));
+        if !java_keys.is_empty() {
+            notes.push(format!("{} has an effect only in Java", java_keys.join(", ")));
         }
         let ignored =
             self.get("ssl.client.auth").filter(|value| !value.eq_ignore_ascii_case("none"));
@@ -214,16 +214,19 @@ impl TlsKeyReader<'_> {
                 (text_key.to_owned(), StoreLocation::Text(Secret(text.into_bytes())))
             }
             (Some(_), Some(_)) => {
-                let why =
+                let reason =
                     format!("{} is set as well; leave one of them out", self.0.found_as(text_key));
-                return Err(self.invalid_value(&location, &why));
+                return Err(self.invalid_value(&location, &reason));
             }
         };
-        let kind = format!("{prefix}.type");
-        if self.get(&kind).is_some_and(|it| !STORE_TYPES.contains(&it.to_uppercase().as_str())) {
-            let why = "it must be PEM, PKCS12 or JKS; convert other stores with keytool \
+        let type_key = format!("{prefix}.type");
+        if self
+            .get(&type_key)
+            .is_some_and(|store_type| !STORE_TYPES.contains(&store_type.to_uppercase().as_str()))
+        {
+            let reason = "it must be PEM, PKCS12 or JKS; convert other stores with keytool \
              -importkeystore -deststoretype PKCS12";
-            return Err(self.invalid_value(&kind, why));
+            return Err(self.invalid_value(&type_key, reason));
         }
         let password = format!("{prefix}.password");
         Ok(Some(StoreKeys {
@@ -265,24 +268,24 @@ impl TlsKeyReader<'_> {
         let Some(value) = self.get(key) else {
             return Ok((true, true));
         };
-        let has = |name: &str| list(value).any(|it| it == name);
-        let found = (has("TLSv1.2"), has("TLSv1.3"));
-        if found == (false, false) {
+        let is_listed = |name: &str| list(value).any(|protocol| protocol == name);
+        let enabled = (is_listed("TLSv1.2"), is_listed("TLSv1.3"));
+        if enabled == (false, false) {
             return Err(self.invalid_value(
                 key,
                 "it must have TLSv1.2 or TLSv1.3, since YAKt supports no older version",
             ));
         }
-        let others: Vec<&str> =
-            list(value).filter(|it| !["TLSv1.2", "TLSv1.3"].contains(it)).collect();
-        if !others.is_empty() {
-            let others = others.join(", ");
+        let unsupported: Vec<&str> =
+            list(value).filter(|protocol| !["TLSv1.2", "TLSv1.3"].contains(protocol)).collect();
+        if !unsupported.is_empty() {
+            let unsupported = unsupported.join(", ");
             notes.push(self.invalid_value(
                 key,
-                &format!("{others} is not supported, only TLSv1.2 and TLSv1.3"),
+                &format!("{unsupported} is not supported, only TLSv1.2 and TLSv1.3"),
             ));
         }
-        Ok(found)
+        Ok(enabled)
     }
 
     fn cipher_suites(
@@ -292,33 +295,37 @@ impl TlsKeyReader<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<&'static str>, String> {
         let key = "ssl.cipher.suites";
-        let spoken = SUITES.iter().filter(|(_, is_13)| if *is_13 { tls_13 } else { tls_12 });
-        let spoken: Vec<&str> = spoken.map(|(name, _)| *name).collect();
+        let supported = SUITES.iter().filter(|(_, is_13)| if *is_13 { tls_13 } else { tls_12 });
+        let supported: Vec<&str> = supported.map(|(name, _)| *name).collect();
         let Some(value) = self.get(key) else {
-            return Ok(spoken);
+            return Ok(supported);
         };
-        let left: Vec<&str> =
-            spoken.iter().copied().filter(|it| list(value).any(|name| name == *it)).collect();
-        if left.is_empty() {
+        let selected: Vec<&str> = supported
+            .iter()
+            .copied()
+            .filter(|suite| list(value).any(|name| name == *suite))
+            .collect();
+        if selected.is_empty() {
             return Err(
-                self.invalid_value(key, &format!("it must have one of {}", spoken.join(", ")))
+                self.invalid_value(key, &format!("it must have one of {}", supported.join(", ")))
             );
         }
-        let others: Vec<&str> = list(value).filter(|it| !left.contains(it)).collect();
-        if !others.is_empty() {
+        let unsupported: Vec<&str> =
+            list(value).filter(|suite| !selected.contains(suite)).collect();
+        if !unsupported.is_empty() {
             notes.push(format!(
                 "{}: not supported are {}",
                 self.0.found_as(key),
-                others.join(", ")
+                unsupported.join(", ")
             ));
         }
-        Ok(left)
+        Ok(selected)
     }
 
     fn rules(&self) -> Result<PrincipalMappingRules, String> {
         let key = "ssl.principal.mapping.rules";
         let rules = self.0.get(key).map(PrincipalMappingRules::parse).transpose();
-        Ok(rules.map_err(|why| self.invalid_value(key, &why))?.unwrap_or_default())
+        Ok(rules.map_err(|reason| self.invalid_value(key, &reason))?.unwrap_or_default())
     }
 }
 

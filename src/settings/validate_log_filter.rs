@@ -11,8 +11,8 @@ pub(super) fn check(filter: &str) -> Result<(), String> {
     let parts = filter.split(',').map(str::trim).filter(|part| !part.is_empty());
     match parts.into_iter().find(|part| !is_directive(part)) {
         None => Ok(()),
-        Some(wrong) => Err(format!(
-            "it must be one of {}, or a module and its level like yakt::wire=debug,...; {wrong} is neither",
+        Some(invalid) => Err(format!(
+            "it must be one of {}, or a module and its level like yakt::wire=debug,...; {invalid} is neither",
             LEVELS.join(", ")
         )),
     }
@@ -34,8 +34,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_level_is_no_module() {
-        for good in [
+    fn misspelled_level_is_rejected() {
+        for valid in [
             "info",
             "DEBUG",
             "warn,yakt=info, openraft=off",
@@ -44,10 +44,10 @@ mod tests {
             "3",
             "",
         ] {
-            assert_eq!(check(good), Ok(()), "{good}");
+            assert_eq!(check(valid), Ok(()), "{valid}");
         }
-        for wrong in ["inof", "warn,yakt=inof", "=info", "yakt="] {
-            assert!(check(wrong).unwrap_err().contains("it must be one of error, "), "{wrong}");
+        for invalid in ["inof", "warn,yakt=inof", "=info", "yakt="] {
+            assert!(check(invalid).unwrap_err().contains("it must be one of error, "), "{invalid}");
         }
     }
 }

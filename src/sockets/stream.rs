@@ -36,7 +36,7 @@ impl ConnectionStream {
         }
     }
 
-    fn poll_arrival(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Self::Handshaking(accept) = self {
             let stream = ready!(Pin::new(accept).poll(cx))?;
             *self = Self::Tls(Box::new(stream.into()));
@@ -49,17 +49,17 @@ impl AsyncRead for ConnectionStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let stream = self.get_mut();
-        ready!(stream.poll_arrival(cx))?;
+        ready!(stream.poll_handshake(cx))?;
         match stream {
-            Self::Plain(socket) => Pin::new(socket).poll_read(cx, into),
+            Self::Plain(socket) => Pin::new(socket).poll_read(cx, buf),
             // A connection that ends without TLS's close_notify is a normal end: frames carry their length,
             // so a truncated one is detected anyway.
-            Self::Tls(stream) => match ready!(Pin::new(stream).poll_read(cx, into)) {
+            Self::Tls(stream) => match ready!(Pin::new(stream).poll_read(cx, buf)) {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
-                read => Poll::Ready(read),
+                result => Poll::Ready(result),
             },
             Self::Handshaking(_) => Poll::Pending,
         }

@@ -28,9 +28,9 @@ pub async fn leader_at(
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.map(|voter| (voter.id, voter.directory_id));
     // A quorum of one takes an epoch from the clock at each start, which may be later than the current one.
-    let is_left_behind = leader.is_some_and(|leader| settings.left_behind.contains(&leader));
+    let is_excluded = leader.is_some_and(|leader| settings.left_behind.contains(&leader));
     // A former leader of this quorum may not know yet that there is a new one. Its epoch is not so much
     // older.
     let is_earlier = quorum.epoch < epoch.saturating_sub(SKIPPED_EPOCHS / 2);
-    Ok((is_left_behind || is_earlier).then_some((quorum.leader, quorum.epoch)))
+    Ok((is_excluded || is_earlier).then_some((quorum.leader, quorum.epoch)))
 }

@@ -24,7 +24,7 @@ pub async fn find_leader(
     let servers: Vec<_> =
         successors.iter().filter_map(|successor| address(successor).ok()).collect();
     let quorum = find(security, &servers).await?;
-    let is_reachable = |it: &Voter| it.id == quorum.leader && !it.endpoints.is_empty();
+    let is_reachable = |voter: &Voter| voter.id == quorum.leader && !voter.endpoints.is_empty();
     ensure!(quorum.voters.iter().any(is_reachable), "their leader has no address");
     let (epoch, leader) = (quorum.epoch, quorum.leader);
     Ok(SuccessorQuorum { epoch, leader, voters: Arc::new(quorum.voters) })
@@ -39,21 +39,20 @@ pub async fn end_epoch(
     successors: &[Voter],
 ) {
     let request = end_quorum_epoch_request(cluster_id, (leader, epoch), successors);
-    let telling =
-        successors.iter().filter_map(|successor| address(successor).ok()).map(|address| {
-            let request = &request;
-            async move {
-                if let Err(error) = send_end_quorum_epoch(security, &address, request).await {
-                    // That controller waits for its timeout instead.
-                    tracing::debug!(
-                        "cannot send EndQuorumEpoch to {}:{}: {error:#}",
-                        address.0,
-                        address.1
-                    );
-                }
+    let sends = successors.iter().filter_map(|successor| address(successor).ok()).map(|address| {
+        let request = &request;
+        async move {
+            if let Err(error) = send_end_quorum_epoch(security, &address, request).await {
+                // That controller waits for its timeout instead.
+                tracing::debug!(
+                    "cannot send EndQuorumEpoch to {}:{}: {error:#}",
+                    address.0,
+                    address.1
+                );
             }
-        });
-    join_all(telling).await;
+        }
+    });
+    join_all(sends).await;
 }
 
 async fn send_end_quorum_epoch(
@@ -62,8 +61,8 @@ async fn send_end_quorum_epoch(
     request: &EndQuorumEpochRequest,
 ) -> Result<()> {
     let mut connection = ControllerConnection::open(security, address).await?;
-    let answer = connection.send(request, 1).await?;
-    ensure!(answer.error_code == 0, "error {}", answer.error_code);
+    let response = connection.send(request, 1).await?;
+    ensure!(response.error_code == 0, "error {}", response.error_code);
     Ok(())
 }
 
@@ -84,11 +83,11 @@ fn end_quorum_epoch_request(
     let topic = TopicData::default()
         .with_topic_name(TopicName(METADATA_TOPIC.into()))
         .with_partitions(vec![partition]);
-    let endpoint = |it: &Endpoint| {
+    let endpoint = |endpoint: &Endpoint| {
         LeaderEndpoint::default()
-            .with_name(it.name.clone().into())
-            .with_host(it.host.clone().into())
-            .with_port(it.port)
+            .with_name(endpoint.name.clone().into())
+            .with_host(endpoint.host.clone().into())
+            .with_port(endpoint.port)
     };
     EndQuorumEpochRequest::default()
         .with_cluster_id(Some(cluster_id.to_owned().into()))

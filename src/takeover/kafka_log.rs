@@ -27,7 +27,7 @@ const READ_BYTES: usize = 256 * 1024;
 pub struct KafkaLog {
     folder: PathBuf,
     /// The snapshot before its first batch; `None`: it begins at offset 0.
-    beginning: Option<SnapshotId>,
+    start_snapshot: Option<SnapshotId>,
     /// The newest complete snapshot.
     newest: Option<SnapshotId>,
     /// Sorted by the offset of their first record.
@@ -42,32 +42,32 @@ impl KafkaLog {
     pub fn find(folder: &Path) -> Result<Self> {
         let segments = segments(folder)?;
         let start = segments.first().map(|(start, _)| *start);
-        let mut whole = Vec::new();
+        let mut complete = Vec::new();
         for id in snapshot_file::list(folder)?.into_iter().rev() {
             // A snapshot at offset 0 holds the bootstrap records of a new quorum, which the log has as well.
             let is_reached = id.end_offset > 0 && start.is_none_or(|start| start <= id.end_offset);
-            if whole.len() < SNAPSHOTS_MAX && is_reached {
+            if complete.len() < SNAPSHOTS_MAX && is_reached {
                 match snapshot_file::check(&folder.join(id.file_name())) {
-                    Ok(()) => whole.push(id),
+                    Ok(()) => complete.push(id),
                     Err(error) => tracing::warn!("skipped an unreadable snapshot: {error:#}"),
                 }
             }
         }
-        let newest = whole.first().copied();
-        let is_young = whole.len() < SNAPSHOTS_MAX && start == Some(0);
-        let beginning = whole.pop().filter(|_| !is_young);
+        let newest = complete.first().copied();
+        let starts_at_zero = complete.len() < SNAPSHOTS_MAX && start == Some(0);
+        let start_snapshot = complete.pop().filter(|_| !starts_at_zero);
         ensure!(
-            is_young || beginning.is_some(),
+            starts_at_zero || start_snapshot.is_some(),
             "{} holds neither a log from offset 0 nor a complete snapshot followed by its log",
             folder.display()
         );
-        Ok(Self { folder: folder.to_owned(), beginning, newest, segments, epochs: Vec::new() })
+        Ok(Self { folder: folder.to_owned(), start_snapshot, newest, segments, epochs: Vec::new() })
     }
 
     /// Reads the whole log and returns its end. A snapshot beyond the end of the segments replaces them, as
     /// in Kafka.
     pub fn end(&mut self) -> Result<SnapshotId> {
-        let mut end = self.beginning.unwrap_or_default();
+        let mut end = self.start_snapshot.unwrap_or_default();
         let mut epochs: Vec<EpochStart> = Vec::new();
         for batch in self.batches() {
             let batch = batch?;
@@ -77,7 +77,7 @@ impl KafkaLog {
             end = SnapshotId { epoch: batch.epoch(), end_offset: batch.next_offset() };
         }
         if let Some(newest) = self.newest.filter(|newest| *newest > end) {
-            self.beginning = Some(newest);
+            self.start_snapshot = Some(newest);
             self.segments.clear();
             epochs.clear();
             end = newest;
@@ -95,21 +95,21 @@ impl KafkaLog {
     pub fn first_state(&self) -> Result<Option<Image>> {
         let load =
             |id: SnapshotId| snapshot_file::load(&self.folder.join(id.file_name()), id, None);
-        self.beginning.map(load).transpose()
+        self.start_snapshot.map(load).transpose()
     }
 
     /// The batches of the snapshot with that state. They also hold the records that an image does not keep.
     pub fn first_state_batches(&self) -> Result<impl Iterator<Item = Result<Batch>>> {
         let read = |id: SnapshotId| snapshot_file::read(&self.folder.join(id.file_name()));
-        Ok(self.beginning.map(read).transpose()?.into_iter().flatten())
+        Ok(self.start_snapshot.map(read).transpose()?.into_iter().flatten())
     }
 
     /// The batches after that state, verified. They end with the first error.
     pub fn batches(&self) -> KafkaLogBatches<'_> {
-        let from = self.beginning.unwrap_or_default();
+        let from = self.start_snapshot.unwrap_or_default();
         let older = self.segments.partition_point(|(start, _)| *start <= from.end_offset);
         KafkaLogBatches {
-            left: self.segments.get(older.saturating_sub(1)..).unwrap_or_default(),
+            remaining: self.segments.get(older.saturating_sub(1)..).unwrap_or_default(),
             open: None,
             next: from.end_offset,
             epoch: from.epoch,
@@ -119,23 +119,23 @@ impl KafkaLog {
 
 /// The segments in a folder, oldest first. Those that Kafka is about to delete have another suffix.
 fn segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
-    let mut found = Vec::new();
+    let mut segments = Vec::new();
     let listing = fs::read_dir(folder);
     for entry in listing.with_context(|| format!("cannot list {}", folder.display()))? {
         let path = entry.with_context(|| format!("cannot list {}", folder.display()))?.path();
-        let is_segment = path.extension().is_some_and(|it| it == "log");
+        let is_segment = path.extension().is_some_and(|extension| extension == "log");
         let name = path.file_stem().and_then(|name| name.to_str()).filter(|_| is_segment);
-        found.extend(name.and_then(|name| name.parse().ok()).map(|start| (start, path.clone())));
+        segments.extend(name.and_then(|name| name.parse().ok()).map(|start| (start, path.clone())));
     }
-    found.sort_unstable();
-    Ok(found)
+    segments.sort_unstable();
+    Ok(segments)
 }
 
 /// The batches of a log, one after another.
 #[derive(Debug)]
 pub struct KafkaLogBatches<'a> {
-    left: &'a [(Offset, PathBuf)],
-    open: Option<Open<'a>>,
+    remaining: &'a [(Offset, PathBuf)],
+    open: Option<OpenSegment<'a>>,
     /// The next offset.
     next: Offset,
     /// The epoch of the last batch.
@@ -143,7 +143,7 @@ pub struct KafkaLogBatches<'a> {
 }
 
 #[derive(Debug)]
-struct Open<'a> {
+struct OpenSegment<'a> {
     path: &'a Path,
     input: BufReader<File>,
     /// Where the next batch begins.
@@ -156,7 +156,7 @@ impl Iterator for KafkaLogBatches<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         let batch = self.next_batch().transpose()?;
         if batch.is_err() {
-            (self.left, self.open) = (&[], None);
+            (self.remaining, self.open) = (&[], None);
         }
         Some(batch)
     }
@@ -166,7 +166,9 @@ impl KafkaLogBatches<'_> {
     fn next_batch(&mut self) -> Result<Option<Batch>> {
         loop {
             let Some(open) = &mut self.open else {
-                let Some(((start, path), left)) = self.left.split_first() else { return Ok(None) };
+                let Some(((start, path), remaining)) = self.remaining.split_first() else {
+                    return Ok(None);
+                };
                 ensure!(
                     *start <= self.next,
                     "the segment with offset {} is missing before {}",
@@ -176,28 +178,29 @@ impl KafkaLogBatches<'_> {
                 let file = File::open(path);
                 let file = file.with_context(|| format!("cannot open {}", path.display()))?;
                 let input = BufReader::with_capacity(READ_BYTES, file);
-                (self.left, self.open) = (left, Some(Open { path, input, position: 0 }));
+                (self.remaining, self.open) =
+                    (remaining, Some(OpenSegment { path, input, position: 0 }));
                 continue;
             };
-            let place = format!("{} at byte {}", open.path.display(), open.position);
+            let location = format!("{} at byte {}", open.path.display(), open.position);
             match snapshot_file::next_batch(&mut open.input) {
                 Ok(None) => self.open = None,
                 Ok(Some(batch)) => {
                     open.position += batch.len();
                     if batch.next_offset() > self.next {
-                        return self.fits(batch).context(place).map(Some);
+                        return self.validate_next(batch).context(location).map(Some);
                     }
                 }
-                Err(error) if error.is::<TruncatedBatch>() && self.left.is_empty() => {
-                    tracing::info!("{place}: skipped the last batch, which is incomplete");
+                Err(error) if error.is::<TruncatedBatch>() && self.remaining.is_empty() => {
+                    tracing::info!("{location}: skipped the last batch, which is incomplete");
                     return Ok(None);
                 }
-                Err(error) => return Err(error.context(place)),
+                Err(error) => return Err(error.context(location)),
             }
         }
     }
 
-    fn fits(&mut self, batch: Batch) -> Result<Batch> {
+    fn validate_next(&mut self, batch: Batch) -> Result<Batch> {
         let (offset, epoch) = (batch.base_offset(), batch.epoch());
         ensure!(offset == self.next, "a batch begins at offset {offset}, not at {}", self.next);
         ensure!(epoch >= self.epoch, "the epoch falls from {} to {epoch}", self.epoch);

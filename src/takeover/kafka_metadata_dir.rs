@@ -42,13 +42,14 @@ impl KafkaMetadataDir {
         if !directory.join(meta_properties::FILE).exists()
             && let Some(backup) = Backup::find(directory)?
         {
-            return Self::of_backup(backup);
+            return Self::from_backup(backup);
         }
         let folder = directory.join(LOG_DIRECTORY);
-        let shown = directory.display();
+        let path_text = directory.display();
         let owner = MetaProperties::read(directory)?;
-        let owner = owner.with_context(|| format!("{shown} has no {}", meta_properties::FILE))?;
-        ensure!(folder.is_dir(), "{shown} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
+        let owner =
+            owner.with_context(|| format!("{path_text} has no {}", meta_properties::FILE))?;
+        ensure!(folder.is_dir(), "{path_text} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
         let unused = UnusedDirectory::check(directory)?;
         let path = folder.join(kafka_quorum_state::FILE);
         let quorum_state_file = match fs::read(&path) {
@@ -72,7 +73,7 @@ impl KafkaMetadataDir {
         })
     }
 
-    fn of_backup(backup: Backup) -> Result<Self> {
+    fn from_backup(backup: Backup) -> Result<Self> {
         // Some damage shows only when the whole snapshot is read.
         backup.state()?;
         let Backup { directory, cluster_id, epoch, .. } = backup;
@@ -92,8 +93,8 @@ impl KafkaMetadataDir {
             let applied = image.apply_batch(&batch, &[]);
             applied.with_context(|| format!("the batch at offset {}", batch.base_offset()))?;
         }
-        let found = (image.last_epoch(), image.end_offset());
-        let is_same = found == (self.end.epoch, self.end.end_offset);
+        let actual = (image.last_epoch(), image.end_offset());
+        let is_same = actual == (self.end.epoch, self.end.end_offset);
         ensure!(is_same || self.unused.is_none(), "the log changes while it is read");
         Ok(image)
     }

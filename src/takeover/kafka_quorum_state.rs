@@ -20,14 +20,15 @@ pub struct KafkaQuorumState {
 impl KafkaQuorumState {
     /// Reads the file's text (`QuorumStateData`, versions 0 and 1).
     pub fn parse(text: &[u8]) -> Result<Self> {
-        let found: Value = serde_json::from_slice(text).context("it is no JSON")?;
+        let json: Value = serde_json::from_slice(text).context("it is no JSON")?;
         let number = |value: &Value, key: &str| {
             let number = value.get(key).and_then(Value::as_i64);
-            let number = number.and_then(|it| i32::try_from(it).ok()).filter(|it| *it >= 0);
+            let number =
+                number.and_then(|value| i32::try_from(value).ok()).filter(|value| *value >= 0);
             number.with_context(|| format!("it has no {key}"))
         };
-        let epoch = number(&found, "leaderEpoch")?;
-        let voters = found.get("currentVoters").and_then(Value::as_array);
+        let epoch = number(&json, "leaderEpoch")?;
+        let voters = json.get("currentVoters").and_then(Value::as_array);
         let voters = voters.into_iter().flatten();
         let voters = voters.map(|voter| Ok(BrokerId(number(voter, "voterId")?)));
         Ok(Self { epoch, voters: voters.collect::<Result<_>>()? })
@@ -57,9 +58,9 @@ mod tests {
     #[test]
     fn both_versions_are_read() {
         let voters = vec![BrokerId(3001), BrokerId(3002)];
-        let fixed = text_with(7, voters.iter().copied());
+        let static_quorum = text_with(7, voters.iter().copied());
         assert_eq!(
-            KafkaQuorumState::parse(fixed.as_bytes()).unwrap(),
+            KafkaQuorumState::parse(static_quorum.as_bytes()).unwrap(),
             KafkaQuorumState { epoch: 7, voters }
         );
         let dynamic = text(1007);
@@ -67,8 +68,8 @@ mod tests {
             KafkaQuorumState::parse(dynamic.as_bytes()).unwrap(),
             KafkaQuorumState { epoch: 1007, voters: vec![] }
         );
-        for wrong in ["", "{}", "[]", r#"{"leaderEpoch":-1}"#, r#"{"leaderEpoch":4294967296}"#] {
-            KafkaQuorumState::parse(wrong.as_bytes()).expect_err(wrong);
+        for invalid in ["", "{}", "[]", r#"{"leaderEpoch":-1}"#, r#"{"leaderEpoch":4294967296}"#] {
+            KafkaQuorumState::parse(invalid.as_bytes()).expect_err(invalid);
         }
     }
 }

@@ -22,9 +22,9 @@ use crate::records::batch::Batch;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FetchProgress {
     /// Something new arrived.
-    Further,
+    Advanced,
     /// The leader has no more.
-    Level,
+    CaughtUp,
 }
 
 /// A growing copy. It is removed on drop.
@@ -39,7 +39,7 @@ pub struct LogCopyWriter {
     high_watermark: Offset,
     segment: Option<File>,
     /// The parent folder, if it was created for the copy.
-    made: Option<PathBuf>,
+    created_parent: Option<PathBuf>,
 }
 
 impl Drop for LogCopyWriter {
@@ -47,24 +47,24 @@ impl Drop for LogCopyWriter {
         // The copy has no further use.
         fs::remove_dir_all(&self.directory).ok();
         // This fails if the folder has other contents by now.
-        self.made.as_ref().map(fs::remove_dir);
+        self.created_parent.as_ref().map(fs::remove_dir);
     }
 }
 
 impl LogCopyWriter {
     /// Begins an empty copy in this directory, and replaces any other one that no process writes.
     pub fn begin(directory: &Path) -> Result<Self> {
-        let above = directory.parent().filter(|above| !above.exists());
-        let followed = Self {
+        let parent = directory.parent().filter(|parent| !parent.exists());
+        let writer = Self {
             _lock: LockedDirectory::take(directory)?,
             directory: directory.to_owned(),
             end: SnapshotId::default(),
             high_watermark: -1,
             segment: None,
-            made: above.map(Path::to_owned),
+            created_parent: parent.map(Path::to_owned),
         };
-        followed.clear()?;
-        Ok(followed)
+        writer.clear()?;
+        Ok(writer)
     }
 
     /// Its directory.
@@ -95,27 +95,37 @@ impl LogCopyWriter {
     }
 
     /// Writes `meta.properties`, which names the owner of the log.
-    pub(super) fn belongs_to(&self, cluster_id: String, node_id: BrokerId) -> Result<()> {
+    pub(super) fn write_meta_properties(
+        &self,
+        cluster_id: String,
+        node_id: BrokerId,
+    ) -> Result<()> {
         MetaProperties::new(cluster_id, node_id, Uuid::nil()).write(&self.directory, 0)
     }
 
     /// Writes `quorum-state`, with the epoch of the controllers and the voters.
-    pub(super) fn note(&self, epoch: Epoch, voters: impl Iterator<Item = BrokerId>) -> Result<()> {
+    pub(super) fn write_quorum_state(
+        &self,
+        epoch: Epoch,
+        voters: impl Iterator<Item = BrokerId>,
+    ) -> Result<()> {
         let path = self.log().join(kafka_quorum_state::FILE);
         let written = fs::write(&path, kafka_quorum_state::text_with(epoch, voters));
         written.with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Fetches what comes next from the leader of this epoch, and stores it.
-    pub(super) async fn step(
+    pub(super) async fn fetch_next(
         &mut self,
         leader: &mut ControllerConnection,
         epoch: Epoch,
     ) -> Result<FetchProgress> {
-        let answer = log_fetcher::fetch(leader, epoch, self.end).await?;
-        self.high_watermark = answer.high_watermark;
-        match answer.next {
-            FetchedNext::Batches(batches) if batches.is_empty() => return Ok(FetchProgress::Level),
+        let response = log_fetcher::fetch(leader, epoch, self.end).await?;
+        self.high_watermark = response.high_watermark;
+        match response.next {
+            FetchedNext::Batches(batches) if batches.is_empty() => {
+                return Ok(FetchProgress::CaughtUp);
+            }
             FetchedNext::Batches(batches) => {
                 batches.iter().try_for_each(|batch| self.append(batch))?
             }
@@ -129,7 +139,7 @@ impl LogCopyWriter {
                 log_fetcher::download(leader, epoch, id, &mut file).await.with_context(context)?;
             }
         }
-        Ok(FetchProgress::Further)
+        Ok(FetchProgress::Advanced)
     }
 
     fn append(&mut self, batch: &Batch) -> Result<()> {
@@ -159,12 +169,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_has_one_writer() {
+    fn second_writer_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("node/followed");
         let first = LogCopyWriter::begin(&directory).unwrap();
-        let refused = LogCopyWriter::begin(&directory).unwrap_err().to_string();
-        assert!(refused.contains("in use by process"), "{refused}");
+        let error = LogCopyWriter::begin(&directory).unwrap_err().to_string();
+        assert!(error.contains("in use by process"), "{error}");
         drop(first);
         assert!(!root.path().join("node").exists());
         LogCopyWriter::begin(&directory).unwrap();

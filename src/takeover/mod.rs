@@ -86,7 +86,8 @@ impl KafkaQuorumCopies {
         }
         let image = best.image().with_context(|| best.directory.display().to_string())?;
         let endpoints = image.features().voters().iter().flat_map(|voter| &voter.endpoints);
-        let controllers = endpoints.map(|it| (it.host.clone(), it.port)).collect();
+        let controllers =
+            endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)).collect();
         Ok(Self { copies, image, controllers, is_complete: false })
     }
 
@@ -126,10 +127,10 @@ impl KafkaQuorumCopies {
 }
 
 /// The owner of a copy, as messages name it.
-pub fn describe_owner(owner: &MetaProperties, is_brokers: bool) -> String {
+pub fn describe_owner(owner: &MetaProperties, is_broker: bool) -> String {
     match owner.node_id {
         NO_BROKER => "backup".to_owned(),
-        BrokerId(id) if is_brokers => format!("broker {id}"),
+        BrokerId(id) if is_broker => format!("broker {id}"),
         BrokerId(id) => format!("controller {id}"),
     }
 }

@@ -22,21 +22,24 @@ const PRE_MIGRATION: i8 = 2;
 const DESCRIBE_QUORUM_OF_3_9: i16 = 2;
 
 /// The reasons why YAKt cannot continue this cluster. Reads its log again, so it blocks.
-pub(super) fn obstacles(found: &KafkaQuorumCopies) -> Vec<String> {
-    let zookeeper = match zookeeper_migration_state(found) {
+pub(super) fn obstacles(copies: &KafkaQuorumCopies) -> Vec<String> {
+    let zookeeper = match zookeeper_migration_state(copies) {
         Ok(state) => state.and_then(unfinished_zookeeper_migration),
         Err(error) => Some(format!("cannot read the state of the ZooKeeper migration: {error:#}")),
     };
-    [zookeeper, old_brokers(&found.image), old_level(&found.image)].into_iter().flatten().collect()
+    [zookeeper, check_broker_versions(&copies.image), check_metadata_version(&copies.image)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// The last ZkMigrationStateRecord of the newest copy that has one. The image does not keep it, so a backup has none.
 /// The flag `isMigratingZkBroker` is no substitute: a broker that was retired during the migration keeps it.
-fn zookeeper_migration_state(found: &KafkaQuorumCopies) -> Result<Option<i8>> {
-    if found.image.features().metadata_version() > Some(gate::KAFKA_3_9) {
+fn zookeeper_migration_state(copies: &KafkaQuorumCopies) -> Result<Option<i8>> {
+    if copies.image.features().metadata_version() > Some(gate::KAFKA_3_9) {
         return Ok(None);
     }
-    for copy in &found.copies {
+    for copy in &copies.copies {
         let mut state = None;
         for batch in copy.log.first_state_batches()?.chain(copy.log.batches()) {
             for record in batch?.decode()? {
@@ -67,14 +70,16 @@ fn unfinished_zookeeper_migration(state: i8) -> Option<String> {
 }
 
 /// YAKt writes the voters to the log (`kraft.version` 1), which older brokers do not support.
-fn old_brokers(image: &Image) -> Option<String> {
+fn check_broker_versions(image: &Image) -> Option<String> {
     let is_supported = |broker: &BrokerRegistration| {
-        let supports = |feature, level| broker.supports(feature).is_some_and(|it| it.1 >= level);
+        let supports =
+            |feature, level| broker.supports(feature).is_some_and(|range| range.1 >= level);
         // A broker of 3.9 omits the first at an older controller. In ZooKeeper mode it registers only the current
         // level of the second.
         supports(KRAFT_VERSION, 1) || supports(METADATA_VERSION, gate::KAFKA_3_9)
     };
-    let old: Vec<_> = image.brokers().filter(|it| !is_supported(it)).map(|it| it.id).collect();
+    let old: Vec<_> =
+        image.brokers().filter(|broker| !is_supported(broker)).map(|broker| broker.id).collect();
     (!old.is_empty()).then(|| {
         format!(
             "these brokers are older than Kafka 3.9, and could not restart with YAKt: {}. Upgrade them first, or \
@@ -85,7 +90,7 @@ fn old_brokers(image: &Image) -> Option<String> {
 }
 
 /// Logs from before Kafka 3.3 have no level at all.
-fn old_level(image: &Image) -> Option<String> {
+fn check_metadata_version(image: &Image) -> Option<String> {
     let is_old = image.features().metadata_version() < Some(METADATA_VERSION_MIN);
     (is_old && image.brokers().len() > 0).then(|| {
         "metadata.version is below 3.3-IV3: raise it first (kafka-features.sh upgrade)".to_owned()
@@ -94,7 +99,7 @@ fn old_level(image: &Image) -> Option<String> {
 
 /// The error for the first of these controllers that is older than Kafka 3.9. Such a controller closes the connection
 /// when it gets the requests of a follower.
-pub(super) async fn old_controller(
+pub(super) async fn find_outdated_controller(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],
 ) -> Option<anyhow::Error> {

@@ -26,13 +26,13 @@ impl ActiveTlsConfig {
     /// without a trust store no peer is trusted.
     pub(super) fn new(
         keys: &TlsKeys,
-        own: Option<Arc<KeyStore>>,
+        key_store: Option<Arc<KeyStore>>,
         trust: Option<Arc<TrustStore>>,
     ) -> Result<Self, String> {
         let provider = provider(keys);
         let versions = [(keys.speaks_tls_13, &TLS13), (keys.speaks_tls_12, &TLS12)];
         let versions =
-            versions.into_iter().filter_map(|(is_spoken, version)| is_spoken.then_some(version));
+            versions.into_iter().filter_map(|(is_enabled, version)| is_enabled.then_some(version));
         let versions: Vec<&SupportedProtocolVersion> = versions.collect();
         let text = |error: rustls::Error| error.to_string();
 
@@ -42,33 +42,33 @@ impl ActiveTlsConfig {
         let can_verify_clients = keys.client_auth == ClientAuth::None || trust.is_some();
         let server = match &trust {
             Some(trust) if keys.client_auth != ClientAuth::None => {
-                let must = keys.client_auth == ClientAuth::Required;
+                let is_required = keys.client_auth == ClientAuth::Required;
                 let (trust, provider) = (Arc::clone(trust), Arc::clone(&provider));
-                let clients = ClientVerifier { trust, must, provider };
-                server.with_client_cert_verifier(Arc::new(clients))
+                let client_verifier = ClientVerifier { trust, is_required, provider };
+                server.with_client_cert_verifier(Arc::new(client_verifier))
             }
             _ => server.with_no_client_auth(),
         };
-        let server = match own.as_ref().filter(|_| can_verify_clients) {
-            Some(own) => server.with_cert_resolver(own.shown.clone()),
+        let server = match key_store.as_ref().filter(|_| can_verify_clients) {
+            Some(key_store) => server.with_cert_resolver(key_store.resolver.clone()),
             None => server.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())),
         };
 
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&versions).map_err(text)?;
-        let servers = ServerVerifier {
+        let server_verifier = ServerVerifier {
             trust: trust.clone().unwrap_or_default(),
             checks_host_name: keys.checks_host_name,
             provider,
         };
-        let client = client.dangerous().with_custom_certificate_verifier(Arc::new(servers));
-        let client = match &own {
-            Some(own) => client.with_client_cert_resolver(own.shown.clone()),
+        let client = client.dangerous().with_custom_certificate_verifier(Arc::new(server_verifier));
+        let client = match &key_store {
+            Some(key_store) => client.with_client_cert_resolver(key_store.resolver.clone()),
             None => client.with_no_client_auth(),
         };
         Ok(Self {
             keys: keys.clone(),
-            key_store: own,
+            key_store,
             trust_store: trust,
             server: Arc::new(server),
             client: Arc::new(client),

@@ -23,7 +23,7 @@ pub fn describe_error(error: &Error) -> String {
             expected.to_str(),
             if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") }
         ),
-        CertificateError::Other(why) => why.to_string(),
+        CertificateError::Other(reason) => reason.to_string(),
         other => format!("{other:?}"),
     }
 }

@@ -11,8 +11,8 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use super::x509::CertificateInfo;
 
 /// The public key of a certificate that rustls cannot read.
-fn key_of_old(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
-    let certificate = CertificateInfo::read(certificate).filter(|it| it.is_version_1)?;
+fn version_1_public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    let certificate = CertificateInfo::read(certificate).filter(|info| info.is_version_1)?;
     Some(certificate.public_key)
 }
 
@@ -22,7 +22,7 @@ pub(super) fn verify_tls13_signature(
     signed: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    match key_of_old(certificate) {
+    match version_1_public_key(certificate) {
         Some(key) => {
             let key = SubjectPublicKeyInfoDer::from(key);
             verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
@@ -37,16 +37,17 @@ pub(super) fn verify_tls12_signature(
     signed: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let Some(key) = key_of_old(certificate) else {
+    let Some(key) = version_1_public_key(certificate) else {
         return crypto::verify_tls12_signature(message, certificate, signed, algorithms);
     };
-    let bad = || Error::from(CertificateError::BadSignature);
-    let (_, key) = SubjectPublicKeyInfo::from_der(&key).map_err(|_| bad())?;
+    let bad_signature = || Error::from(CertificateError::BadSignature);
+    let (_, key) = SubjectPublicKeyInfo::from_der(&key).map_err(|_| bad_signature())?;
     let scheme = algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-    let (_, methods) = scheme.ok_or_else(bad)?;
+    let (_, methods) = scheme.ok_or_else(bad_signature)?;
     let key = &*key.subject_public_key.data;
     // Algorithms of one scheme differ in the curve, and a key fits only one of them.
-    let is_good =
-        methods.iter().any(|it| it.verify_signature(key, message, signed.signature()).is_ok());
-    if is_good { Ok(HandshakeSignatureValid::assertion()) } else { Err(bad()) }
+    let is_valid = methods
+        .iter()
+        .any(|method| method.verify_signature(key, message, signed.signature()).is_ok());
+    if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(bad_signature()) }
 }

@@ -52,7 +52,7 @@ fn entries(reader: &mut JksReader<'_>) -> Option<Vec<JksEntry>> {
         let alias = reader.text()?;
         reader.take(8)?; // When it was made.
         let (key, certificates) = match tag {
-            1 => (Some(protected(reader.data()?)?.to_vec()), reader.u32()?),
+            1 => (Some(encrypted_key_bytes(reader.data()?)?.to_vec()), reader.u32()?),
             2 => (None, 1),
             _ => return None,
         };
@@ -69,7 +69,7 @@ fn entries(reader: &mut JksReader<'_>) -> Option<Vec<JksEntry>> {
 }
 
 /// The octets of an `EncryptedPrivateKeyInfo`.
-fn protected(info: &[u8]) -> Option<&[u8]> {
+fn encrypted_key_bytes(info: &[u8]) -> Option<&[u8]> {
     let (_, info) = Any::from_der(info).ok()?;
     let (rest, algorithm) = Any::from_der(info.data).ok()?;
     let (_, octets) = Any::from_der(rest).ok()?;
@@ -84,13 +84,13 @@ pub fn unlock(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static str> {
     let (text, hash) = rest.split_at(length);
     let password = utf_16(password);
     let mut block = salt.to_vec();
-    let mut clear = Vec::with_capacity(text.len());
+    let mut plaintext = Vec::with_capacity(text.len());
     for part in text.chunks(HASH_BYTES) {
         block = sha1(&[&password.0, &block]);
-        clear.extend(part.iter().zip(&block).map(|(byte, mask)| byte ^ mask));
+        plaintext.extend(part.iter().zip(&block).map(|(byte, mask)| byte ^ mask));
     }
-    verify_slices_are_equal(&sha1(&[&password.0, &clear]), hash).map_err(|_| WRONG_PASSWORD)?;
-    Ok(clear)
+    verify_slices_are_equal(&sha1(&[&password.0, &plaintext]), hash).map_err(|_| WRONG_PASSWORD)?;
+    Ok(plaintext)
 }
 
 fn utf_16(password: &Secret) -> Secret {
@@ -108,9 +108,9 @@ struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
+        let (bytes, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
-        Some(taken)
+        Some(bytes)
     }
 
     fn u32(&mut self) -> Option<u32> {

@@ -22,7 +22,7 @@ use crate::settings::tls::{StoreKeys, TlsKeys};
 #[derive(Debug)]
 pub(super) struct KeyStore {
     /// Selects the certificate for a peer.
-    pub(super) shown: Arc<KeyChoice>,
+    pub(super) resolver: Arc<KeyChoice>,
     /// The subject of the certificate.
     pub(super) subject: String,
     /// The public keys as DER structures.
@@ -30,14 +30,14 @@ pub(super) struct KeyStore {
     /// The host names and addresses in the certificate.
     pub(super) names: BTreeSet<String>,
     /// When the certificate becomes valid.
-    pub(super) begins_at: Millis,
+    pub(super) valid_from: Millis,
     /// When the first certificate of the chain expires.
-    pub(super) ends_at: Millis,
+    pub(super) expires_at: Millis,
     /// Names the key if there are several; otherwise empty.
-    pub(super) which: String,
+    pub(super) selection_note: String,
     /// The certificate and its issuers.
     pub(super) chain: Vec<CertificateDer<'static>>,
-    ends: String,
+    expiry_text: String,
 }
 
 /// Selects the first key whose signatures the peer supports, as Java does.
@@ -46,7 +46,7 @@ pub(super) struct KeyChoice(Vec<Arc<CertifiedKey>>);
 
 impl KeyChoice {
     fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.0.iter().find(|it| it.key.choose_scheme(schemes).is_some()).cloned()
+        self.0.iter().find(|certified| certified.key.choose_scheme(schemes).is_some()).cloned()
     }
 }
 
@@ -71,33 +71,34 @@ impl KeyStore {
     /// Reads a key store. The error names the configuration key, the file and the remedy.
     pub(super) fn load(store: &StoreKeys, keys: &TlsKeys) -> Result<Self, String> {
         let entries = store_reader::open(store)?.keys;
-        let read = entries.iter().map(|entry| own(entry, store, &provider(keys)));
-        let (mut good, mut bad) = (Vec::new(), "it has no private key".to_owned());
-        for own in read.rev() {
-            match own {
-                Ok(own) => good.insert(0, own),
-                Err(why) => bad = why,
+        let loaded = entries.iter().map(|entry| load_entry(entry, store, &provider(keys)));
+        let (mut usable, mut last_error) = (Vec::new(), "it has no private key".to_owned());
+        for key_store in loaded.rev() {
+            match key_store {
+                Ok(key_store) => usable.insert(0, key_store),
+                Err(reason) => last_error = reason,
             }
         }
-        let mut good = good.into_iter();
-        let mut own = good.next().ok_or_else(|| store_reader::error(store, &bad))?;
-        let mut shown = own.shown.0.clone();
-        for other in good {
-            shown.extend(other.shown.0.iter().cloned());
-            own.public_keys.extend(other.public_keys);
-            own.ends_at = own.ends_at.min(other.ends_at);
+        let mut usable = usable.into_iter();
+        let mut key_store = usable.next().ok_or_else(|| store_reader::error(store, &last_error))?;
+        let mut certified_keys = key_store.resolver.0.clone();
+        for other in usable {
+            certified_keys.extend(other.resolver.0.iter().cloned());
+            key_store.public_keys.extend(other.public_keys);
+            key_store.expires_at = key_store.expires_at.min(other.expires_at);
         }
         if entries.len() > 1 {
-            let names = entries.iter().map(|it| it.alias.as_str()).filter(|it| !it.is_empty());
+            let names =
+                entries.iter().map(|entry| entry.alias.as_str()).filter(|entry| !entry.is_empty());
             let names = names.collect::<Vec<_>>().join(", ");
-            own.which = format!(
+            key_store.selection_note = format!(
                 "; it has {} private keys, and each peer gets the first one that it supports{}{names}",
                 entries.len(),
                 if names.is_empty() { "" } else { ": " }
             );
         }
-        own.shown = Arc::new(KeyChoice(shown));
-        Ok(own)
+        key_store.resolver = Arc::new(KeyChoice(certified_keys));
+        Ok(key_store)
     }
 
     /// Others may identify this node by its subject or host names, so a replacement must not change them by
@@ -109,7 +110,7 @@ impl KeyStore {
         keys: &TlsKeys,
     ) -> Result<(), String> {
         let checked = old.map_or(Ok(()), |old| self.check(old, keys));
-        checked.map_err(|why| store_reader::error(store, &why))
+        checked.map_err(|reason| store_reader::error(store, &reason))
     }
 
     fn check(&self, old: &Self, keys: &TlsKeys) -> Result<(), String> {
@@ -138,12 +139,15 @@ impl ReloadableStore for KeyStore {
     }
 
     fn load_message(&self) -> String {
-        let Self { subject, ends, .. } = self;
-        format!("loaded the certificate of {subject}, valid until {ends}{}", self.which)
+        let Self { subject, expiry_text, .. } = self;
+        format!(
+            "loaded the certificate of {subject}, valid until {expiry_text}{}",
+            self.selection_note
+        )
     }
 }
 
-fn own(
+fn load_entry(
     entry: &KeyStoreEntry,
     store: &StoreKeys,
     provider: &CryptoProvider,
@@ -157,7 +161,7 @@ fn own(
     let mut certificates = chain.iter().map(|der| read(der)).collect::<Result<Vec<_>, _>>()?;
     // The public key identifies this node's certificate, whatever its position.
     let public = key.public_key().ok_or("its private key has no public key")?;
-    let leaf = certificates.iter().position(|it| it.public_key == public.as_ref());
+    let leaf = certificates.iter().position(|info| info.public_key == public.as_ref());
     let leaf = match leaf {
         Some(leaf) => leaf,
         None if certificates.is_empty() => return Err("it has no certificate".to_owned()),
@@ -170,11 +174,11 @@ fn own(
         subject: certificate.subject.clone(),
         public_keys: vec![certificate.public_key.clone()],
         names: certificate.names.iter().cloned().collect(),
-        which: String::new(),
+        selection_note: String::new(),
         chain: chain.clone(),
-        ends: certificate.ends.clone(),
-        begins_at: certificate.begins_at,
-        ends_at: certificates.iter().map(|it| it.ends_at).min().unwrap_or(Millis::MAX),
-        shown: Arc::new(KeyChoice(vec![Arc::new(CertifiedKey::new(chain, key))])),
+        expiry_text: certificate.ends.clone(),
+        valid_from: certificate.begins_at,
+        expires_at: certificates.iter().map(|info| info.ends_at).min().unwrap_or(Millis::MAX),
+        resolver: Arc::new(KeyChoice(vec![Arc::new(CertifiedKey::new(chain, key))])),
     })
 }

@@ -66,7 +66,7 @@ pub struct Tls(Arc<TlsInner>);
 
 #[derive(Debug)]
 struct TlsInner {
-    need: TlsUse,
+    usage: TlsUse,
     current: Mutex<Arc<ActiveTlsConfig>>,
     /// Held while files are read. [`Self::current`] does not need it.
     watch: Mutex<StoreWatch>,
@@ -74,10 +74,10 @@ struct TlsInner {
 
 impl Tls {
     /// Reads the stores. The error names the configuration key, the file and the remedy.
-    pub fn load(keys: &TlsKeys, need: TlsUse) -> anyhow::Result<Self> {
-        let (current, watch) = load(keys, need).map_err(|why| anyhow!(why))?;
+    pub fn load(keys: &TlsKeys, usage: TlsUse) -> anyhow::Result<Self> {
+        let (current, watch) = load(keys, usage).map_err(|reason| anyhow!(reason))?;
         let (current, watch) = (Mutex::new(Arc::new(current)), Mutex::new(watch));
-        Ok(Self(Arc::new(TlsInner { need, current, watch })))
+        Ok(Self(Arc::new(TlsInner { usage, current, watch })))
     }
 
     /// The current configuration for accepted connections.
@@ -101,21 +101,21 @@ impl Tls {
             current.trust_store.as_ref(),
             TrustStore::load,
         );
-        let own = watch.own.reload_if_changed(
+        let key_store = watch.key_store.reload_if_changed(
             keys.key_store.as_ref(),
             current.key_store.as_ref(),
             |store| {
-                let own = KeyStore::load(store, keys)?;
-                own.check_successor_of(current.key_store.as_deref(), store, keys)?;
-                Ok(own)
+                let key_store = KeyStore::load(store, keys)?;
+                key_store.check_successor_of(current.key_store.as_deref(), store, keys)?;
+                Ok(key_store)
             },
         );
-        if trust.is_some() || own.is_some() {
-            let own = own.or_else(|| current.key_store.clone());
+        if trust.is_some() || key_store.is_some() {
+            let key_store = key_store.or_else(|| current.key_store.clone());
             let trust = trust.or_else(|| current.trust_store.clone());
-            match ActiveTlsConfig::new(keys, own, trust) {
+            match ActiveTlsConfig::new(keys, key_store, trust) {
                 Ok(next) => *lock(&self.0.current) = Arc::new(next),
-                Err(why) => return vec![StoreEvent::Kept(why)],
+                Err(reason) => return vec![StoreEvent::Kept(reason)],
             }
         }
         watch.events()
@@ -125,9 +125,9 @@ impl Tls {
     pub fn replace(&self, keys: &TlsKeys) -> Result<Vec<StoreEvent>, String> {
         let mut watch = lock(&self.0.watch);
         let before = self.current();
-        let (next, seen) = load(keys, self.0.need)?;
-        if let (Some(own), Some(store)) = (&next.key_store, &keys.key_store) {
-            own.check_successor_of(before.key_store.as_deref(), store, keys)?;
+        let (next, new_watch) = load(keys, self.0.usage)?;
+        if let (Some(key_store), Some(store)) = (&next.key_store, &keys.key_store) {
+            key_store.check_successor_of(before.key_store.as_deref(), store, keys)?;
         }
         let mut events = watch.events();
         events.extend(reload_event(
@@ -140,19 +140,19 @@ impl Tls {
             before.key_store.as_ref(),
             next.key_store.as_ref(),
         ));
-        *watch = seen;
+        *watch = new_watch;
         *lock(&self.0.current) = Arc::new(next);
         Ok(events)
     }
 
     /// When the first certificate of this node's chain expires; `None` without a chain.
     pub fn ends_at(&self) -> Option<Millis> {
-        self.current().key_store.as_ref().map(|own| own.ends_at)
+        self.current().key_store.as_ref().map(|key_store| key_store.expires_at)
     }
 
     /// When this node's certificate becomes valid.
     pub fn begins_at(&self) -> Option<Millis> {
-        self.current().key_store.as_ref().map(|own| own.begins_at)
+        self.current().key_store.as_ref().map(|key_store| key_store.valid_from)
     }
 
     /// The principal that this node's certificate has by its own mapping rules.
@@ -178,38 +178,38 @@ impl Tls {
 
     /// Whether this is the public key of this node's certificate.
     pub fn is_own_key(&self, public_key: &[u8]) -> bool {
-        self.current()
-            .key_store
-            .as_ref()
-            .is_some_and(|own| own.public_keys.iter().any(|own| own == public_key))
+        self.current().key_store.as_ref().is_some_and(|key_store| {
+            key_store.public_keys.iter().any(|key_store| key_store == public_key)
+        })
     }
 
     /// Why a peer with the same trust store refuses this node's certificate: as a server under this host
     /// name, and as a client.
     pub fn objections(&self, host: Option<&str>, connects: bool, now: UnixTime) -> Vec<String> {
         let current = self.current();
-        let (Some(own), Some(trust)) = (&current.key_store, &current.trust_store) else {
+        let (Some(key_store), Some(trust)) = (&current.key_store, &current.trust_store) else {
             return Vec::new();
         };
-        let Some((leaf, others)) = own.chain.split_first() else { return Vec::new() };
+        let Some((leaf, intermediates)) = key_store.chain.split_first() else { return Vec::new() };
         let provider = active_config::provider(&current.keys);
-        let authorizer = |purpose| trust.check(leaf, others, purpose, now, &provider);
-        let mut errors = vec![authorizer(Purpose::Server)];
+        let verify = |purpose| trust.check(leaf, intermediates, purpose, now, &provider);
+        let mut errors = vec![verify(Purpose::Server)];
         if connects {
-            errors.push(authorizer(Purpose::Client));
+            errors.push(verify(Purpose::Client));
         }
         if let Some(host) = host.filter(|_| current.keys.checks_host_name) {
-            let name = ServerName::try_from(host).map_err(|error| path::refused(error.to_string()));
+            let name = ServerName::try_from(host)
+                .map_err(|error| path::certificate_error(error.to_string()));
             errors.push(name.and_then(|name| check_host_name(leaf, &name)));
         }
-        let mut told = Vec::new();
+        let mut reasons = Vec::new();
         for error in errors.into_iter().filter_map(Result::err) {
-            let why = describe_error(&error);
-            if !told.contains(&why) {
-                told.push(why);
+            let reason = describe_error(&error);
+            if !reasons.contains(&reason) {
+                reasons.push(reason);
             }
         }
-        told
+        reasons
     }
 
     fn current(&self) -> Arc<ActiveTlsConfig> {
@@ -217,30 +217,31 @@ impl Tls {
     }
 }
 
-fn load(keys: &TlsKeys, need: TlsUse) -> Result<(ActiveTlsConfig, StoreWatch), String> {
-    let asks = need.asks || need.serves && keys.client_auth != ClientAuth::None;
-    if need.serves && keys.key_store.is_none() {
+fn load(keys: &TlsKeys, usage: TlsUse) -> Result<(ActiveTlsConfig, StoreWatch), String> {
+    let checks_clients = usage.asks || usage.serves && keys.client_auth != ClientAuth::None;
+    if usage.serves && keys.key_store.is_none() {
         return Err(
             "ssl.keystore.location: it must be set, since TLS needs a certificate".to_owned()
         );
     }
-    if (asks || need.dials) && keys.trust_store.is_none() {
-        let why = if asks {
+    if (checks_clients || usage.dials) && keys.trust_store.is_none() {
+        let reason = if checks_clients {
             "client certificates are checked with it"
         } else {
             "the certificates of other controllers \
              are checked with it"
         };
-        return Err(format!("ssl.truststore.location: it must be set, since {why}"));
+        return Err(format!("ssl.truststore.location: it must be set, since {reason}"));
     }
-    let (own, trust) = (keys.key_store.as_ref(), keys.trust_store.as_ref());
-    let mut watch = StoreWatch { own: WatchedStore::now(own), trust: WatchedStore::now(trust) };
+    let (key_store, trust) = (keys.key_store.as_ref(), keys.trust_store.as_ref());
+    let mut watch =
+        StoreWatch { key_store: WatchedStore::new(key_store), trust: WatchedStore::new(trust) };
     let trust = trust.map(TrustStore::load).transpose()?.map(Arc::new);
-    let own = own.map(|store| KeyStore::load(store, keys)).transpose()?.map(Arc::new);
-    if own.as_ref().is_some_and(|own| !own.which.is_empty()) {
-        watch.own.add_event(reload_event(keys.key_store.as_ref(), None, own.as_ref()));
+    let key_store = key_store.map(|store| KeyStore::load(store, keys)).transpose()?.map(Arc::new);
+    if key_store.as_ref().is_some_and(|key_store| !key_store.selection_note.is_empty()) {
+        watch.key_store.add_event(reload_event(keys.key_store.as_ref(), None, key_store.as_ref()));
     }
-    Ok((ActiveTlsConfig::new(keys, own, trust)?, watch))
+    Ok((ActiveTlsConfig::new(keys, key_store, trust)?, watch))
 }
 
 #[cfg(test)]

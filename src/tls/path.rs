@@ -45,8 +45,8 @@ pub(super) enum Purpose {
 #[error("{0}")]
 struct Reason(String);
 
-pub(super) fn refused(why: impl Into<String>) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Reason(why.into())))).into()
+pub(super) fn certificate_error(reason: impl Into<String>) -> Error {
+    CertificateError::Other(OtherError(Arc::new(Reason(reason.into())))).into()
 }
 
 /// A certificate of the trust store that can be the issuer of others.
@@ -92,11 +92,13 @@ fn may_sign(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     }
     let subject_name = subject(certificate.subject());
     if !certificate.is_ca() {
-        return Err(refused(format!("its issuer {subject_name} is not an authority (CA:TRUE)")));
+        return Err(certificate_error(format!(
+            "its issuer {subject_name} is not an authority (CA:TRUE)"
+        )));
     }
     match certificate.key_usage() {
-        Ok(usage) if usage.as_ref().is_none_or(|it| it.value.key_cert_sign()) => Ok(()),
-        _ => Err(refused(format!(
+        Ok(usage) if usage.as_ref().is_none_or(|usage| usage.value.key_cert_sign()) => Ok(()),
+        _ => Err(certificate_error(format!(
             "the keyUsage of its issuer {subject_name} does not allow that (keyCertSign)"
         ))),
     }
@@ -118,77 +120,88 @@ pub(super) fn check(
 ) -> Result<Path, Error> {
     let mut chain = vec![parse(certificate)?];
     // Unreadable certificates are skipped, because the chain may be complete without them.
-    chain.extend(intermediates.iter().filter_map(|it| parse(it).ok()));
+    chain.extend(intermediates.iter().filter_map(|der| parse(der).ok()));
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    check_each(&chain[0], now)?;
-    let mut search = Search { chain: &chain, signers, now, signatures_left: SIGNATURES_MAX };
-    let path = search.from(&mut vec![0])?;
+    check_certificate(&chain[0], now)?;
+    let mut search = PathSearch { chain: &chain, signers, now, signatures_left: SIGNATURES_MAX };
+    let path = search.extend_path(&mut vec![0])?;
     check_purpose(&chain[0], purpose)?;
     Ok(path)
 }
 
-struct Search<'a> {
+struct PathSearch<'a> {
     chain: &'a [X509Certificate<'a>],
     signers: &'a [Signer],
     now: i64,
     signatures_left: usize,
 }
 
-impl Search<'_> {
+impl PathSearch<'_> {
     /// Extends a path after its last certificate. Paths are indexes into `chain`.
-    fn from(&mut self, path: &mut Vec<usize>) -> Result<Path, Error> {
+    fn extend_path(&mut self, path: &mut Vec<usize>) -> Result<Path, Error> {
         let (chain, signers) = (self.chain, self.signers);
         let last = path.last().map_or(&chain[0], |last| &chain[*last]);
         let issuer = name(last.issuer());
-        let mut why = Error::from(CertificateError::UnknownIssuer);
-        for signer in signers.iter().filter(|it| it.subject == issuer) {
+        let mut last_error = Error::from(CertificateError::UnknownIssuer);
+        for signer in signers.iter().filter(|signer| signer.subject == issuer) {
             let authority = parse(&signer.der)?;
             match self.check_signature(last, &authority).and_then(|()| may_sign(&authority)) {
                 Ok(()) => {
-                    let is_limited =
-                        |it: &X509Certificate<'_>| !matches!(it.name_constraints(), Ok(None));
-                    let has_name_constraints =
-                        is_limited(&authority) || path.iter().any(|it| is_limited(&chain[*it]));
+                    let is_limited = |certificate: &X509Certificate<'_>| {
+                        !matches!(certificate.name_constraints(), Ok(None))
+                    };
+                    let has_name_constraints = is_limited(&authority)
+                        || path.iter().any(|index| is_limited(&chain[*index]));
                     return Ok(Path { has_name_constraints });
                 }
-                Err(error) => why = error,
+                Err(error) => last_error = error,
             }
         }
         if path.len() > INTERMEDIATES_MAX {
-            return Err(why);
+            return Err(last_error);
         }
-        for (number, next) in chain.iter().enumerate().skip(1) {
-            if path.contains(&number) || name(next.subject()) != issuer {
+        for (index, next) in chain.iter().enumerate().skip(1) {
+            if path.contains(&index) || name(next.subject()) != issuer {
                 continue;
             }
             let checked = self.check_authority(next, path);
             let checked = checked.and_then(|()| self.check_signature(last, next));
-            path.push(number);
-            let found = checked.and_then(|()| self.from(path));
+            path.push(index);
+            let result = checked.and_then(|()| self.extend_path(path));
             path.pop();
-            match found {
+            match result {
                 Ok(path) => return Ok(path),
-                Err(error) => why = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(why)
+        Err(last_error)
     }
 
     /// Whether this authority, which the peer sent, may be the issuer of these certificates.
-    fn check_authority(&self, it: &X509Certificate<'_>, below: &[usize]) -> Result<(), Error> {
-        check_each(it, self.now)?;
-        if it.version() != X509Version::V3 {
-            return Err(refused(
+    fn check_authority(
+        &self,
+        certificate: &X509Certificate<'_>,
+        below: &[usize],
+    ) -> Result<(), Error> {
+        check_certificate(certificate, self.now)?;
+        if certificate.version() != X509Version::V3 {
+            return Err(certificate_error(
                 "its issuer has an X.509 version 1 certificate and is not in the trust store",
             ));
         }
-        may_sign(it)?;
-        let between = below.iter().skip(1).map(|it| &self.chain[*it]);
-        let between = between.filter(|it| it.subject() != it.issuer()).count();
-        let longest =
-            it.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
-        if longest.is_some_and(|longest| between > longest as usize) {
-            return Err(refused("its chain is longer than an authority in it allows (pathlen)"));
+        may_sign(certificate)?;
+        let between = below.iter().skip(1).map(|index| &self.chain[*index]);
+        let between =
+            between.filter(|certificate| certificate.subject() != certificate.issuer()).count();
+        let path_len_max = certificate
+            .basic_constraints()
+            .ok()
+            .flatten()
+            .and_then(|constraints| constraints.value.path_len_constraint);
+        if path_len_max.is_some_and(|path_len_max| between > path_len_max as usize) {
+            return Err(certificate_error(
+                "its chain is longer than an authority in it allows (pathlen)",
+            ));
         }
         Ok(())
     }
@@ -196,19 +209,19 @@ impl Search<'_> {
     fn check_signature(
         &mut self,
         signed: &X509Certificate<'_>,
-        by: &X509Certificate<'_>,
+        issuer: &X509Certificate<'_>,
     ) -> Result<(), Error> {
         self.signatures_left = self.signatures_left.checked_sub(1).ok_or_else(|| {
-            refused(format!("its chain has more than {SIGNATURES_MAX} signatures"))
+            certificate_error(format!("its chain has more than {SIGNATURES_MAX} signatures"))
         })?;
         let algorithm = &signed.signature_algorithm;
         if *algorithm != signed.tbs_certificate.signature {
             return Err(CertificateError::BadEncoding.into());
         }
-        let key = by.public_key();
+        let key = issuer.public_key();
         let method = method(algorithm, key).ok_or_else(|| {
             let algorithm = algorithm.algorithm.to_id_string();
-            refused(format!("its signature algorithm is not supported ({algorithm})"))
+            certificate_error(format!("its signature algorithm is not supported ({algorithm})"))
         })?;
         let key = UnparsedPublicKey::new(method, &*key.subject_public_key.data);
         let verified = key.verify(signed.tbs_certificate.as_ref(), &signed.signature_value.data);
@@ -217,7 +230,7 @@ impl Search<'_> {
 }
 
 /// The checks for every certificate that is not in the trust store.
-fn check_each(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Error> {
+fn check_certificate(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Error> {
     let validity = certificate.validity();
     if now > validity.not_after.timestamp() {
         return Err(CertificateError::Expired.into());
@@ -226,10 +239,11 @@ fn check_each(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Error> 
         return Err(CertificateError::NotValidYet.into());
     }
     let extensions = certificate.extensions();
-    for (place, extension) in extensions.iter().enumerate() {
-        let is_double = extensions[..place].iter().any(|it| it.oid == extension.oid);
-        let is_unread = matches!(extension.parsed_extension(), ParsedExtension::ParseError { .. });
-        if is_double || is_unread {
+    for (index, extension) in extensions.iter().enumerate() {
+        let is_duplicate = extensions[..index].iter().any(|other| other.oid == extension.oid);
+        let is_unparsable =
+            matches!(extension.parsed_extension(), ParsedExtension::ParseError { .. });
+        if is_duplicate || is_unparsable {
             return Err(CertificateError::BadEncoding.into());
         }
         if extension.critical
@@ -243,31 +257,37 @@ fn check_each(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Error> 
 
 /// The key usage that the first certificate needs. All supported cipher suites need signatures.
 fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<(), Error> {
-    let bad = |_| Error::from(CertificateError::BadEncoding);
-    let usage = certificate.key_usage().map_err(bad)?;
-    if usage.is_some_and(|it| !it.value.digital_signature()) {
-        return Err(refused("its keyUsage does not allow digitalSignature"));
+    let bad_encoding = |_| Error::from(CertificateError::BadEncoding);
+    let usage = certificate.key_usage().map_err(bad_encoding)?;
+    if usage.is_some_and(|usage| !usage.value.digital_signature()) {
+        return Err(certificate_error("its keyUsage does not allow digitalSignature"));
     }
-    let (what, is_server) = match purpose {
+    let (usage_name, is_server) = match purpose {
         Purpose::Server => ("servers (serverAuth)", true),
         Purpose::Client => ("clients (clientAuth)", false),
     };
-    let usage = certificate.extended_key_usage().map_err(bad)?;
-    let is_allowed = usage.is_none_or(|it| {
-        it.value.any || if is_server { it.value.server_auth } else { it.value.client_auth }
+    let usage = certificate.extended_key_usage().map_err(bad_encoding)?;
+    let is_allowed = usage.is_none_or(|usage| {
+        usage.value.any || if is_server { usage.value.server_auth } else { usage.value.client_auth }
     });
     if !is_allowed {
-        return Err(refused(format!("its extendedKeyUsage does not allow it for {what}")));
+        return Err(certificate_error(format!(
+            "its extendedKeyUsage does not allow it for {usage_name}"
+        )));
     }
-    let of_netscape = certificate.extensions().iter().find_map(|it| match it.parsed_extension() {
-        ParsedExtension::NSCertType(it) => Some(it),
-        _ => None,
+    let netscape_type =
+        certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::NSCertType(cert_type) => Some(cert_type),
+            _ => None,
+        });
+    let is_allowed = netscape_type.is_none_or(|cert_type| {
+        if is_server { cert_type.ssl_server() } else { cert_type.ssl_client() }
     });
-    let is_allowed =
-        of_netscape.is_none_or(|it| if is_server { it.ssl_server() } else { it.ssl_client() });
     match is_allowed {
         true => Ok(()),
-        false => Err(refused(format!("its nsCertType does not allow it for {what}"))),
+        false => {
+            Err(certificate_error(format!("its nsCertType does not allow it for {usage_name}")))
+        }
     }
 }
 
@@ -276,7 +296,7 @@ fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<
 pub(super) fn check_key(certificate: &CertificateDer<'_>) -> Result<(), Error> {
     const BITS_MIN: usize = 2_048;
     match parse(certificate)?.public_key().parsed() {
-        Ok(PublicKey::RSA(key)) if key.key_size() < BITS_MIN => Err(refused(format!(
+        Ok(PublicKey::RSA(key)) if key.key_size() < BITS_MIN => Err(certificate_error(format!(
             "its RSA key has {} bits; it needs at least {BITS_MIN}",
             key.key_size()
         ))),
@@ -290,7 +310,7 @@ fn method(
     algorithm: &AlgorithmIdentifier<'_>,
     key: &SubjectPublicKeyInfo<'_>,
 ) -> Option<&'static dyn VerificationAlgorithm> {
-    let id = |it: &AlgorithmIdentifier<'_>| it.algorithm.to_id_string();
+    let id = |identifier: &AlgorithmIdentifier<'_>| identifier.algorithm.to_id_string();
     let signed = id(algorithm);
     let rsa = |padding, hash| {
         let method = RsaParameters::get(padding, hash, KeySize::Rsa2048)?;

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_is_the_same_however_its_lines_end() {
+    fn block_parses_with_any_line_ending() {
         let text = "-----BEGIN A B-----\nYWJj\nZGVm\n-----END A B-----\n";
         let blanks = text.replace('\n', " ");
         for text in [
@@ -74,10 +74,10 @@ mod tests {
             text.replace("B-----\nY", "B-----\nName: value\n\nY"),
             blanks.clone(),
         ] {
-            let found = blocks(&text).unwrap();
-            assert_eq!(found.len(), 1, "{text}");
+            let parsed = blocks(&text).unwrap();
+            assert_eq!(parsed.len(), 1, "{text}");
             assert_eq!(
-                (found[0].label.as_str(), found[0].der.as_slice()),
+                (parsed[0].label.as_str(), parsed[0].der.as_slice()),
                 ("A B", &b"abcdef"[..]),
                 "{text}"
             );
@@ -87,12 +87,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_refused() {
-        let wrong = |text| blocks(text).err().unwrap();
-        assert_eq!(wrong("-----BEGIN A"), "a BEGIN line has no dashes at its end");
-        assert_eq!(wrong("-----BEGIN A-----\nYWJj"), "BEGIN A has no END");
+    fn truncated_blocks_are_rejected() {
+        let error_of = |text| blocks(text).err().unwrap();
+        assert_eq!(error_of("-----BEGIN A"), "a BEGIN line has no dashes at its end");
+        assert_eq!(error_of("-----BEGIN A-----\nYWJj"), "BEGIN A has no END");
         assert!(
-            wrong("-----BEGIN A-----\nY?Jj-----END A-----")
+            error_of("-----BEGIN A-----\nY?Jj-----END A-----")
                 .starts_with("the content after BEGIN A is not base64: ")
         );
     }

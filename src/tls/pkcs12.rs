@@ -23,9 +23,9 @@ pub(super) fn read(
         archive.keys.iter().map(|key| entry(key, &archive.certs)).collect();
     // As in Java: marked certificates and this node's own one are trusted. Only Java's tools mark
     // certificates.
-    let marked = archive.certs.iter().filter(|it| it.trusted).map(der);
-    let own = keys.iter().filter_map(|entry| entry.chain.first().cloned());
-    let mut trusted: Vec<CertificateDer<'static>> = marked.chain(own).collect();
+    let marked = archive.certs.iter().filter(|bag| bag.trusted).map(der);
+    let leaves = keys.iter().filter_map(|entry| entry.chain.first().cloned());
+    let mut trusted: Vec<CertificateDer<'static>> = marked.chain(leaves).collect();
     if trusted.is_empty() {
         trusted = archive.certs.iter().map(der).collect();
     }
@@ -33,7 +33,7 @@ pub(super) fn read(
 }
 
 fn archive(bytes: &[u8], password: Option<&Secret>) -> Result<Pkcs12Archive, &'static str> {
-    let password = password.map(|it| String::from_utf8_lossy(&it.0)).unwrap_or_default();
+    let password = password.map(|secret| String::from_utf8_lossy(&secret.0)).unwrap_or_default();
     Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|error| match error {
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
             "its encryption is not supported"
@@ -51,29 +51,29 @@ fn der(bag: &CertificateBag) -> CertificateDer<'static> {
 }
 
 /// The key, its certificate, and the chain of issuers.
-fn entry(key: &PrivateKeyBag, all: &[CertificateBag]) -> Pkcs12Entry {
-    let is_own = |bag: &&CertificateBag| {
+fn entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
+    let matches_key = |bag: &&CertificateBag| {
         let id = key.local_key_id.as_ref().map(AsRef::as_ref);
         id.is_some() && id == bag.local_key_id.as_deref()
     };
-    let mut line: Vec<&CertificateBag> = all.iter().find(is_own).into_iter().collect();
-    while let Some(last) = line.last().map(|bag| &bag.cert) {
+    let mut chain: Vec<&CertificateBag> = bags.iter().find(matches_key).into_iter().collect();
+    while let Some(last) = chain.last().map(|bag| &bag.cert) {
         let is_next = |bag: &&CertificateBag| {
-            bag.cert.subject() == last.issuer() && line.iter().all(|it| it.cert != bag.cert)
+            bag.cert.subject() == last.issuer() && chain.iter().all(|link| link.cert != bag.cert)
         };
-        let Some(next) = all.iter().find(is_next) else {
+        let Some(next) = bags.iter().find(is_next) else {
             break;
         };
-        line.push(next);
+        chain.push(next);
     }
-    if line.is_empty() {
+    if chain.is_empty() {
         // If nothing marks the key's certificate, it is found by its public key.
-        line = all.iter().filter(|bag| !bag.trusted).collect();
+        chain = bags.iter().filter(|bag| !bag.trusted).collect();
     }
     Pkcs12Entry {
         alias: key.friendly_name.clone().unwrap_or_default(),
         key: Secret(key.key.as_der().to_vec()),
-        chain: line.into_iter().map(der).collect(),
+        chain: chain.into_iter().map(der).collect(),
     }
 }
 

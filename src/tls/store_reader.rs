@@ -38,11 +38,11 @@ pub(super) struct KeyStoreEntry {
 
 /// A private key in the form in which the store holds it.
 enum StoredPrivateKey {
-    Open(PrivateKeyDer<'static>),
-    OfJks(Vec<u8>),
-    OfPem(Vec<u8>),
+    Unencrypted(PrivateKeyDer<'static>),
+    JksEncrypted(Vec<u8>),
+    PemEncrypted(Vec<u8>),
     /// Encrypted as named in a PEM header.
-    OfOldPem,
+    LegacyPemEncrypted,
 }
 
 /// Reads a store. The error names the configuration key and the file.
@@ -51,14 +51,14 @@ pub(super) fn open(store: &StoreKeys) -> Result<StoreContents, String> {
         StoreLocation::Text(text) => contents(&text.0, store),
         StoreLocation::File(path) => read_file(path).and_then(|bytes| contents(&bytes, store)),
     };
-    contents.map_err(|why| error(store, &why))
+    contents.map_err(|reason| error(store, &reason))
 }
 
 /// `KEY=file: why`, or `KEY: why` if the configuration contains the store itself.
-pub(super) fn error(store: &StoreKeys, why: &str) -> String {
+pub(super) fn error(store: &StoreKeys, reason: &str) -> String {
     match &store.content {
-        StoreLocation::Text(_) => format!("{}: {why}", store.key),
-        StoreLocation::File(path) => format!("{}={}: {why}", store.key, path.display()),
+        StoreLocation::Text(_) => format!("{}: {reason}", store.key),
+        StoreLocation::File(path) => format!("{}={}: {reason}", store.key, path.display()),
     }
 }
 
@@ -74,12 +74,12 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
-    let explain = |why: &str| match why {
+    let explain = |reason: &str| match reason {
         jks::WRONG_PASSWORD => cannot_decrypt(store.password.as_ref(), &store.password_key),
-        _ => why.to_owned(),
+        _ => reason.to_owned(),
     };
     if bytes.starts_with(&jks::MAGIC) {
-        return jks::read(bytes, store.password.as_ref()).map(of_jks).map_err(explain);
+        return jks::read(bytes, store.password.as_ref()).map(from_jks).map_err(explain);
     }
     if bytes.starts_with(&jks::MAGIC_OF_JCEKS) {
         return Err("its type JCEKS is not supported; convert it with keytool -importkeystore \
@@ -90,11 +90,11 @@ fn contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
         if let Some(certificate) = CertificateInfo::cut(bytes) {
             return Ok(StoreContents { keys: Vec::new(), trusted: vec![certificate] });
         }
-        return pkcs12::read(bytes, store.password.as_ref()).map(of_p12).map_err(explain);
+        return pkcs12::read(bytes, store.password.as_ref()).map(from_pkcs12).map_err(explain);
     }
     match text_normalization::read(bytes) {
-        Ok(Text::Letters(letters)) => of_pem(&letters),
-        Ok(Text::Bytes(bytes)) => of_pem(&String::from_utf8_lossy(bytes)),
+        Ok(Text::Letters(text)) => from_pem(&text),
+        Ok(Text::Bytes(bytes)) => from_pem(&String::from_utf8_lossy(bytes)),
         Err(_) => Err("it is neither PEM nor PKCS12 nor JKS; convert it with keytool \
          -importkeystore -deststoretype PKCS12"
             .to_owned()),
@@ -109,7 +109,7 @@ fn cannot_decrypt(password: Option<&Secret>, key: &str) -> String {
     }
 }
 
-fn of_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
+fn from_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
     let mut contents = StoreContents::default();
     for entry in entries {
         let chain: Vec<_> = entry.chain.into_iter().map(CertificateDer::from).collect();
@@ -118,7 +118,7 @@ fn of_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
         if let Some(key) = entry.key {
             contents.keys.push(KeyStoreEntry {
                 alias: entry.alias,
-                key: StoredPrivateKey::OfJks(key),
+                key: StoredPrivateKey::JksEncrypted(key),
                 chain,
             });
         }
@@ -126,19 +126,20 @@ fn of_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
     contents
 }
 
-fn of_p12(
+fn from_pkcs12(
     (keys, trusted): (Vec<pkcs12::Pkcs12Entry>, Vec<CertificateDer<'static>>),
 ) -> StoreContents {
-    let open = |key: Secret| StoredPrivateKey::Open(PrivatePkcs8KeyDer::from(key.0).into());
-    let keys = keys.into_iter().map(|it| KeyStoreEntry {
-        alias: it.alias,
-        key: open(it.key),
-        chain: it.chain,
+    let unencrypted =
+        |key: Secret| StoredPrivateKey::Unencrypted(PrivatePkcs8KeyDer::from(key.0).into());
+    let keys = keys.into_iter().map(|entry| KeyStoreEntry {
+        alias: entry.alias,
+        key: unencrypted(entry.key),
+        chain: entry.chain,
     });
     StoreContents { keys: keys.collect(), trusted }
 }
 
-fn of_pem(text: &str) -> Result<StoreContents, String> {
+fn from_pem(text: &str) -> Result<StoreContents, String> {
     let mut contents = StoreContents::default();
     for block in pem::blocks(text)? {
         let key = match block.label.as_str() {
@@ -150,11 +151,17 @@ fn of_pem(text: &str) -> Result<StoreContents, String> {
                 contents.trusted.push(certificate);
                 continue;
             }
-            _ if block.is_encrypted_by_header => StoredPrivateKey::OfOldPem,
-            "PRIVATE KEY" => StoredPrivateKey::Open(PrivatePkcs8KeyDer::from(block.der).into()),
-            "RSA PRIVATE KEY" => StoredPrivateKey::Open(PrivateKeyDer::Pkcs1(block.der.into())),
-            "EC PRIVATE KEY" => StoredPrivateKey::Open(PrivateKeyDer::Sec1(block.der.into())),
-            "ENCRYPTED PRIVATE KEY" => StoredPrivateKey::OfPem(block.der),
+            _ if block.is_encrypted_by_header => StoredPrivateKey::LegacyPemEncrypted,
+            "PRIVATE KEY" => {
+                StoredPrivateKey::Unencrypted(PrivatePkcs8KeyDer::from(block.der).into())
+            }
+            "RSA PRIVATE KEY" => {
+                StoredPrivateKey::Unencrypted(PrivateKeyDer::Pkcs1(block.der.into()))
+            }
+            "EC PRIVATE KEY" => {
+                StoredPrivateKey::Unencrypted(PrivateKeyDer::Sec1(block.der.into()))
+            }
+            "ENCRYPTED PRIVATE KEY" => StoredPrivateKey::PemEncrypted(block.der),
             _ => continue,
         };
         contents.keys.push(KeyStoreEntry { alias: String::new(), key, chain: Vec::new() });
@@ -168,26 +175,28 @@ fn of_pem(text: &str) -> Result<StoreContents, String> {
 impl KeyStoreEntry {
     /// The decrypted key.
     pub(super) fn unlock(&self, store: &StoreKeys) -> Result<PrivateKeyDer<'static>, String> {
-        const ANEW: &str = "the encryption of its private key is not supported; convert it with \
+        const UNSUPPORTED_ENCRYPTION: &str = "the encryption of its private key is not supported; convert it with \
          openssl pkcs8 -topk8";
         // In many files an empty password means that there is none.
-        let given = store.key_password.as_ref().filter(|it| !it.0.is_empty());
-        let (password, key) = match given {
+        let key_password = store.key_password.as_ref().filter(|secret| !secret.0.is_empty());
+        let (password, key) = match key_password {
             Some(password) => (Some(password), &store.key_password_key),
             None if store.password.is_some() => (store.password.as_ref(), &store.password_key),
             None => (None, &store.key_password_key),
         };
         let missing = || format!("its private key is encrypted, and {key} is not set");
-        let clear = match &self.key {
-            StoredPrivateKey::Open(key) => return Ok(key.clone_key()),
-            StoredPrivateKey::OfOldPem => return Err(ANEW.to_owned()),
-            StoredPrivateKey::OfJks(key) => jks::unlock(key, password.ok_or_else(missing)?),
-            StoredPrivateKey::OfPem(key) => pkcs12::unlock(key, password.ok_or_else(missing)?),
+        let plaintext = match &self.key {
+            StoredPrivateKey::Unencrypted(key) => return Ok(key.clone_key()),
+            StoredPrivateKey::LegacyPemEncrypted => return Err(UNSUPPORTED_ENCRYPTION.to_owned()),
+            StoredPrivateKey::JksEncrypted(key) => jks::unlock(key, password.ok_or_else(missing)?),
+            StoredPrivateKey::PemEncrypted(key) => {
+                pkcs12::unlock(key, password.ok_or_else(missing)?)
+            }
         };
-        let clear = clear.map_err(|why| match why {
+        let plaintext = plaintext.map_err(|reason| match reason {
             jks::WRONG_PASSWORD => format!("{key} is wrong for its private key"),
-            _ => ANEW.to_owned(),
+            _ => UNSUPPORTED_ENCRYPTION.to_owned(),
         })?;
-        Ok(PrivatePkcs8KeyDer::from(clear).into())
+        Ok(PrivatePkcs8KeyDer::from(plaintext).into())
     }
 }

@@ -10,16 +10,16 @@ use crate::settings::tls::{StoreKeys, StoreLocation};
 /// The last known state of the stores.
 #[derive(Debug)]
 pub(super) struct StoreWatch {
-    pub(super) own: WatchedStore,
+    pub(super) key_store: WatchedStore,
     pub(super) trust: WatchedStore,
 }
 
 impl StoreWatch {
     /// The events since the last call.
     pub(super) fn events(&mut self) -> Vec<StoreEvent> {
-        [&mut self.trust, &mut self.own]
+        [&mut self.trust, &mut self.key_store]
             .into_iter()
-            .flat_map(|it| std::mem::take(&mut it.events))
+            .flat_map(|store| std::mem::take(&mut store.events))
             .collect()
     }
 }
@@ -60,21 +60,21 @@ struct FileStamp {
 }
 
 impl FileStamp {
-    fn of(store: &StoreKeys) -> Option<Self> {
+    fn from_store(store: &StoreKeys) -> Option<Self> {
         let StoreLocation::File(path) = &store.content else {
             return None;
         };
-        let it = metadata(path).ok()?;
-        let modified = (it.mtime(), it.mtime_nsec());
-        Some(Self { device: it.dev(), inode: it.ino(), bytes: it.size(), modified })
+        let stat = metadata(path).ok()?;
+        let modified = (stat.mtime(), stat.mtime_nsec());
+        Some(Self { device: stat.dev(), inode: stat.ino(), bytes: stat.size(), modified })
     }
 }
 
 impl WatchedStore {
     /// The stamp of the file now. It is taken before the file is read, so that a concurrent change is noticed
     /// next time.
-    pub(super) fn now(store: Option<&StoreKeys>) -> Self {
-        Self { stamp: store.and_then(FileStamp::of), ..Self::default() }
+    pub(super) fn new(store: Option<&StoreKeys>) -> Self {
+        Self { stamp: store.and_then(FileStamp::from_store), ..Self::default() }
     }
 
     /// Adds an event for the next call.
@@ -91,7 +91,7 @@ impl WatchedStore {
         load: impl FnOnce(&StoreKeys) -> Result<T, String>,
     ) -> Option<Arc<T>> {
         let store = store?;
-        let stamp = FileStamp::of(store);
+        let stamp = FileStamp::from_store(store);
         // After a failure the file is read again each time, because a missing permission does not change the
         // stamp.
         if self.stamp == stamp && self.failure.is_none() {
@@ -106,13 +106,13 @@ impl WatchedStore {
                 self.events.push(event);
                 Some(new)
             }
-            Err(why) => {
+            Err(reason) => {
                 // The same error is reported once.
-                if self.failure.as_ref() != Some(&why) {
+                if self.failure.as_ref() != Some(&reason) {
                     self.events
-                        .push(StoreEvent::Kept(format!("{why}; the old content stays in use")));
+                        .push(StoreEvent::Kept(format!("{reason}; the old content stays in use")));
                 }
-                self.failure = Some(why);
+                self.failure = Some(reason);
                 None
             }
         }

@@ -25,7 +25,7 @@ struct Signed {
 }
 
 impl Signed {
-    fn both(&self) -> String {
+    fn combined_pem(&self) -> String {
         format!("{}{}", self.key, self.certificate)
     }
 }
@@ -57,9 +57,9 @@ impl Authority {
 }
 
 fn keys(entries: &[(&str, &str)]) -> TlsKeys {
-    let given: BTreeMap<String, String> =
+    let properties: BTreeMap<String, String> =
         entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    TlsKeys::read(&PerListenerKeys::new(&given, "CONTROLLER"), false).unwrap()
+    TlsKeys::read(&PerListenerKeys::new(&properties, "CONTROLLER"), false).unwrap()
 }
 
 fn path(folder: &TempDir, name: &str) -> String {
@@ -74,17 +74,21 @@ fn file(folder: &TempDir, name: &str, text: &str) -> String {
 const ALL: TlsUse = TlsUse { serves: true, asks: true, dials: true };
 
 /// A node with these stores that asks for certificates and dials.
-fn node(own: &str, trusted: &str, more: &[(&str, &str)]) -> anyhow::Result<Tls> {
+fn node(key_store: &str, trusted: &str, extra: &[(&str, &str)]) -> anyhow::Result<Tls> {
     let stores = [
-        ("ssl.keystore.location", own),
+        ("ssl.keystore.location", key_store),
         ("ssl.truststore.location", trusted),
         ("ssl.client.auth", "required"),
     ];
-    Tls::load(&keys(&[&stores, more].concat()), ALL)
+    Tls::load(&keys(&[&stores, extra].concat()), ALL)
 }
 
 /// What each side shows the other when `client` dials `server` by this name.
-fn shake(server: &Tls, client: &Tls, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn handshake(
+    server: &Tls,
+    client: &Tls,
+    name: &str,
+) -> Result<Vec<CertificateDer<'static>>, String> {
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let mut client = ClientConnection::new(client.client(), name).unwrap();
     let mut server = ServerConnection::new(server.server()).unwrap();
@@ -108,71 +112,78 @@ fn shake(server: &Tls, client: &Tls, name: &str) -> Result<Vec<CertificateDer<'s
     client.write_tls(&mut wire).unwrap();
     server.read_tls(&mut wire.as_slice()).unwrap();
     server.process_new_packets().unwrap();
-    let mut said = [0];
-    server.reader().read_exact(&mut said).unwrap();
-    assert_eq!(said, *b"x");
+    let mut received = [0];
+    server.reader().read_exact(&mut received).unwrap();
+    assert_eq!(received, *b"x");
     Ok(server.peer_certificates().unwrap_or_default().to_vec())
 }
 
 #[test]
-fn nodes_of_one_authority_know_each_other() {
+fn nodes_with_same_authority_authenticate_mutually() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
     let trusted = file(&folder, "ca.pem", &authority.pem);
-    let first = file(&folder, "1.pem", &authority.sign("kafka1", &["one", "127.0.0.1"]).both());
-    let second = file(&folder, "2.pem", &authority.sign("kafka2", &["two"]).both());
+    let first =
+        file(&folder, "1.pem", &authority.sign("kafka1", &["one", "127.0.0.1"]).combined_pem());
+    let second = file(&folder, "2.pem", &authority.sign("kafka2", &["two"]).combined_pem());
     let first = node(&first, &trusted, &[]).unwrap();
     let rule = ("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/U");
     let second = node(&second, &trusted, &[rule]).unwrap();
 
-    let shown = shake(&first, &second, "one").unwrap();
-    assert_eq!(first.principal(Some(&shown)).unwrap(), "User:CN=kafka2");
-    let key = CertificateInfo::read(&shown[0]).unwrap().public_key;
+    let peer_chain = handshake(&first, &second, "one").unwrap();
+    assert_eq!(first.principal(Some(&peer_chain)).unwrap(), "User:CN=kafka2");
+    let key = CertificateInfo::read(&peer_chain[0]).unwrap().public_key;
     assert!(second.is_own_key(&key) && !first.is_own_key(&key));
-    let shown = shake(&second, &first, "two").unwrap();
-    assert_eq!(second.principal(Some(&shown)).unwrap(), "User:KAFKA1");
-    assert!(shake(&first, &second, "127.0.0.1").is_ok());
+    let peer_chain = handshake(&second, &first, "two").unwrap();
+    assert_eq!(second.principal(Some(&peer_chain)).unwrap(), "User:KAFKA1");
+    assert!(handshake(&first, &second, "127.0.0.1").is_ok());
     assert_eq!(first.principal(None).unwrap(), "User:ANONYMOUS");
 
-    let error = shake(&first, &second, "three").unwrap_err();
+    let error = handshake(&first, &second, "three").unwrap_err();
     assert!(error.contains("\"three\"") && error.contains("valid for one or 127.0.0.1"), "{error}");
 }
 
 #[test]
-fn strangers_stay_outside() {
+fn certificate_of_unknown_authority_is_rejected() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
-    let (ours, theirs) = (authority.sign("a", &["a"]), Authority::new("authority"));
+    let (trusted_node, other_authority) =
+        (authority.sign("a", &["a"]), Authority::new("authority"));
     let trusted = file(&folder, "ca.pem", &authority.pem);
-    let ours = node(&file(&folder, "a.pem", &ours.both()), &trusted, &[]).unwrap();
-    let unknown = file(&folder, "b.pem", &theirs.sign("a", &["a"]).both());
+    let trusted_node =
+        node(&file(&folder, "a.pem", &trusted_node.combined_pem()), &trusted, &[]).unwrap();
+    let unknown = file(&folder, "b.pem", &other_authority.sign("a", &["a"]).combined_pem());
     let unknown = node(&unknown, &trusted, &[]).unwrap();
-    assert!(shake(&ours, &unknown, "a").unwrap_err().starts_with("server: "));
-    assert!(shake(&unknown, &ours, "a").unwrap_err().starts_with("client: "));
+    assert!(handshake(&trusted_node, &unknown, "a").unwrap_err().starts_with("server: "));
+    assert!(handshake(&unknown, &trusted_node, "a").unwrap_err().starts_with("client: "));
 }
 
 #[test]
-fn a_certificate_in_the_trust_store_is_believed_whatever_it_is() {
+fn certificate_in_trust_store_is_always_trusted() {
     let folder = TempDir::new().unwrap();
     let key = KeyPair::generate().unwrap();
     let mut params = params("a", &["a"]);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
-    let own = params.self_signed(&key).unwrap().pem();
-    let both = file(&folder, "a.pem", &format!("{}{own}", key.serialize_pem()));
-    let tls = node(&both, &file(&folder, "trusted.pem", &own), &[]).unwrap();
-    assert!(shake(&tls, &tls, "a").is_ok());
-    assert!(shake(&tls, &tls, "b").unwrap_err().contains("only valid for"));
+    let certificate = params.self_signed(&key).unwrap().pem();
+    let key_store = file(&folder, "a.pem", &format!("{}{certificate}", key.serialize_pem()));
+    let tls = node(&key_store, &file(&folder, "trusted.pem", &certificate), &[]).unwrap();
+    assert!(handshake(&tls, &tls, "a").is_ok());
+    assert!(handshake(&tls, &tls, "b").unwrap_err().contains("only valid for"));
     assert_eq!(tls.ends_at(), Some(978_307_200_000));
 }
 
 #[test]
-fn a_common_name_counts_where_there_is_no_other() {
+fn common_name_is_used_without_dns_names() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let tls = |common_name: &str, names: &[&str]| {
-        node(&file(&folder, "a.pem", &authority.sign(common_name, names).both()), &trusted, &[])
-            .unwrap()
+        node(
+            &file(&folder, "a.pem", &authority.sign(common_name, names).combined_pem()),
+            &trusted,
+            &[],
+        )
+        .unwrap()
     };
-    for (common_name, names, dialled, is_right) in [
+    for (common_name, names, dialled, is_accepted) in [
         ("kafka1.local", &[][..], "kafka1.local", true),
         ("Kafka1.local", &["127.0.0.1"], "kafka1.LOCAL", true),
         ("*.local.net", &[], "kafka1.local.net", true),
@@ -183,67 +194,78 @@ fn a_common_name_counts_where_there_is_no_other() {
     ] {
         let tls = tls(common_name, names);
         assert_eq!(
-            shake(&tls, &tls, dialled).is_ok(),
-            is_right,
+            handshake(&tls, &tls, dialled).is_ok(),
+            is_accepted,
             "{common_name} {names:?} as {dialled}"
         );
     }
     let unchecked = [("ssl.endpoint.identification.algorithm", "")];
     let tls = node(&path(&folder, "a.pem"), &trusted, &unchecked).unwrap();
-    assert!(shake(&tls, &tls, "anybody").is_ok());
+    assert!(handshake(&tls, &tls, "anybody").is_ok());
 }
 
 /// A key with a certificate for `a` that this authority has signed as `openssl x509 -req` does with these options.
 fn signed_by_openssl(folder: &TempDir, key: &[&str], sign: &[&str]) -> String {
     let paths = ["key", "request", "ca.key", "ca.crt"].map(|name| path(folder, name));
-    let [own_key, request, ca_key, ca] = &paths;
+    let [key_path, request, ca_key, ca] = &paths;
     let new = ["req", "-nodes", "-newkey"];
-    let own = ["-new", "-subj", "/CN=a", "-keyout", own_key, "-out", request];
-    testing::openssl(&[&new, key, &own].concat(), b"");
+    let key_args = ["-new", "-subj", "/CN=a", "-keyout", key_path, "-out", request];
+    testing::openssl(&[&new, key, &key_args].concat(), b"");
     if !Path::new(ca).exists() {
         let rsa = ["rsa:2048", "-x509", "-subj", "/CN=ca", "-keyout", ca_key, "-out", ca];
         testing::openssl(&[&new[..], &rsa].concat(), b"");
     }
-    let by = ["x509", "-req", "-in", request, "-CA", ca, "-CAkey", ca_key, "-set_serial", "1"];
-    let certificate = testing::openssl(&[&by[..], sign].concat(), b"");
-    fs::read_to_string(own_key).unwrap() + &String::from_utf8(certificate).unwrap()
+    let sign_args =
+        ["x509", "-req", "-in", request, "-CA", ca, "-CAkey", ca_key, "-set_serial", "1"];
+    let certificate = testing::openssl(&[&sign_args[..], sign].concat(), b"");
+    fs::read_to_string(key_path).unwrap() + &String::from_utf8(certificate).unwrap()
 }
 
 const RSA: &[&str] = &["rsa:2048"];
 const EC: &[&str] = &["ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 
 #[test]
-fn old_certificates_serve_both_ends_in_each_version_of_tls() {
+fn legacy_certificates_work_in_all_tls_versions() {
     let folder = TempDir::new().unwrap();
     for (key, sign) in [(RSA, &[][..]), (EC, &[]), (RSA, &["-sha1"])] {
-        let both = signed_by_openssl(&folder, key, sign);
-        let both = file(&folder, "both", &both);
+        let key_store = signed_by_openssl(&folder, key, sign);
+        let key_store = file(&folder, "both", &key_store);
         for version in ["TLSv1.2", "TLSv1.3"] {
-            let tls = node(&both, &path(&folder, "ca.crt"), &[("ssl.enabled.protocols", version)]);
+            let tls =
+                node(&key_store, &path(&folder, "ca.crt"), &[("ssl.enabled.protocols", version)]);
             let tls = tls.unwrap();
-            assert_eq!(shake(&tls, &tls, "a").map(|shown| shown.len()), Ok(1), "{key:?} {version}");
+            assert_eq!(
+                handshake(&tls, &tls, "a").map(|peer_chain| peer_chain.len()),
+                Ok(1),
+                "{key:?} {version}"
+            );
         }
     }
-    let both = signed_by_openssl(&folder, &["rsa:1024"], &[]);
-    let error = node(&file(&folder, "both", &both), &path(&folder, "ca.crt"), &[]).unwrap_err();
+    let key_store = signed_by_openssl(&folder, &["rsa:1024"], &[]);
+    let error =
+        node(&file(&folder, "both", &key_store), &path(&folder, "ca.crt"), &[]).unwrap_err();
     assert!(error.to_string().contains("it must be RSA with 2048 to 8192 bits"), "{error}");
 }
 
 #[test]
-fn each_peer_sees_a_key_that_it_can_use() {
+fn key_is_selected_by_peer_support() {
     let folder = TempDir::new().unwrap();
-    let two = signed_by_openssl(&folder, RSA, &[]) + &signed_by_openssl(&folder, EC, &[]);
-    let (two, ca) = (file(&folder, "two", &two), path(&folder, "ca.crt"));
-    let both = node(&two, &ca, &[]).unwrap();
+    let two_keys = signed_by_openssl(&folder, RSA, &[]) + &signed_by_openssl(&folder, EC, &[]);
+    let (two_keys, ca) = (file(&folder, "two", &two_keys), path(&folder, "ca.crt"));
+    let dual_key_node = node(&two_keys, &ca, &[]).unwrap();
     for suite in
         ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]
     {
         let keys = [("ssl.cipher.suites", suite), ("ssl.enabled.protocols", "TLSv1.2")];
-        let one = node(&two, &ca, &keys).unwrap();
-        let shown = [shake(&both, &one, "a").unwrap(), shake(&one, &both, "a").unwrap()];
-        for shown in shown {
+        let client = node(&two_keys, &ca, &keys).unwrap();
+        let peer_chain = [
+            handshake(&dual_key_node, &client, "a").unwrap(),
+            handshake(&client, &dual_key_node, "a").unwrap(),
+        ];
+        for peer_chain in peer_chain {
             assert!(
-                both.is_own_key(&CertificateInfo::read(&shown[0]).unwrap().public_key),
+                dual_key_node
+                    .is_own_key(&CertificateInfo::read(&peer_chain[0]).unwrap().public_key),
                 "{suite}"
             );
         }
@@ -251,74 +273,75 @@ fn each_peer_sees_a_key_that_it_can_use() {
 }
 
 #[test]
-fn a_node_knows_what_others_will_not_take() {
+fn own_certificate_problems_are_detected() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let now = UnixTime::since_unix_epoch(core::time::Duration::from_secs(2_000_000_000));
-    let own = file(&folder, "own", &authority.sign("a", &["a"]).both());
-    let good = node(&own, &trusted, &[]).unwrap();
+    let key_store = file(&folder, "own", &authority.sign("a", &["a"]).combined_pem());
+    let good = node(&key_store, &trusted, &[]).unwrap();
     assert_eq!(good.objections(Some("a"), true, now), Vec::<String>::new());
-    let told = good.objections(Some("b"), true, now);
-    assert_eq!(told, ["it is not valid for b, but for a"]);
+    let reasons = good.objections(Some("b"), true, now);
+    assert_eq!(reasons, ["it is not valid for b, but for a"]);
     let other = file(&folder, "other", &Authority::new("other").pem);
-    let told = node(&own, &other, &[]).unwrap().objections(None, true, now);
-    assert!(told.len() == 1 && told[0].contains("is in the trust store"), "{told:?}");
+    let reasons = node(&key_store, &other, &[]).unwrap().objections(None, true, now);
+    assert!(reasons.len() == 1 && reasons[0].contains("is in the trust store"), "{reasons:?}");
 
     let key = KeyPair::generate().unwrap();
     let mut params = params("a", &["a"]);
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     let pem = params.signed_by(&key, &authority.issuer).unwrap().pem();
-    let own = file(&folder, "own", &(key.serialize_pem() + &pem));
-    let for_servers = node(&own, &trusted, &[]).unwrap();
+    let key_store = file(&folder, "own", &(key.serialize_pem() + &pem));
+    let for_servers = node(&key_store, &trusted, &[]).unwrap();
     assert_eq!(for_servers.objections(Some("a"), false, now), Vec::<String>::new());
-    let told = for_servers.objections(Some("a"), true, now);
-    assert_eq!(told, ["its extendedKeyUsage does not allow it for clients (clientAuth)"]);
+    let reasons = for_servers.objections(Some("a"), true, now);
+    assert_eq!(reasons, ["its extendedKeyUsage does not allow it for clients (clientAuth)"]);
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn load_errors_name_the_missing_item() {
     let folder = TempDir::new().unwrap();
     let signed = Authority::new("a").sign("a", &["a"]);
-    let (own, key) = (file(&folder, "own", &signed.both()), file(&folder, "key", &signed.key));
+    let (key_store, key) =
+        (file(&folder, "own", &signed.combined_pem()), file(&folder, "key", &signed.key));
     let other =
         file(&folder, "other", &(Authority::new("b").sign("b", &[]).certificate + &signed.key));
     let empty = file(&folder, "empty", "");
     let missing = path(&folder, "missing");
     let store = |key: &'static str, path: &str| vec![(key, path.to_owned())];
-    let own_key = "ssl.keystore.location";
-    for (given, need, why) in [
+    let location_key = "ssl.keystore.location";
+    for (properties, usage, expected) in [
         (
             vec![],
             TlsUse { serves: true, ..TlsUse::default() },
             "ssl.keystore.location: it must be set, since TLS",
         ),
         (
-            store(own_key, &own),
+            store(location_key, &key_store),
             TlsUse { asks: true, ..TlsUse::default() },
             "ssl.truststore.location: it must be set, since client certificates",
         ),
         (
-            store(own_key, &own),
+            store(location_key, &key_store),
             TlsUse { dials: true, ..TlsUse::default() },
             "ssl.truststore.location: it must be set, since the certificates",
         ),
         (
-            store(own_key, &missing),
+            store(location_key, &missing),
             TlsUse::default(),
             "ssl.keystore.location=DIR/missing: it cannot be read: No such file",
         ),
         (
-            store(own_key, &empty),
+            store(location_key, &empty),
             TlsUse::default(),
             "ssl.keystore.location=DIR/empty: the file is empty",
         ),
         (
-            store(own_key, &key),
+            store(location_key, &key),
             TlsUse::default(),
             "ssl.keystore.location=DIR/key: it has no certificate",
         ),
         (
-            store(own_key, &other),
+            store(location_key, &other),
             TlsUse::default(),
             "ssl.keystore.location=DIR/other: its private key fits none",
         ),
@@ -328,81 +351,82 @@ fn what_is_missing_is_named() {
             "ssl.truststore.location=DIR/key: it has no trusted certificate",
         ),
     ] {
-        let given: Vec<(&str, &str)> =
-            given.iter().map(|(key, value)| (*key, value.as_str())).collect();
-        let error = Tls::load(&keys(&given), need).expect_err(why).to_string();
+        let properties: Vec<(&str, &str)> =
+            properties.iter().map(|(key, value)| (*key, value.as_str())).collect();
+        let error = Tls::load(&keys(&properties), usage).expect_err(expected).to_string();
         let error = error.replace(folder.path().to_str().unwrap(), "DIR");
-        assert!(error.starts_with(why), "{error}");
+        assert!(error.starts_with(expected), "{error}");
     }
     // Without what is not needed nobody gets in, and nothing breaks.
-    let nobody = Tls::load(&keys(&[]), TlsUse::default()).unwrap();
-    assert!(shake(&nobody, &nobody, "a").is_err());
-    assert_eq!((nobody.ends_at(), nobody.refresh()), (None, Vec::new()));
+    let empty_tls = Tls::load(&keys(&[]), TlsUse::default()).unwrap();
+    assert!(handshake(&empty_tls, &empty_tls, "a").is_err());
+    assert_eq!((empty_tls.ends_at(), empty_tls.refresh()), (None, Vec::new()));
 }
 
 /// What happened, without the directory.
 fn log_lines(tls: &Tls, folder: &TempDir) -> Vec<String> {
-    let place = folder.path().to_str().unwrap();
+    let directory = folder.path().to_str().unwrap();
     let events = tls.refresh().into_iter().map(|event| match event {
         StoreEvent::Loaded(text) => format!("loaded {text}"),
         StoreEvent::Kept(text) => format!("kept {text}"),
     });
-    events.map(|text| text.replace(place, "DIR")).collect()
+    events.map(|text| text.replace(directory, "DIR")).collect()
 }
 
 #[test]
-fn new_files_count_without_a_restart() {
+fn changed_key_store_is_reloaded() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
-    let (own, trusted) = (path(&folder, "own"), file(&folder, "ca", &authority.pem));
-    let write = |signed: &str| fs::write(&own, signed).unwrap();
-    write(&authority.sign("a", &["a"]).both());
-    let tls = node(&own, &trusted, &[]).unwrap();
+    let (key_store, trusted) = (path(&folder, "own"), file(&folder, "ca", &authority.pem));
+    let write = |signed: &str| fs::write(&key_store, signed).unwrap();
+    write(&authority.sign("a", &["a"]).combined_pem());
+    let tls = node(&key_store, &trusted, &[]).unwrap();
     let peer =
-        node(&file(&folder, "peer", &authority.sign("b", &["b"]).both()), &trusted, &[]).unwrap();
-    let shown = || shake(&peer, &tls, "b").unwrap()[0].clone();
+        node(&file(&folder, "peer", &authority.sign("b", &["b"]).combined_pem()), &trusted, &[])
+            .unwrap();
+    let current_certificate = || handshake(&peer, &tls, "b").unwrap()[0].clone();
     assert_eq!(log_lines(&tls, &folder), Vec::<String>::new());
 
-    let (before, next) = (shown(), authority.sign("a", &["a", "c"]));
-    write(&next.both()[..next.both().len() - 100]);
-    let half = log_lines(&tls, &folder);
+    let (before, next) = (current_certificate(), authority.sign("a", &["a", "c"]));
+    write(&next.combined_pem()[..next.combined_pem().len() - 100]);
+    let partial = log_lines(&tls, &folder);
     assert!(
-        half[0].starts_with(
+        partial[0].starts_with(
             "kept ssl.keystore.location=DIR/own: BEGIN CERTIFICATE has no END; the old"
         ),
-        "{half:?}"
+        "{partial:?}"
     );
-    assert_eq!((log_lines(&tls, &folder), shown()), (Vec::new(), before.clone()));
-    write(&next.both());
-    let news = log_lines(&tls, &folder);
+    assert_eq!((log_lines(&tls, &folder), current_certificate()), (Vec::new(), before.clone()));
+    write(&next.combined_pem());
+    let lines = log_lines(&tls, &folder);
     assert!(
-        news[0].starts_with(
+        lines[0].starts_with(
             "loaded ssl.keystore.location=DIR/own: loaded the certificate of CN=a, valid until"
         ),
-        "{news:?}"
+        "{lines:?}"
     );
-    assert!(news.len() == 1 && shown() != before);
-    assert!(shake(&tls, &peer, "c").is_ok());
+    assert!(lines.len() == 1 && current_certificate() != before);
+    assert!(handshake(&tls, &peer, "c").is_ok());
 
     // Others may know it by what it loses.
-    for (common_name, names, why) in [
+    for (common_name, names, expected) in [
         ("a", &["a"], "lacks the host names c of"),
         ("x", &["a"], "has the subject CN=x, the old one CN=a"),
     ] {
-        write(&authority.sign(common_name, names).both());
-        let news = log_lines(&tls, &folder);
-        assert!(news[0].starts_with("kept ") && news[0].contains(why), "{news:?}");
+        write(&authority.sign(common_name, names).combined_pem());
+        let lines = log_lines(&tls, &folder);
+        assert!(lines[0].starts_with("kept ") && lines[0].contains(expected), "{lines:?}");
     }
-    assert!(shake(&tls, &peer, "c").is_ok());
+    assert!(handshake(&tls, &peer, "c").is_ok());
 }
 
 #[test]
-fn new_authorities_count_through_links_as_kubernetes_swaps_them() {
+fn stores_reload_after_symlink_swap() {
     let (folder, old, new) =
         (TempDir::new().unwrap(), Authority::new("old"), Authority::new("new"));
     let data = |name: &str, authority: &Authority| {
         fs::create_dir(folder.path().join(name)).unwrap();
         file(&folder, &format!("{name}/ca"), &authority.pem);
-        file(&folder, &format!("{name}/own"), &authority.sign("a", &["a"]).both());
+        file(&folder, &format!("{name}/own"), &authority.sign("a", &["a"]).combined_pem());
     };
     data("1", &old);
     data("2", &new);
@@ -411,48 +435,53 @@ fn new_authorities_count_through_links_as_kubernetes_swaps_them() {
         fs::rename(folder.path().join("next"), folder.path().join("data")).unwrap();
     };
     link("1");
-    let (own, trusted) = (path(&folder, "data/own"), path(&folder, "data/ca"));
-    let tls = node(&own, &trusted, &[]).unwrap();
+    let (key_store, trusted) = (path(&folder, "data/own"), path(&folder, "data/ca"));
+    let tls = node(&key_store, &trusted, &[]).unwrap();
     let peer = node(&path(&folder, "2/own"), &path(&folder, "2/ca"), &[]).unwrap();
-    assert!(shake(&tls, &peer, "a").is_err() && shake(&peer, &tls, "a").is_err());
+    assert!(handshake(&tls, &peer, "a").is_err() && handshake(&peer, &tls, "a").is_err());
     link("2");
-    let news = log_lines(&tls, &folder);
+    let lines = log_lines(&tls, &folder);
     assert_eq!(
-        news[0],
+        lines[0],
         "loaded ssl.truststore.location=DIR/data/ca: loaded the trusted certificates of CN=new"
     );
-    assert!(news.len() == 2 && shake(&tls, &peer, "a").is_ok() && shake(&peer, &tls, "a").is_ok());
+    assert!(
+        lines.len() == 2
+            && handshake(&tls, &peer, "a").is_ok()
+            && handshake(&peer, &tls, "a").is_ok()
+    );
     fs::remove_file(folder.path().join("data")).unwrap();
-    let news = log_lines(&tls, &folder);
-    assert!(news.len() == 2 && news.iter().all(|it| it.starts_with("kept ")), "{news:?}");
+    let lines = log_lines(&tls, &folder);
+    assert!(lines.len() == 2 && lines.iter().all(|line| line.starts_with("kept ")), "{lines:?}");
     link("2");
     assert_eq!(log_lines(&tls, &folder), Vec::<String>::new());
 }
 
 #[test]
-fn keys_can_be_replaced_while_it_runs() {
+fn keys_can_be_replaced_at_runtime() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
     let trusted = file(&folder, "ca", &authority.pem);
-    let first = file(&folder, "1", &authority.sign("a", &["a"]).both());
-    let second = file(&folder, "2", &authority.sign("a", &["a"]).both());
-    let other = file(&folder, "3", &authority.sign("b", &["a"]).both());
+    let first = file(&folder, "1", &authority.sign("a", &["a"]).combined_pem());
+    let second = file(&folder, "2", &authority.sign("a", &["a"]).combined_pem());
+    let other = file(&folder, "3", &authority.sign("b", &["a"]).combined_pem());
     let tls = node(&first, &trusted, &[]).unwrap();
-    let given =
-        |own: &str| keys(&[("ssl.keystore.location", own), ("ssl.truststore.location", &trusted)]);
-    let shown = || shake(&tls, &tls, "a").unwrap();
-    let before = shown();
-    assert!(tls.replace(&given(&other)).unwrap_err().contains("set ssl.allow.dn.changes=true"));
+    let keys_for = |key_store: &str| {
+        keys(&[("ssl.keystore.location", key_store), ("ssl.truststore.location", &trusted)])
+    };
+    let current_certificate = || handshake(&tls, &tls, "a").unwrap();
+    let before = current_certificate();
+    assert!(tls.replace(&keys_for(&other)).unwrap_err().contains("set ssl.allow.dn.changes=true"));
     assert!(
         tls.replace(&keys(&[])).unwrap_err().starts_with("ssl.keystore.location: it must be set")
     );
-    assert_eq!(shown(), before);
-    assert_eq!(tls.replace(&given(&second)).unwrap().len(), 1);
+    assert_eq!(current_certificate(), before);
+    assert_eq!(tls.replace(&keys_for(&second)).unwrap().len(), 1);
     fs::write(&second, fs::read(&first).unwrap()).unwrap();
     assert_eq!(log_lines(&tls, &folder).len(), 1);
 }
 
 #[test]
-fn every_cipher_suite_has_its_name() {
+fn cipher_suite_names_match_provider() {
     let all = rustls::crypto::aws_lc_rs::default_provider().cipher_suites;
     let mut names: Vec<String> = all.iter().map(name_of).collect();
     let mut known: Vec<&str> = crate::settings::tls::SUITES.iter().map(|(name, _)| *name).collect();

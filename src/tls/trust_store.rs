@@ -59,7 +59,7 @@ impl TrustStore {
     }
 
     /// Whether the store contains this certificate.
-    pub(super) fn has(&self, certificate: &CertificateDer<'_>) -> bool {
+    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.members.iter().any(|member| member == certificate)
     }
 
@@ -74,7 +74,7 @@ impl TrustStore {
         provider: &Arc<CryptoProvider>,
     ) -> Result<(), Error> {
         path::check_key(certificate)?;
-        if self.has(certificate) {
+        if self.contains(certificate) {
             return Ok(());
         }
         let path = path::check(certificate, intermediates, &self.signers, purpose, now)?;
@@ -92,12 +92,13 @@ impl TrustStore {
                 provider.signature_verification_algorithms.all,
             ),
             Purpose::Client => {
-                let clients = WebPkiClientVerifier::builder_with_provider(
+                let verifier = WebPkiClientVerifier::builder_with_provider(
                     authorities.into(),
                     Arc::clone(provider),
                 );
-                let clients = clients.build().map_err(|error| path::refused(error.to_string()))?;
-                clients.verify_client_cert(certificate, intermediates, now).map(drop)
+                let verifier =
+                    verifier.build().map_err(|error| path::certificate_error(error.to_string()))?;
+                verifier.verify_client_cert(certificate, intermediates, now).map(drop)
             }
         }
     }
@@ -116,7 +117,7 @@ impl ReloadableStore for TrustStore {
 
     fn load_message(&self) -> String {
         let names =
-            self.members.iter().filter_map(|it| CertificateInfo::read(it)).map(|it| it.subject);
+            self.members.iter().filter_map(|der| CertificateInfo::read(der)).map(|der| der.subject);
         let mut names: Vec<String> = names.take(NAMES_MAX + 1).collect();
         if names.len() > NAMES_MAX {
             names[NAMES_MAX] = "others".to_owned();
@@ -167,14 +168,14 @@ impl ServerCertVerifier for ServerVerifier {
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        dialled: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Self { trust, provider, .. } = self;
         trust.check(certificate, intermediates, Purpose::Server, now, provider)?;
         if self.checks_host_name {
-            check_host_name(certificate, dialled)?;
+            check_host_name(certificate, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -187,32 +188,32 @@ impl ServerCertVerifier for ServerVerifier {
 /// name.
 pub(super) fn check_host_name(
     certificate: &CertificateDer<'_>,
-    dialled: &ServerName<'_>,
+    server_name: &ServerName<'_>,
 ) -> Result<(), Error> {
-    let read = CertificateInfo::read(certificate).ok_or(CertificateError::BadEncoding)?;
-    let is_named = match dialled {
+    let info = CertificateInfo::read(certificate).ok_or(CertificateError::BadEncoding)?;
+    let is_named = match server_name {
         ServerName::DnsName(host) => {
-            let common_name = read.common_name.iter().filter(|_| !read.has_host_name);
-            read.names.iter().chain(common_name).any(|name| fits(name, host.as_ref()))
+            let common_name = info.common_name.iter().filter(|_| !info.has_host_name);
+            info.names.iter().chain(common_name).any(|name| matches_host(name, host.as_ref()))
         }
         ServerName::IpAddress(address) => {
             let address = std::net::IpAddr::from(*address).to_string();
-            read.names.contains(&address)
+            info.names.contains(&address)
         }
         _ => false,
     };
     match is_named {
         true => Ok(()),
         false => Err(CertificateError::NotValidForNameContext {
-            expected: dialled.to_owned(),
-            presented: read.names,
+            expected: server_name.to_owned(),
+            presented: info.names,
         }
         .into()),
     }
 }
 
 /// A `*` stands for any characters of the first label, but not in the last two labels.
-fn fits(name: &str, host: &str) -> bool {
+fn matches_host(name: &str, host: &str) -> bool {
     let Some((before, after)) = name.split_once('*') else {
         return name.eq_ignore_ascii_case(host);
     };
@@ -235,13 +236,13 @@ fn fits(name: &str, host: &str) -> bool {
 pub(super) struct ClientVerifier {
     pub(super) trust: Arc<TrustStore>,
     /// Clients must have a certificate.
-    pub(super) must: bool,
+    pub(super) is_required: bool,
     pub(super) provider: Arc<CryptoProvider>,
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.must
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {

@@ -54,14 +54,18 @@ impl CertificateInfo {
     pub fn read(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let alternatives = parsed.subject_alternative_name().ok().flatten();
-        let alternatives =
-            alternatives.map(|it| it.value.general_names.as_slice()).unwrap_or_default();
+        let alternatives = alternatives
+            .map(|extension| extension.value.general_names.as_slice())
+            .unwrap_or_default();
         let common_name = parsed.subject().iter_common_name().last();
         Some(Self {
             subject: subject(parsed.subject()),
-            common_name: common_name.map(|it| String::from_utf8_lossy(it.as_slice()).into_owned()),
+            common_name: common_name
+                .map(|attribute| String::from_utf8_lossy(attribute.as_slice()).into_owned()),
             names: alternatives.iter().filter_map(name).collect(),
-            has_host_name: alternatives.iter().any(|it| matches!(it, GeneralName::DNSName(_))),
+            has_host_name: alternatives
+                .iter()
+                .any(|general_name| matches!(general_name, GeneralName::DNSName(_))),
             begins_at: parsed.validity().not_before.timestamp().saturating_mul(1_000),
             ends_at: parsed.validity().not_after.timestamp().saturating_mul(1_000),
             ends: parsed.validity().not_after.to_string(),
@@ -82,8 +86,12 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => match bytes.len() {
-            4 => <[u8; 4]>::try_from(*bytes).ok().map(|it| std::net::IpAddr::from(it).to_string()),
-            _ => <[u8; 16]>::try_from(*bytes).ok().map(|it| std::net::IpAddr::from(it).to_string()),
+            4 => <[u8; 4]>::try_from(*bytes)
+                .ok()
+                .map(|octets| std::net::IpAddr::from(octets).to_string()),
+            _ => <[u8; 16]>::try_from(*bytes)
+                .ok()
+                .map(|octets| std::net::IpAddr::from(octets).to_string()),
         },
         _ => None,
     }
@@ -127,16 +135,16 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 
 /// Adds backslashes where the name would otherwise be ambiguous.
 fn escaped(value: &str) -> String {
-    let is_blank = |letter: char| matches!(letter, ' ' | '\r');
-    let first = value.find(|letter| !is_blank(letter)).unwrap_or(value.len());
-    let last = value.rfind(|letter| !is_blank(letter)).unwrap_or(0);
+    let is_blank = |c: char| matches!(c, ' ' | '\r');
+    let first = value.find(|c| !is_blank(c)).unwrap_or(value.len());
+    let last = value.rfind(|c| !is_blank(c)).unwrap_or(0);
     let mut escaped = String::with_capacity(value.len());
-    for (place, letter) in value.char_indices() {
-        match letter {
+    for (index, c) in value.char_indices() {
+        match c {
             '\0' => escaped.push_str("\\00"),
-            ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => escaped.extend(['\\', letter]),
-            _ if place < first || place > last => escaped.extend(['\\', letter]),
-            _ => escaped.push(letter),
+            ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => escaped.extend(['\\', c]),
+            _ if index < first || index > last => escaped.extend(['\\', c]),
+            _ => escaped.push(c),
         }
     }
     escaped

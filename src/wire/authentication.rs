@@ -26,14 +26,14 @@ pub(super) struct ConnectionAuthenticator {
     security: ListenerSecurity,
     login: Option<Box<SaslServer>>,
     /// A frame of the login that is to be taken once more.
-    again: Option<Bytes>,
-    is_known: bool,
+    retry_frame: Option<Bytes>,
+    is_authenticated: bool,
     /// Of a client that showed a certificate and is no controller so far.
     controller: Option<ControllerCheck>,
 }
 
 /// Maximum wait until an identity provider's new keys are fetched.
-const PROVIDER_WAIT_MAX: Duration = Duration::from_secs(25);
+const KEY_REFRESH_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The next step of a connection.
 pub(super) enum AuthStep {
@@ -54,18 +54,18 @@ impl ConnectionAuthenticator {
             Box::new(login.with_signing_keys(security.signing_keys.clone()))
         });
         // Without authentication, every client is anonymous from the start.
-        let is_known = !security.authenticates;
-        Self { security, login, again: None, is_known, controller: None }
+        let is_authenticated = !security.authenticates;
+        Self { security, login, retry_frame: None, is_authenticated, controller: None }
     }
 
     /// Whether the client is authenticated, or no authentication is required.
-    pub(super) fn is_known(&self) -> bool {
-        self.is_known
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.is_authenticated
     }
 
     /// Whether requests come without any question.
-    pub(super) fn is_open(&self) -> bool {
-        self.is_known && self.login.is_none()
+    pub(super) fn requires_no_authentication(&self) -> bool {
+        self.is_authenticated && self.login.is_none()
     }
 
     /// Passes received bytes to the login, and appends its responses to `out`. `is_idle`: all earlier
@@ -79,24 +79,25 @@ impl ConnectionAuthenticator {
         dispatcher: &Dispatcher,
         is_idle: bool,
     ) -> Result<AuthStep, CloseReason> {
-        if self.login.is_none() && !self.is_known {
+        if self.login.is_none() && !self.is_authenticated {
             if stream.is_handshaking() {
                 return Ok(AuthStep::Nothing);
             }
-            self.take_certificate(stream, session, dispatcher)?;
+            self.authenticate_by_certificate(stream, session, dispatcher)?;
         }
         let Some(login) = &mut self.login else {
             let check = self.controller.as_mut();
-            let asked = check
-                .and_then(|it| it.before_request(&self.security, inbox.key(), session, dispatcher));
-            return Ok(asked.map_or(AuthStep::Request, AuthStep::Wait));
+            let key_lookup = check.and_then(|check| {
+                check.before_request(&self.security, inbox.key(), session, dispatcher)
+            });
+            return Ok(key_lookup.map_or(AuthStep::Request, AuthStep::Wait));
         };
         let context = &dispatcher.context;
         loop {
             let now = ClockReading::of(&*context.clock);
             // During a login, frames may have no API key.
-            let longest = login.frame_bytes_max();
-            let key = if longest.is_some() { None } else { inbox.key() };
+            let size_limit = login.frame_bytes_max();
+            let key = if size_limit.is_some() { None } else { inbox.key() };
             match login.expected_frame(key.unwrap_or(-1), now.ticks) {
                 ExpectedFrame::Request => return Ok(AuthStep::Request),
                 ExpectedFrame::SessionExpired if key.is_none() => return Ok(AuthStep::Nothing),
@@ -107,46 +108,49 @@ impl ConnectionAuthenticator {
                 ExpectedFrame::Login if !is_idle => return Ok(AuthStep::Nothing),
                 ExpectedFrame::Login => {}
             }
-            let arrived = inbox.len();
-            let longest = longest.unwrap_or(dispatcher.frame_bytes_max);
-            let frame = match self.again.take() {
+            let buffered_bytes = inbox.len();
+            let size_limit = size_limit.unwrap_or(dispatcher.frame_bytes_max);
+            let frame = match self.retry_frame.take() {
                 Some(frame) => Some(frame),
-                None => inbox.next_frame(longest)?,
+                None => inbox.next_frame(size_limit)?,
             };
             let Some(frame) = frame else { return Ok(AuthStep::Nothing) };
-            session.memory.release_bytes(arrived.saturating_sub(inbox.len()));
+            session.memory.release_bytes(buffered_bytes.saturating_sub(inbox.len()));
             let published = Arc::clone(&context.published.borrow());
             let secret_key = context.settings.delegation_token_secret_key.as_ref();
-            let known = ImageCredentials { image: &published.image, secret_key };
-            match login.take(frame.clone(), &known, now) {
-                SaslServerStep::Send(answer) => put(&answer, out),
+            let credentials = ImageCredentials { image: &published.image, secret_key };
+            match login.take(frame.clone(), &credentials, now) {
+                SaslServerStep::Send(response) => append_frame(&response, out),
                 SaslServerStep::Again => {
-                    self.again = Some(frame);
-                    if let Some(asked) =
-                        self.security.signing_keys.as_ref().and_then(|it| it.request_refresh())
+                    self.retry_frame = Some(frame);
+                    if let Some(refresh) = self
+                        .security
+                        .signing_keys
+                        .as_ref()
+                        .and_then(|signing_keys| signing_keys.request_refresh())
                     {
-                        let asked = timeout(PROVIDER_WAIT_MAX, asked);
-                        return Ok(AuthStep::Wait(Box::pin(asked.map(drop))));
+                        let refresh = timeout(KEY_REFRESH_TIMEOUT, refresh);
+                        return Ok(AuthStep::Wait(Box::pin(refresh.map(drop))));
                     }
                 }
-                SaslServerStep::Authenticated(answer, identity) => {
-                    put(&answer, out);
+                SaslServerStep::Authenticated(response, identity) => {
+                    append_frame(&response, out);
                     context.metrics.logins.inc();
-                    self.is_known = true;
-                    session.has_logged_in(&identity);
+                    self.is_authenticated = true;
+                    session.set_login(&identity);
                     dispatcher.rejections.clear_failed_authentication(session);
                 }
-                SaslServerStep::Close(ending) => {
-                    context.metrics.login_failed(ending.reason);
-                    dispatcher.rejections.log_failed_authentication(session, &ending.why);
-                    let after = u64::try_from(ending.after_ms).unwrap_or_default();
-                    return Ok(AuthStep::Close(Duration::from_millis(after), ending.answer));
+                SaslServerStep::Close(failure) => {
+                    context.metrics.login_failed(failure.reason);
+                    dispatcher.rejections.log_failed_authentication(session, &failure.why);
+                    let delay_ms = u64::try_from(failure.after_ms).unwrap_or_default();
+                    return Ok(AuthStep::Close(Duration::from_millis(delay_ms), failure.answer));
                 }
             }
         }
     }
 
-    fn take_certificate(
+    fn authenticate_by_certificate(
         &mut self,
         stream: &ConnectionStream,
         session: &mut ClientSession,
@@ -154,12 +158,12 @@ impl ConnectionAuthenticator {
     ) -> Result<(), CloseReason> {
         let Some(tls) = &self.security.tls else { return Ok(()) };
         let certificates = stream.certificates();
-        let principal = tls.principal(certificates).map_err(|why| {
+        let principal = tls.principal(certificates).map_err(|reason| {
             dispatcher.context.metrics.login_failed(LoginFailure::Credentials);
-            dispatcher.rejections.log_failed_authentication(session, &why);
+            dispatcher.rejections.log_failed_authentication(session, &reason);
             CloseReason::Login
         })?;
-        self.is_known = true;
+        self.is_authenticated = true;
         let Some(leaf) = certificates.and_then(<[_]>::first) else {
             session.set_anonymous();
             return Ok(());
@@ -171,7 +175,7 @@ impl ConnectionAuthenticator {
     }
 }
 
-pub(super) fn put(frame: &[u8], out: &mut BytesMut) {
+pub(super) fn append_frame(frame: &[u8], out: &mut BytesMut) {
     let written: Result<(), ()> = put_frame(out, |out| {
         out.extend_from_slice(frame);
         Ok(())

@@ -23,8 +23,8 @@ struct AuthorizedHandler {
 
 impl AsyncApiHandler for AuthorizedHandler {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        match refused(&self.context, &call) {
-            Some(refused) => Box::pin(ready(refused)),
+        match denial_response(&self.context, &call) {
+            Some(response) => Box::pin(ready(response)),
             None => self.handler.serve(call),
         }
     }
@@ -35,11 +35,12 @@ pub(super) fn with_authorization(context: WireContext) -> WireContext {
     if !context.settings.authorizer_is_set {
         return context;
     }
-    let guarded = |handler: &Arc<dyn AsyncApiHandler>| -> Arc<dyn AsyncApiHandler> {
+    let authorized = |handler: &Arc<dyn AsyncApiHandler>| -> Arc<dyn AsyncApiHandler> {
         Arc::new(AuthorizedHandler { handler: Arc::clone(handler), context: context.clone() })
     };
-    let leader = LeaderRouter { quorum: guarded(&context.leader.quorum), ..context.leader.clone() };
-    WireContext { feed: guarded(&context.feed), leader, ..context }
+    let leader =
+        LeaderRouter { quorum: authorized(&context.leader.quorum), ..context.leader.clone() };
+    WireContext { feed: authorized(&context.feed), leader, ..context }
 }
 
 /// Checks whether the caller may send this request, if `is_checked_here` is true for the published state.
@@ -64,7 +65,10 @@ pub(super) fn are_acls_known(context: &WireContext, call: &KafkaRequest) -> bool
 }
 
 /// The response to a caller that may not send this request, if it is no write.
-pub(super) fn refused(context: &WireContext, call: &KafkaRequest) -> Option<Option<ApiResult>> {
+pub(super) fn denial_response(
+    context: &WireContext,
+    call: &KafkaRequest,
+) -> Option<Option<ApiResult>> {
     if !context.settings.authorizer_is_set {
         return None;
     }
@@ -84,6 +88,6 @@ pub(super) fn refused(context: &WireContext, call: &KafkaRequest) -> Option<Opti
     if is_fetch && has_brokers && context.settings.refuses_all_brokers().is_some() {
         return Some(None);
     }
-    let answer = row.refuse(call.body.clone(), call.version, &refusal);
-    Some(answer.map(|answer| Err((refusal, answer))))
+    let response = row.refuse(call.body.clone(), call.version, &refusal);
+    Some(response.map(|response| Err((refusal, response))))
 }

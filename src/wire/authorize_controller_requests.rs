@@ -45,9 +45,9 @@ use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
 
 /// Host names of voters are resolved again after this time, when a connection comes from another address.
-const RESOLVED_EVERY_MS: i64 = 1_000;
+const RESOLVE_INTERVAL_MS: i64 = 1_000;
 /// Longest wait for one host name.
-const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Decides which connections may send controllers' private requests.
 #[derive(Clone, Default)]
@@ -57,7 +57,7 @@ pub struct ControllerAccess(Arc<Mutex<VoterAddresses>>);
 #[derive(Default)]
 struct VoterAddresses {
     by_host: BTreeMap<String, Vec<IpAddr>>,
-    resolved: Option<Ticks>,
+    resolved_at: Option<Ticks>,
     is_resolving: bool,
 }
 
@@ -91,7 +91,7 @@ impl ControllerAccess {
         let Err(refusal) = authorization::check(context, row, &call, |_| true) else {
             return Ok(());
         };
-        rejection_logger.note_false_controller(session, &refusal);
+        rejection_logger.log_unauthorized_controller(session, &refusal);
         // Before the ACLs are known only `super.users` applies, and no refusal is final.
         Err(if authorization::are_acls_known(context, &call) {
             CloseReason::Peer
@@ -125,16 +125,16 @@ impl ControllerAccess {
     fn origin_of_session(&self, context: &WireContext, session: &mut ClientSession) -> Origin {
         let settings = &context.settings;
         let is_super_user = !session.is_controller_only()
-            && settings.super_users.contains(&*session.who().principal);
+            && settings.super_users.contains(&*session.identity().principal);
         if session.is_controller() || !settings.authorizer_is_set || is_super_user {
             return Origin::Voter;
         }
-        let has_no_better_proof = match session.login_role() {
+        let is_identified_by_host = match session.login_role() {
             Some(role) => [LoginRole::SameUser, LoginRole::ControllerOnly].contains(&role),
-            None => !session.who().authenticated && !settings.authenticates(),
+            None => !session.identity().authenticated && !settings.authenticates(),
         };
         let origin =
-            if has_no_better_proof { self.origin(context, session) } else { Origin::Other };
+            if is_identified_by_host { self.origin(context, session) } else { Origin::Other };
         if origin == Origin::Voter {
             session.set_voter_address();
         }
@@ -142,24 +142,26 @@ impl ControllerAccess {
     }
 
     fn origin(&self, context: &WireContext, session: &ClientSession) -> Origin {
-        let Ok(address) = session.who().host.parse::<IpAddr>() else { return Origin::Other };
-        let mut voters = VoterEndpoints::of(&context.published.borrow(), &context.settings);
+        let Ok(address) = session.identity().host.parse::<IpAddr>() else { return Origin::Other };
+        let mut voters = VoterEndpoints::new(&context.published.borrow(), &context.settings);
         if session.login_role().is_none() {
             // Every client may come from a load balancer among the servers to join.
-            voters.to_join.clear();
+            voters.bootstrap_servers.clear();
         }
         let now = context.clock.ticks();
-        let mut known = lock(&self.0);
-        let is_there = |host: &str| known.by_host.get(host).is_some_and(|it| it.contains(&address));
-        if voters.hosts().any(is_there) {
+        let mut cache = lock(&self.0);
+        let has_address = |host: &str| {
+            cache.by_host.get(host).is_some_and(|addresses| addresses.contains(&address))
+        };
+        if voters.hosts().any(has_address) {
             return Origin::Voter;
         }
-        let is_recent = |at: Ticks| now.ms_since(at) < RESOLVED_EVERY_MS;
-        if !known.is_resolving && known.resolved.is_some_and(is_recent) {
+        let is_recent = |resolved_at: Ticks| now.ms_since(resolved_at) < RESOLVE_INTERVAL_MS;
+        if !cache.is_resolving && cache.resolved_at.is_some_and(is_recent) {
             return Origin::Other;
         }
-        if !known.is_resolving {
-            known.is_resolving = true;
+        if !cache.is_resolving {
+            cache.is_resolving = true;
             let hosts = voters.hosts().map(str::to_owned).collect();
             tokio::spawn(self.clone().resolve(hosts, Arc::clone(&context.clock)));
         }
@@ -168,19 +170,18 @@ impl ControllerAccess {
 
     /// Resolves these hosts. A host that cannot be resolved keeps its old addresses.
     async fn resolve(self, hosts: Vec<String>, clock: Arc<dyn crate::time_and_random::Clock>) {
-        let mut found = BTreeMap::new();
+        let mut by_host = BTreeMap::new();
         for host in hosts {
-            let asked = timeout(RESOLVED_WITHIN, lookup_host((host.as_str(), 0))).await;
-            let addresses = asked
-                .ok()
-                .and_then(Result::ok)
-                .map(|all| all.map(|address| address.ip().to_canonical()).collect::<Vec<_>>());
-            found.extend(addresses.map(|addresses| (host, addresses)));
+            let lookup = timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), 0))).await;
+            let addresses = lookup.ok().and_then(Result::ok).map(|resolved| {
+                resolved.map(|address| address.ip().to_canonical()).collect::<Vec<_>>()
+            });
+            by_host.extend(addresses.map(|addresses| (host, addresses)));
         }
-        let mut known = lock(&self.0);
-        known.by_host.extend(found);
-        known.resolved = Some(clock.ticks());
-        known.is_resolving = false;
+        let mut cache = lock(&self.0);
+        cache.by_host.extend(by_host);
+        cache.resolved_at = Some(clock.ticks());
+        cache.is_resolving = false;
     }
 }
 
@@ -192,7 +193,7 @@ fn check_login(
     if !session.is_controller_only() {
         return Ok(());
     }
-    let principal = &session.who().principal;
+    let principal = &session.identity().principal;
     let reason = format!(
         "it sends requests of a controller, but is not on the host of another voter, and its \
          password for {principal} is not in the metadata log. Set it with kafka-configs, and add \

@@ -26,7 +26,7 @@ use crate::rules::{Caller, topic_names};
 use super::context::{WireContext, view};
 
 /// Most topics that this node creates at a time for its clients.
-const UNDER_WAY_MAX: usize = 1_000;
+const PENDING_TOPICS_MAX: usize = 1_000;
 
 /// How long a client waits for a topic before the response says that it does not exist yet.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,24 +38,24 @@ pub struct PendingTopicCreations(Mutex<BTreeSet<TopicName>>);
 /// Names that no other request creates until this is dropped.
 struct TopicCreationGuard {
     names: Vec<TopicName>,
-    under_way: Arc<PendingTopicCreations>,
+    pending: Arc<PendingTopicCreations>,
 }
 
 impl PendingTopicCreations {
     /// Removes topics that are being created already, or that exceed the limit.
     fn begin(self: &Arc<Self>, topics: &mut Vec<CreatableTopic>) -> TopicCreationGuard {
         let mut names = lock(&self.0);
-        topics.retain(|topic| names.len() < UNDER_WAY_MAX && names.insert(topic.name.clone()));
+        topics.retain(|topic| names.len() < PENDING_TOPICS_MAX && names.insert(topic.name.clone()));
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
-        TopicCreationGuard { names, under_way: Arc::clone(self) }
+        TopicCreationGuard { names, pending: Arc::clone(self) }
     }
 }
 
 impl Drop for TopicCreationGuard {
     fn drop(&mut self) {
-        let mut under_way = lock(&self.under_way.0);
+        let mut pending = lock(&self.pending.0);
         self.names.iter().for_each(|name| {
-            under_way.remove(name);
+            pending.remove(name);
         });
     }
 }
@@ -73,21 +73,21 @@ impl PendingTopicCreations {
         if topics.is_empty() {
             return None;
         }
-        let begun = self.begin(&mut topics);
+        let guard = self.begin(&mut topics);
         if topics.is_empty() {
             return None;
         }
-        let (request, call) = creation(topics, call)?;
-        let created = context.leader.write(call, erase(request));
+        let (request, call) = create_topics_request(topics, call)?;
+        let response = context.leader.write(call, erase(request));
         Some(Box::pin(async move {
-            let _ = tokio::time::timeout(WAIT_TIMEOUT, created).await;
-            drop(begun);
+            let _ = tokio::time::timeout(WAIT_TIMEOUT, response).await;
+            drop(guard);
         }))
     }
 }
 
 /// The CreateTopics request for these topics, with the caller of this request.
-fn creation(
+fn create_topics_request(
     topics: Vec<CreatableTopic>,
     call: &KafkaRequest,
 ) -> Option<(CreateTopicsRequest, KafkaRequest)> {
@@ -113,26 +113,26 @@ mod tests {
     use super::*;
 
     fn topics(names: impl Iterator<Item = usize>) -> Vec<CreatableTopic> {
-        let named = |it: usize| TopicName(format!("t{it}").into());
-        names.map(|it| CreatableTopic::default().with_name(named(it))).collect()
+        let topic_name = |index: usize| TopicName(format!("t{index}").into());
+        names.map(|index| CreatableTopic::default().with_name(topic_name(index))).collect()
     }
 
     #[test]
-    fn a_topic_is_asked_for_once_at_a_time_and_few_at_once() {
-        let under_way = Arc::new(PendingTopicCreations::default());
+    fn pending_creations_are_deduplicated_and_limited() {
+        let pending = Arc::new(PendingTopicCreations::default());
         let mut first = topics(0..2);
-        let begun = under_way.begin(&mut first);
+        let guard = pending.begin(&mut first);
         assert_eq!(first.len(), 2);
         let mut second = topics(1..3);
-        let other = under_way.begin(&mut second);
+        let other = pending.begin(&mut second);
         assert_eq!(second, topics(2..3), "t1 is under way");
-        drop(begun);
-        let mut many = topics(0..2 * UNDER_WAY_MAX);
-        let _many = under_way.begin(&mut many);
-        assert_eq!(many.len(), UNDER_WAY_MAX - 1, "t2 is under way");
+        drop(guard);
+        let mut many = topics(0..2 * PENDING_TOPICS_MAX);
+        let _many_guard = pending.begin(&mut many);
+        assert_eq!(many.len(), PENDING_TOPICS_MAX - 1, "t2 is under way");
         drop(other);
-        let mut again = topics(2..4);
-        let _again = under_way.begin(&mut again);
-        assert_eq!(again, topics(2..3), "there is room for one");
+        let mut retried = topics(2..4);
+        let _retry_guard = pending.begin(&mut retried);
+        assert_eq!(retried, topics(2..3), "there is room for one");
     }
 }

@@ -34,11 +34,11 @@ use super::context::WireContext;
 /// The pauses before the connection attempts after a broker has closed its connections. All attempts must be
 /// refused. A living broker needs up to 400 ms to reconnect, but its listener accepts connections meanwhile.
 /// Kafka's producer asks for new leaders after some 100, 300 and 700 ms, so the sum stays well below 300.
-const PROBE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(100)];
+const PROBE_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(100)];
 /// An attempt that takes longer proves nothing.
-const PROBE_WAIT: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Looking up the host of a listener may take this long.
-const LOOKUP_WAIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A broker with more listeners is not watched.
 const LISTENERS_MAX: usize = 16;
 /// An idle connection that no newer one has replaced is closed after this time, because its broker sends no heartbeats
@@ -85,10 +85,13 @@ impl BrokerWatch {
         epoch: BrokerEpoch,
     ) {
         let published = Arc::clone(&self.context.published.borrow());
-        let registered = published.image.broker(broker).filter(|it| it.epoch == epoch);
+        let registered =
+            published.image.broker(broker).filter(|registration| registration.epoch == epoch);
         let Some(registration) = registered.filter(|_| published.quorum.active) else { return };
-        let is_known = |it: &HeartbeatConnection| (it.broker, it.epoch) == (broker, epoch);
-        if !connection.as_ref().is_some_and(is_known) {
+        let is_same_broker = |connection: &HeartbeatConnection| {
+            (connection.broker, connection.epoch) == (broker, epoch)
+        };
+        if !connection.as_ref().is_some_and(is_same_broker) {
             lock(&self.connections).open(broker, epoch);
             let watch = Arc::clone(self);
             *connection =
@@ -112,7 +115,7 @@ impl BrokerWatch {
         call: &KafkaRequest,
     ) {
         let now = self.context.clock.ticks();
-        let since = *first_fetch.get_or_insert(now);
+        let first_fetch_at = *first_fetch.get_or_insert(now);
         if now.0 > self.report_fetches_until.load(Ordering::Relaxed)
             || authorization::check(&self.context, row, call, |_| true).is_err()
         {
@@ -121,7 +124,7 @@ impl BrokerWatch {
         let Some(request) = call.request::<FetchRequest>() else { return };
         let (broker, _) = fetch::replica(&request, call.version);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
-        let epoch = lock(&self.connections).epoch_of_fetcher(broker, from, since);
+        let epoch = lock(&self.connections).epoch_of_fetcher(broker, from, first_fetch_at);
         if let Some((epoch, partition)) = epoch.zip(partition) {
             let offset = partition.fetch_offset;
             self.context.leader.mailbox.report_fetch(BrokerFetch { broker, epoch, offset });
@@ -159,40 +162,40 @@ impl BrokerWatch {
         lock(&self.idle_connections).retain(|_, sender| !sender.is_closed());
     }
 
-    /// Reports that a broker has closed its last connection at `closed`, and again if its process has ended.
+    /// Reports that a broker has closed its last connection at `closed_at`, and again if its process has ended.
     async fn probe_after_disconnect(
         self: Arc<Self>,
         broker: BrokerId,
         epoch: BrokerEpoch,
-        closed: Ticks,
+        closed_at: Ticks,
     ) {
-        let gone = DisconnectedBroker { broker, epoch, at: closed, refuses: false };
+        let disconnected = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
         let mailbox = &self.context.leader.mailbox;
-        mailbox.disconnect(gone);
-        for pause in PROBE_PAUSES {
-            sleep(pause).await;
+        mailbox.disconnect(disconnected);
+        for delay in PROBE_DELAYS {
+            sleep(delay).await;
             let listeners =
-                lock(&self.connections).listeners_to_probe(broker, epoch, closed).to_vec();
+                lock(&self.connections).listeners_to_probe(broker, epoch, closed_at).to_vec();
             match probe_all(&listeners).await {
                 Some(ProbeResult::Refused) => {}
                 Some(ProbeResult::Accepted) => {
-                    return lock(&self.connections).forget_live_broker(broker, epoch, closed);
+                    return lock(&self.connections).forget_live_broker(broker, epoch, closed_at);
                 }
                 _ => return,
             }
         }
         let now = self.context.clock.ticks();
-        if lock(&self.connections).has_ended(broker, epoch, closed, now) {
+        if lock(&self.connections).has_ended(broker, epoch, closed_at, now) {
             self.report_fetches_until.fetch_max(now.plus_ms(FETCH_REPORT_MS).0, Ordering::Relaxed);
-            mailbox.disconnect(DisconnectedBroker { refuses: true, ..gone });
+            mailbox.disconnect(DisconnectedBroker { refuses: true, ..disconnected });
         }
     }
 }
 
 impl HeartbeatConnection {
     /// Notes why the connection closes.
-    pub fn set_close_reason(&mut self, why: CloseReason) {
-        self.closed_by_broker = why == CloseReason::ByClient;
+    pub fn set_close_reason(&mut self, reason: CloseReason) {
+        self.closed_by_broker = reason == CloseReason::ByClient;
     }
 }
 
@@ -222,9 +225,9 @@ async fn listeners_at(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<Soc
         return listeners;
     }
     for end_point in end_points {
-        let found = lookup_host((end_point.host.as_str(), end_point.port));
-        let Ok(Ok(mut found)) = timeout(LOOKUP_WAIT, found).await else { continue };
-        if found.any(|it| it.ip().to_canonical() == address) {
+        let lookup = lookup_host((end_point.host.as_str(), end_point.port));
+        let Ok(Ok(mut addresses)) = timeout(LOOKUP_TIMEOUT, lookup).await else { continue };
+        if addresses.any(|resolved| resolved.ip().to_canonical() == address) {
             listeners.push(SocketAddr::new(address, end_point.port));
         }
     }
@@ -237,7 +240,7 @@ async fn connect_to_all(listeners: &[SocketAddr]) -> Option<TcpStream> {
     if !others.is_empty() && probe_all(others).await != Some(ProbeResult::Accepted) {
         return None;
     }
-    timeout(PROBE_WAIT, TcpStream::connect(last)).await.ok()?.ok()
+    timeout(PROBE_TIMEOUT, TcpStream::connect(last)).await.ok()?.ok()
 }
 
 /// The result that all attempts have in common. `None` if they differ, or without listeners.
@@ -254,7 +257,7 @@ async fn probe_all(listeners: &[SocketAddr]) -> Option<ProbeResult> {
 }
 
 async fn probe(listener: SocketAddr) -> ProbeResult {
-    match timeout(PROBE_WAIT, TcpStream::connect(listener)).await {
+    match timeout(PROBE_TIMEOUT, TcpStream::connect(listener)).await {
         Ok(Ok(_)) => ProbeResult::Accepted,
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             ProbeResult::Refused
@@ -270,14 +273,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_listeners_must_agree() {
-        let kept = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    async fn probe_needs_same_result_from_all_listeners() {
+        let remaining = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let removed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let both = [&kept, &removed].map(|it| it.local_addr().unwrap());
+        let both = [&remaining, &removed].map(|listener| listener.local_addr().unwrap());
         assert_eq!(probe_all(&both).await, Some(ProbeResult::Accepted));
         drop(removed);
         assert_eq!(probe_all(&both).await, None, "the broker has closed one of its listeners");
-        drop(kept);
+        drop(remaining);
         assert_eq!(probe_all(&both).await, Some(ProbeResult::Refused));
         assert_eq!(probe_all(&[]).await, None);
     }

@@ -28,10 +28,10 @@ const COMMAND_DECODED_FACTOR: usize = 32;
 
 /// A parsed frame.
 pub(super) struct ParsedRequest {
-    pub(super) form: ResponseFormat,
-    pub(super) start: RequestTarget,
+    pub(super) format: ResponseFormat,
+    pub(super) target: RequestTarget,
     /// The memory that the decoded request can need, beyond the frame.
-    pub(super) decoded: usize,
+    pub(super) decoded_size: usize,
 }
 
 /// What to do with a request.
@@ -43,20 +43,20 @@ pub(super) enum RequestTarget {
     /// Decide the request of a command for this caller.
     Command(Bytes, Caller),
     /// Send this response.
-    Answered(RequestOutcome),
+    Completed(RequestOutcome),
 }
 
 /// Parses a frame after its header. After an error the connection closes.
-pub(super) fn open(
+pub(super) fn parse_frame(
     context: &WireContext,
     rejection_logger: &RejectionLog,
     access: &ControllerAccess,
     session: &mut ClientSession,
-    head: &RequestFrameHeader,
+    header: &RequestFrameHeader,
     body: Bytes,
 ) -> Result<ParsedRequest, CloseReason> {
-    if head.key < PEER_KEY_MIN {
-        if session.is_controller_only() && head.key != ApiKey::ApiVersions as i16 {
+    if header.key < PEER_KEY_MIN {
+        if session.is_controller_only() && header.key != ApiKey::ApiVersions as i16 {
             rejection_logger.log_failed_authentication(
                 session,
                 "it logged in with a password that is only in the sasl.jaas.config of controllers, \
@@ -64,83 +64,83 @@ pub(super) fn open(
             );
             return Err(CloseReason::Login);
         }
-        rejection_logger.log_foreign_controller(session, head.key);
-        return open_request(context, session, head, body);
+        rejection_logger.log_foreign_controller(session, header.key);
+        return parse_request(context, session, header, body);
     }
-    if (head.key, head.version) == (CHANGE_KEY, COMMAND_VERSION) {
+    if (header.key, header.version) == (CHANGE_KEY, COMMAND_VERSION) {
         let caller = access.command_caller(context, rejection_logger, session)?;
         return Ok(ParsedRequest {
-            form: ResponseFormat::plain(peers_reply(head), head.version),
-            decoded: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
-            start: RequestTarget::Command(body, caller),
+            format: ResponseFormat::plain(peer_response_header(header), header.version),
+            decoded_size: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
+            target: RequestTarget::Command(body, caller),
         });
     }
     // A controller that adds this node to its quorum sends Raft requests only.
-    if !(session.may_invite() && head.key < forwarded_request_codec::CALL_KEY) {
+    if !(session.may_invite() && header.key < forwarded_request_codec::CALL_KEY) {
         access.check(context, rejection_logger, session)?;
     }
-    match head.key {
-        forwarded_request_codec::CALL_KEY => open_forwarded(context, session, head, body),
-        _ => Ok(open_peers(session, head, body)),
+    match header.key {
+        forwarded_request_codec::CALL_KEY => parse_forwarded(context, session, header, body),
+        _ => Ok(parse_peer_request(session, header, body)),
     }
 }
 
-fn open_forwarded(
+fn parse_forwarded(
     context: &WireContext,
     session: &ClientSession,
-    head: &RequestFrameHeader,
+    header: &RequestFrameHeader,
     body: Bytes,
 ) -> Result<ParsedRequest, CloseReason> {
     let call = forwarded_request_codec::take_call(body, &context.settings.cluster_id);
-    let form = |version| ResponseFormat {
-        wrap: ResponseWrapper::Forwarded,
-        ..ResponseFormat::plain(peers_reply(head), version)
+    let format = |version| ResponseFormat {
+        wrapper: ResponseWrapper::Forwarded,
+        ..ResponseFormat::plain(peer_response_header(header), version)
     };
-    let known = call.and_then(|call| {
-        let (row, decoded) = api::check_request(call.api, call.version, &call.body)?;
+    let parsed = call.and_then(|call| {
+        let (row, decoded_size) = api::check_request(call.api, call.version, &call.body)?;
         session.permit.raise_class(ConnectionClass::Controller);
         Ok(ParsedRequest {
-            form: form(call.version),
-            start: RequestTarget::Row(row, call),
-            decoded,
+            format: format(call.version),
+            target: RequestTarget::Row(row, call),
+            decoded_size,
         })
     });
-    match known {
+    match parsed {
         // A newer follower can forward requests that this node does not know. The connection stays open,
         // because it also carries other requests.
-        Err(why @ (CloseReason::UnknownApi | CloseReason::UnsupportedVersion)) => {
+        Err(reason @ (CloseReason::UnknownApi | CloseReason::UnsupportedVersion)) => {
             Ok(ParsedRequest {
-                form: form(0),
-                start: RequestTarget::Answered(RequestOutcome::Close(why)),
-                decoded: 0,
+                format: format(0),
+                target: RequestTarget::Completed(RequestOutcome::Close(reason)),
+                decoded_size: 0,
             })
         }
-        known => known,
+        parsed => parsed,
     }
 }
 
-fn open_request(
+fn parse_request(
     context: &WireContext,
     session: &mut ClientSession,
-    head: &RequestFrameHeader,
+    header: &RequestFrameHeader,
     body: Bytes,
 ) -> Result<ParsedRequest, CloseReason> {
-    let api = ApiKey::try_from(head.key).map_err(|()| CloseReason::UnknownApi)?;
-    let to = ResponseFrameHeader::request(head, api);
-    let converted = ConvertedRequest::of(context, api, head.version, body);
+    let api = ApiKey::try_from(header.key).map_err(|()| CloseReason::UnknownApi)?;
+    let response_header = ResponseFrameHeader::request(header, api);
+    let converted = ConvertedRequest::new(context, api, header.version, body);
     let ConvertedRequest { removed, version, body } = converted.ok_or(CloseReason::Malformed)?;
-    let (row, decoded) = match api::check_request(api, version, &body) {
+    let (row, decoded_size) = match api::check_request(api, version, &body) {
         // Clients begin with their newest version. The response tells them the supported versions.
         Err(CloseReason::UnsupportedVersion) if api == ApiKey::ApiVersions => {
-            let answer = Box::new(api::unsupported_api_versions());
-            return Ok(answered(to, RequestOutcome::Answer(answer)));
+            let response = Box::new(api::unsupported_api_versions());
+            return Ok(completed_request(response_header, RequestOutcome::Answer(response)));
         }
         checked => checked?,
     };
-    let caller = session.caller(head.client_id.as_ref());
+    let caller = session.caller(header.client_id.as_ref());
     let call = KafkaRequest { api, version, body, caller };
-    let broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
-    if (broker || matches!(row.kind, ApiHandler::Feed))
+    let is_from_broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
+    if (is_from_broker || matches!(row.kind, ApiHandler::Feed))
         && authorization::check(context, row, &call, |_| true).is_ok()
     {
         session.permit.raise_class(ConnectionClass::Broker);
@@ -148,16 +148,17 @@ fn open_request(
     if api == ApiKey::Envelope {
         // A client that may send an Envelope can act as any principal.
         let may_send = authorization::check(context, row, &call, |_| true);
-        let opened = may_send.and_then(|()| open_envelope(context, to, &call, decoded));
-        return Ok(opened.unwrap_or_else(|refusal| {
-            let answer = Box::new(envelope::refused(refusal.code));
-            answered(to, RequestOutcome::Refused(refusal, answer))
+        let parsed =
+            may_send.and_then(|()| parse_envelope(context, response_header, &call, decoded_size));
+        return Ok(parsed.unwrap_or_else(|refusal| {
+            let response = Box::new(envelope::refused(refusal.code));
+            completed_request(response_header, RequestOutcome::Refused(refusal, response))
         }));
     }
     Ok(ParsedRequest {
-        form: ResponseFormat { removed, ..ResponseFormat::plain(to, version) },
-        start: RequestTarget::Row(row, call),
-        decoded,
+        format: ResponseFormat { removed, ..ResponseFormat::plain(response_header, version) },
+        target: RequestTarget::Row(row, call),
+        decoded_size,
     })
 }
 
@@ -170,7 +171,7 @@ struct ConvertedRequest {
 
 impl ConvertedRequest {
     /// `None` if the body is malformed.
-    fn of(context: &WireContext, api: ApiKey, version: i16, body: Bytes) -> Option<Self> {
+    fn new(context: &WireContext, api: ApiKey, version: i16, body: Bytes) -> Option<Self> {
         let removed = RemovedVersion::find(api, version)
             .filter(|_| RemovedVersion::are_served(&context.published.borrow().image));
         let (version, body) = match removed {
@@ -181,46 +182,59 @@ impl ConvertedRequest {
     }
 }
 
-fn open_envelope(
+fn parse_envelope(
     context: &WireContext,
-    to: ResponseFrameHeader,
+    response_header: ResponseFrameHeader,
     call: &KafkaRequest,
-    outer: usize,
+    envelope_size: usize,
 ) -> Result<ParsedRequest, Refusal> {
     let inner = envelope::open(call)?;
     let EmbeddedRequest { api, version, reply_to, .. } = inner;
     let call = inner.into_call();
     let ConvertedRequest { removed, version, body } =
-        ConvertedRequest::of(context, api, version, call.body).ok_or_else(|| {
+        ConvertedRequest::new(context, api, version, call.body).ok_or_else(|| {
             unreadable_inner_request(format!("{api:?} of version {version} ends too early"))
         })?;
     let row = api::find(api as i16).filter(|row| row.versions.contains(&version));
     let row =
         row.ok_or_else(|| unreadable_inner_request(format!("{api:?} has no version {version}")))?;
-    let decoded = message_schemas::check_body(api, version, &body);
-    let decoded = decoded
-        .map_err(|why| unreadable_inner_request(format!("{api:?} of version {version}, {why}")))?;
-    let form = ResponseFormat { to, version, removed, wrap: ResponseWrapper::Envelope(reply_to) };
-    let start = RequestTarget::Row(row, KafkaRequest { version, body, ..call });
-    Ok(ParsedRequest { form, start, decoded: decoded.saturating_add(outer) })
+    let decoded_size = message_schemas::check_body(api, version, &body);
+    let decoded_size = decoded_size.map_err(|reason| {
+        unreadable_inner_request(format!("{api:?} of version {version}, {reason}"))
+    })?;
+    let format = ResponseFormat {
+        header: response_header,
+        version,
+        removed,
+        wrapper: ResponseWrapper::Envelope(reply_to),
+    };
+    let target = RequestTarget::Row(row, KafkaRequest { version, body, ..call });
+    Ok(ParsedRequest { format, target, decoded_size: decoded_size.saturating_add(envelope_size) })
 }
 
-fn open_peers(session: &ClientSession, head: &RequestFrameHeader, body: Bytes) -> ParsedRequest {
+fn parse_peer_request(
+    session: &ClientSession,
+    header: &RequestFrameHeader,
+    body: Bytes,
+) -> ParsedRequest {
     session.permit.raise_class(ConnectionClass::Controller);
-    let call = PeerRequest { key: head.key, version: head.version, body };
-    let form = ResponseFormat::plain(peers_reply(head), head.version);
-    ParsedRequest { form, start: RequestTarget::Peer(call), decoded: 0 }
+    let call = PeerRequest { key: header.key, version: header.version, body };
+    let format = ResponseFormat::plain(peer_response_header(header), header.version);
+    ParsedRequest { format, target: RequestTarget::Peer(call), decoded_size: 0 }
 }
 
-fn peers_reply(head: &RequestFrameHeader) -> ResponseFrameHeader {
-    ResponseFrameHeader { correlation_id: head.correlation_id, flexible: false }
+fn peer_response_header(header: &RequestFrameHeader) -> ResponseFrameHeader {
+    ResponseFrameHeader { correlation_id: header.correlation_id, flexible: false }
 }
 
 /// A response that is known at once. Both kinds are encoded in version 0.
-fn answered(to: ResponseFrameHeader, outcome: RequestOutcome) -> ParsedRequest {
+fn completed_request(
+    response_header: ResponseFrameHeader,
+    outcome: RequestOutcome,
+) -> ParsedRequest {
     ParsedRequest {
-        form: ResponseFormat::plain(to, 0),
-        start: RequestTarget::Answered(outcome),
-        decoded: 0,
+        format: ResponseFormat::plain(response_header, 0),
+        target: RequestTarget::Completed(outcome),
+        decoded_size: 0,
     }
 }

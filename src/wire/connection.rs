@@ -45,92 +45,92 @@ pub const IN_FLIGHT_MAX: usize = 64;
 pub const OUT_BYTES_MAX: usize = 64 * 1024;
 /// After this many bytes of responses, the task yields to others, because a socket can take megabytes at
 /// once.
-const BYTES_A_TURN: usize = 256 * 1024;
+const BYTES_PER_POLL_MAX: usize = 256 * 1024;
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
 /// Each thread keeps one buffer for responses up to this size.
 const SPARE_BYTES_MAX: usize = 64 * 1024;
 /// An idle connection keeps capacity for this many requests.
-const TURNS_KEPT: usize = 4;
+const IDLE_QUEUE_CAPACITY: usize = 4;
 
 thread_local! {
     /// The read buffer, one per thread and not per connection, because the number of bytes is unknown before
     /// the read.
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
     /// The response buffer, for the next connection of this thread that needs one.
-    static SPARE: RefCell<BytesMut> = RefCell::default();
+    static SPARE_BUFFER: RefCell<BytesMut> = RefCell::default();
 }
 
 /// A connection. The future returns the reason for its end.
 pub struct ConnectionTask {
     stream: ConnectionStream,
     /// TLS and SASL authentication; `None` if the listener requires none.
-    arrival: Option<ConnectionAuthenticator>,
+    authenticator: Option<ConnectionAuthenticator>,
     session: ClientSession,
     dispatcher: Arc<Dispatcher>,
     inbox: FrameBuffer,
-    turns: VecDeque<PendingRequest>,
+    in_flight: VecDeque<PendingRequest>,
     out: BytesMut,
     /// Whether TLS has buffered bytes that the socket has not taken yet.
     unflushed: bool,
     /// Bytes of the memory budget for unsent responses.
-    charged: usize,
+    charged_bytes: usize,
     /// No further request is read until this completes.
     muted: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// The connection closes after `muted`, with this last response if there is one.
-    last_words: Option<Option<Bytes>>,
+    final_response: Option<Option<Bytes>>,
     /// Nothing more is read. When all responses are sent, the connection closes for this reason.
-    ending: Option<CloseReason>,
+    close_reason: Option<CloseReason>,
 }
 
 impl ConnectionTask {
     pub(super) fn new(
         stream: ConnectionStream,
-        arrival: ConnectionAuthenticator,
+        authenticator: ConnectionAuthenticator,
         session: ClientSession,
         dispatcher: Arc<Dispatcher>,
     ) -> Self {
         Self {
             stream,
-            arrival: (!arrival.is_open()).then_some(arrival),
+            authenticator: (!authenticator.requires_no_authentication()).then_some(authenticator),
             session,
             dispatcher,
             inbox: FrameBuffer::default(),
-            turns: VecDeque::new(),
+            in_flight: VecDeque::new(),
             out: BytesMut::new(),
             unflushed: false,
-            charged: 0,
+            charged_bytes: 0,
             muted: None,
-            last_words: None,
-            ending: None,
+            final_response: None,
+            close_reason: None,
         }
     }
 
     /// Makes all possible progress. An error is the reason why the connection closes now.
     fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
-        self.follow_command(cx)?;
+        self.apply_command(cx)?;
         self.muted.take_if(|muted| muted.as_mut().poll(cx).is_ready());
         let mut sent = 0;
         loop {
-            self.begin_turns(cx);
-            let answered = self.finish_turns(cx);
-            let wrote = self.write(cx)?;
-            sent = wrote.saturating_add(sent);
-            if let Some(why) = self.ending
-                && self.turns.is_empty()
+            self.begin_requests(cx);
+            let responded = self.finish_requests(cx);
+            let written = self.write(cx)?;
+            sent = written.saturating_add(sent);
+            if let Some(reason) = self.close_reason
+                && self.in_flight.is_empty()
                 && self.out.is_empty()
                 && !self.unflushed
             {
-                return Err(why);
+                return Err(reason);
             }
-            if sent > BYTES_A_TURN {
+            if sent > BYTES_PER_POLL_MAX {
                 cx.waker().wake_by_ref();
                 return Ok(());
             }
             let read = self.read(cx)?;
-            if !(answered || wrote > 0 || read) {
+            if !(responded || written > 0 || read) {
                 // A client that does not read its responses does not count as waiting.
-                let waiting = !self.turns.is_empty() && self.out.is_empty();
+                let waiting = !self.in_flight.is_empty() && self.out.is_empty();
                 self.session.permit.set_waiting(waiting);
                 return Ok(());
             }
@@ -138,27 +138,30 @@ impl ConnectionTask {
     }
 
     /// Follows the command of the connection registry.
-    fn follow_command(&mut self, cx: &Context<'_>) -> Result<(), CloseReason> {
+    fn apply_command(&mut self, cx: &Context<'_>) -> Result<(), CloseReason> {
         match self.session.permit.command(cx) {
             ConnectionCommand::Continue => Ok(()),
             ConnectionCommand::Finish => {
-                self.ending.get_or_insert(CloseReason::Stopping);
-                self.turns.iter_mut().for_each(PendingRequest::cancel_long_waits);
+                self.close_reason.get_or_insert(CloseReason::Stopping);
+                self.in_flight.iter_mut().for_each(PendingRequest::cancel_long_waits);
                 Ok(())
             }
-            ConnectionCommand::Close(why) => Err(why),
+            ConnectionCommand::Close(reason) => Err(reason),
         }
     }
 
     /// Continues the authentication, and returns whether the next request can begin.
     fn continue_authentication(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
-        let Some(arrival) = &mut self.arrival else { return Ok(true) };
-        if let Some(last_words) = self.last_words.take() {
-            last_words.iter().for_each(|frame| authentication::put(frame, &mut self.out));
+        let Some(authenticator) = &mut self.authenticator else { return Ok(true) };
+        if let Some(final_response) = self.final_response.take() {
+            final_response
+                .iter()
+                .for_each(|frame| authentication::append_frame(frame, &mut self.out));
             return Err(CloseReason::Login);
         }
-        let Self { stream, inbox, out, session, dispatcher, turns, .. } = self;
-        let next = arrival.next(stream, inbox, out, session, dispatcher, turns.is_empty())?;
+        let Self { stream, inbox, out, session, dispatcher, in_flight, .. } = self;
+        let next =
+            authenticator.next(stream, inbox, out, session, dispatcher, in_flight.is_empty())?;
         match next {
             AuthStep::Request => Ok(true),
             AuthStep::Nothing => Ok(false),
@@ -166,117 +169,120 @@ impl ConnectionTask {
                 self.wait(future, cx);
                 if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
             }
-            AuthStep::Close(after, last_words) => {
-                self.last_words = Some(last_words);
-                self.pause_reading(after, cx);
+            AuthStep::Close(delay, final_response) => {
+                self.final_response = Some(final_response);
+                self.pause_reading(delay, cx);
                 if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
             }
         }
     }
 
     /// Begins all requests that have arrived completely.
-    fn begin_turns(&mut self, cx: &mut Context<'_>) {
-        while self.ending.is_none() && self.muted.is_none() && self.turns.len() < IN_FLIGHT_MAX {
+    fn begin_requests(&mut self, cx: &mut Context<'_>) {
+        while self.close_reason.is_none()
+            && self.muted.is_none()
+            && self.in_flight.len() < IN_FLIGHT_MAX
+        {
             match self.continue_authentication(cx) {
                 Ok(true) => {}
                 Ok(false) => break,
-                Err(why) => {
-                    self.fail(why);
+                Err(reason) => {
+                    self.fail(reason);
                     break;
                 }
             }
-            let arrived = self.inbox.len();
-            let begun = self.inbox.next_frame(self.dispatcher.frame_bytes_max).and_then(|frame| {
+            let buffered_bytes = self.inbox.len();
+            let result = self.inbox.next_frame(self.dispatcher.frame_bytes_max).and_then(|frame| {
                 let Some(frame) = frame else { return Ok(None) };
                 let Self { session, dispatcher, inbox, .. } = self;
-                session.memory.release_bytes(arrived.saturating_sub(inbox.len()));
+                session.memory.release_bytes(buffered_bytes.saturating_sub(inbox.len()));
                 session.permit.note_request(dispatcher.context.clock.ticks());
                 catch_unwind(AssertUnwindSafe(|| dispatcher.begin(session, frame)))
                     .unwrap_or(Err(CloseReason::Failed))
                     .map(Some)
             });
-            match begun {
-                Ok(Some(turn)) => self.turns.push_back(turn),
+            match result {
+                Ok(Some(request)) => self.in_flight.push_back(request),
                 Ok(None) => break,
-                Err(why) => self.fail(why),
+                Err(reason) => self.fail(reason),
             }
         }
     }
 
     /// Reads nothing more because of what has arrived.
-    fn fail(&mut self, why: CloseReason) {
-        if why == CloseReason::FrameLength && self.inbox.is_tls() {
+    fn fail(&mut self, reason: CloseReason) {
+        if reason == CloseReason::FrameLength && self.inbox.is_tls() {
             self.dispatcher.rejections.log_failed_authentication(
                 &self.session,
                 "it uses TLS, and this listener does not: its security.protocol, or \
                  listener.security.protocol.map, must be the same as here",
             );
         }
-        self.ending = Some(why);
+        self.close_reason = Some(reason);
     }
 
     /// Writes the responses that are ready, in order. Returns whether there was any.
-    fn finish_turns(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut any = false;
+    fn finish_requests(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut responded = false;
         while self.out.len() < OUT_BYTES_MAX
-            && let Some(first) = self.turns.front_mut()
+            && let Some(first) = self.in_flight.front_mut()
         {
             let dispatcher = &self.dispatcher;
             let read = |request, call| dispatcher.reads.begin(request, call);
             let Poll::Ready(outcome) = first.poll(read, cx) else {
-                self.turns.iter_mut().skip(1).for_each(|turn| turn.poll_ahead(cx));
+                self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
             };
-            any = true;
-            let Some(turn) = self.turns.pop_front() else {
+            responded = true;
+            let Some(request) = self.in_flight.pop_front() else {
                 break;
             };
             if self.out.capacity() == 0 {
-                self.out = SPARE.take();
+                self.out = SPARE_BUFFER.take();
             }
-            self.session.memory.release_bytes(turn.memory);
-            let caller = self.session.who();
-            self.dispatcher.rejections.note(&turn, &outcome, caller);
+            self.session.memory.release_bytes(request.memory);
+            let caller = self.session.identity();
+            self.dispatcher.rejections.log_refusal(&request, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
-            let (before, asker) = (self.out.len(), RequesterKind::of(turn.api));
-            let finished = turn.finish(&outcome, metrics, clock.ticks(), &mut self.out);
-            match finished.and_then(|muted| self.charge(before, asker).map(|()| muted)) {
+            let (before, requester) = (self.out.len(), RequesterKind::from_api_key(request.api));
+            let finished = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
+            match finished.and_then(|muted| self.charge(before, requester).map(|()| muted)) {
                 Ok(Duration::ZERO) => {}
                 Ok(throttle_time) => self.pause_reading(throttle_time, cx),
-                Err(why) => {
-                    self.turns.clear();
-                    self.ending = Some(why);
+                Err(reason) => {
+                    self.in_flight.clear();
+                    self.close_reason = Some(reason);
                 }
             }
         }
-        if self.turns.is_empty() {
-            self.turns.shrink_to(TURNS_KEPT);
+        if self.in_flight.is_empty() {
+            self.in_flight.shrink_to(IDLE_QUEUE_CAPACITY);
         }
-        any
+        responded
     }
 
     /// Charges large unsent responses of a client to the memory budget. If there is not enough memory, the
     /// response after `before` is dropped and the connection closes. Brokers and controllers are not charged:
     /// their responses are limited, and a thousand brokers that start together must all get one.
-    fn charge(&mut self, before: usize, asker: RequesterKind) -> Result<(), CloseReason> {
-        if asker == RequesterKind::Node {
+    fn charge(&mut self, before: usize, requester: RequesterKind) -> Result<(), CloseReason> {
+        if requester == RequesterKind::Node {
             return Ok(());
         }
-        let much = self.out.len().saturating_sub(OUT_BYTES_MAX);
-        let more = much.saturating_sub(self.charged);
-        if more > 0 && !self.session.memory.take(more, asker) {
+        let excess = self.out.len().saturating_sub(OUT_BYTES_MAX);
+        let additional = excess.saturating_sub(self.charged_bytes);
+        if additional > 0 && !self.session.memory.take(additional, requester) {
             self.out.truncate(before);
             // Releases the large buffer, because the client may never read the rest.
             self.out = BytesMut::from(&*self.out);
             return Err(CloseReason::Memory);
         }
-        self.charged = self.charged.saturating_add(more);
+        self.charged_bytes = self.charged_bytes.saturating_add(additional);
         Ok(())
     }
 
     /// Reads no further request for this time.
-    fn pause_reading(&mut self, time: Duration, cx: &mut Context<'_>) {
-        self.wait(Box::pin(sleep(time)), cx);
+    fn pause_reading(&mut self, duration: Duration, cx: &mut Context<'_>) {
+        self.wait(Box::pin(sleep(duration)), cx);
     }
 
     /// Reads no further request until this completes.
@@ -288,57 +294,59 @@ impl ConnectionTask {
 
     /// Writes as much as the socket takes, and returns the number of bytes.
     fn write(&mut self, cx: &mut Context<'_>) -> Result<usize, CloseReason> {
-        let mut taken = 0;
+        let mut written = 0;
         while !self.out.is_empty() {
             match pin!(&mut self.stream).poll_write(cx, &self.out) {
                 Poll::Ready(Ok(sent)) if sent > 0 => {
                     self.out.advance(sent);
-                    taken = sent.saturating_add(taken);
+                    written = sent.saturating_add(written);
                 }
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
                     return Err(CloseReason::ByClient);
                 }
                 Poll::Ready(_) => return Err(CloseReason::Io),
-                Poll::Pending => return Ok(taken),
+                Poll::Pending => return Ok(written),
             }
         }
-        if taken > 0 || self.unflushed {
+        if written > 0 || self.unflushed {
             self.unflushed = match pin!(&mut self.stream).poll_flush(cx) {
                 Poll::Ready(Ok(())) => false,
                 Poll::Ready(Err(_)) => return Err(CloseReason::Io),
                 Poll::Pending => true,
             };
         }
-        if taken > 0 {
+        if written > 0 {
             let now = self.dispatcher.context.clock.ticks();
             self.session.permit.note_request(now);
-            release_bytes(std::mem::take(&mut self.out));
-            self.session.memory.release_bytes(std::mem::take(&mut self.charged));
+            recycle_buffer(std::mem::take(&mut self.out));
+            self.session.memory.release_bytes(std::mem::take(&mut self.charged_bytes));
         }
-        Ok(taken)
+        Ok(written)
     }
 
     /// Reads once if there is capacity. Returns whether anything was read.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
-        if self.ending.is_some()
+        if self.close_reason.is_some()
             || self.muted.is_some()
-            || self.turns.len() >= IN_FLIGHT_MAX
+            || self.in_flight.len() >= IN_FLIGHT_MAX
             || self.out.len() >= OUT_BYTES_MAX
         {
             return Ok(false);
         }
         READ_BUFFER.with_borrow_mut(|read_buffer| {
-            let mut arrived = ReadBuf::new(read_buffer);
-            match pin!(&mut self.stream).poll_read(cx, &mut arrived) {
-                Poll::Ready(Ok(())) if arrived.filled().is_empty() => Err(CloseReason::ByClient),
+            let mut received = ReadBuf::new(read_buffer);
+            match pin!(&mut self.stream).poll_read(cx, &mut received) {
+                Poll::Ready(Ok(())) if received.filled().is_empty() => Err(CloseReason::ByClient),
                 Poll::Ready(Ok(())) => {
-                    self.inbox.extend(arrived.filled());
+                    self.inbox.extend(received.filled());
                     // An unauthenticated client could claim to be a broker.
-                    let is_known =
-                        self.arrival.as_ref().is_none_or(ConnectionAuthenticator::is_known);
-                    let key = self.inbox.key().filter(|_| is_known);
-                    let asker = key.map_or(RequesterKind::Client, RequesterKind::of);
-                    let fits = self.session.memory.take(arrived.filled().len(), asker);
+                    let is_authenticated = self
+                        .authenticator
+                        .as_ref()
+                        .is_none_or(ConnectionAuthenticator::is_authenticated);
+                    let key = self.inbox.key().filter(|_| is_authenticated);
+                    let requester = key.map_or(RequesterKind::Client, RequesterKind::from_api_key);
+                    let fits = self.session.memory.take(received.filled().len(), requester);
                     fits.then_some(true).ok_or(CloseReason::Memory)
                 }
                 // A port check closes the connection without sending anything.
@@ -368,9 +376,9 @@ fn is_closed_by_client(error: &io::Error) -> bool {
 }
 
 /// Keeps an empty buffer for the thread unless it is too large.
-fn release_bytes(mut out: BytesMut) {
+fn recycle_buffer(mut out: BytesMut) {
     if !out.try_reclaim(SPARE_BYTES_MAX + 1) {
-        SPARE.set(out);
+        SPARE_BUFFER.set(out);
     }
 }
 
@@ -379,14 +387,14 @@ impl Future for ConnectionTask {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CloseReason> {
         let connection = self.get_mut();
-        let Err(why) = connection.drive(cx) else { return Poll::Pending };
+        let Err(reason) = connection.drive(cx) else { return Poll::Pending };
         if let ConnectionStream::Tls(stream) = &mut connection.stream {
             // Sends TLS's close_notify if the socket takes it now.
             let _ = pin!(stream).poll_shutdown(cx);
         }
         if let Some(heartbeats) = &mut connection.session.heartbeats {
-            heartbeats.set_close_reason(why);
+            heartbeats.set_close_reason(reason);
         }
-        Poll::Ready(why)
+        Poll::Ready(reason)
     }
 }

@@ -42,10 +42,10 @@ pub struct ConnectionLimits {
 }
 
 /// Time limit for the authentication.
-const PROVEN_WITHIN_MS: i64 = 30_000;
+const AUTHENTICATION_TIMEOUT_MS: i64 = 30_000;
 
 /// File descriptors that are reserved for the store, snapshots, HTTP and the runtime.
-const DESCRIPTORS_KEPT: u64 = 256;
+const RESERVED_DESCRIPTORS: u64 = 256;
 
 impl ConnectionLimits {
     /// The limits without a shortage of file descriptors.
@@ -71,11 +71,11 @@ impl ConnectionLimits {
             rustix::process::Rlimit { current: limit.maximum, ..limit },
         );
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let free = descriptors.saturating_sub(DESCRIPTORS_KEPT.min(descriptors / 2));
+        let free = descriptors.saturating_sub(RESERVED_DESCRIPTORS.min(descriptors / 2));
         Self::within(max_connections.min(usize::try_from(free).unwrap_or(usize::MAX)))
     }
 
-    fn of(&self, class: ConnectionClass) -> usize {
+    fn limit_for(&self, class: ConnectionClass) -> usize {
         match class {
             ConnectionClass::Client => self.clients,
             ConnectionClass::Broker => self.brokers,
@@ -90,20 +90,20 @@ pub struct ConnectionRegistry {
     clock: Arc<dyn Clock>,
     connections: Mutex<ConnectionTable>,
     /// Notified when a connection closes while the node stops.
-    gone: Notify,
+    connection_closed: Notify,
 }
 
 #[derive(Default)]
 struct ConnectionTable {
-    all: BTreeMap<u64, Arc<ConnectionEntry>>,
+    entries: BTreeMap<u64, Arc<ConnectionEntry>>,
     count: [usize; 3],
-    next: u64,
+    next_id: u64,
     stopping: bool,
 }
 
-const STAY: u8 = 0;
-const FINISH: u8 = 1;
-const LEAVE: u8 = 2;
+const COMMAND_CONTINUE: u8 = 0;
+const COMMAND_FINISH: u8 = 1;
+const COMMAND_CLOSE: u8 = 2;
 
 /// A command of the registry to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,16 +127,16 @@ struct ConnectionEntry {
     origin: OnceLock<ConnectionOrigin>,
     class: AtomicU8,
     /// When the last complete request arrived, in ticks.
-    heard: AtomicI64,
+    last_active: AtomicI64,
     /// Whether the client waits for a response, which does not count as idle time.
     waiting: AtomicBool,
     /// Whether the client has authenticated, or the listener requires no authentication.
-    proven: AtomicBool,
+    authenticated: AtomicBool,
     /// When the connection was accepted.
-    since: Ticks,
+    accepted_at: Ticks,
     /// Whether it still counts for its class. An evicted connection stops counting at once.
     counted: AtomicBool,
-    /// [`STAY`], [`FINISH`], or [`LEAVE`] and a [`CloseReason`].
+    /// [`COMMAND_CONTINUE`], [`COMMAND_FINISH`], or [`COMMAND_CLOSE`] and a [`CloseReason`].
     close_command: AtomicU8,
     waker: AtomicWaker,
 }
@@ -150,8 +150,8 @@ impl ConnectionEntry {
         }
     }
 
-    fn request_close(&self, why: CloseReason) {
-        self.command(LEAVE.saturating_add(why as u8));
+    fn request_close(&self, reason: CloseReason) {
+        self.command(COMMAND_CLOSE.saturating_add(reason as u8));
     }
 
     fn command(&self, close_command: u8) {
@@ -159,28 +159,33 @@ impl ConnectionEntry {
         self.waker.wake();
     }
 
-    fn is_leaving(&self) -> bool {
-        self.close_command.load(Ordering::Acquire) >= LEAVE
+    fn is_closing(&self) -> bool {
+        self.close_command.load(Ordering::Acquire) >= COMMAND_CLOSE
     }
 }
 
 impl ConnectionRegistry {
     /// A registry without connections.
     pub fn new(class_limits: ConnectionLimits, clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { class_limits, clock, connections: Mutex::default(), gone: Notify::new() })
+        Arc::new(Self {
+            class_limits,
+            clock,
+            connections: Mutex::default(),
+            connection_closed: Notify::new(),
+        })
     }
 
     /// Registers a new connection. If the class of clients is full, its longest idle connection is closed,
-    /// unauthenticated ones first. `proven`: this one needs no authentication. `None` if the node stops.
-    pub fn admit(self: &Arc<Self>, proven: bool) -> Option<ConnectionPermit> {
+    /// unauthenticated ones first. `authenticated`: this one needs no authentication. `None` if the node stops.
+    pub fn admit(self: &Arc<Self>, authenticated: bool) -> Option<ConnectionPermit> {
         let entry = Arc::new(ConnectionEntry {
             origin: OnceLock::new(),
             class: AtomicU8::new(ConnectionClass::Client as u8),
-            heard: AtomicI64::new(self.clock.ticks().0),
+            last_active: AtomicI64::new(self.clock.ticks().0),
             waiting: AtomicBool::new(false),
-            proven: AtomicBool::new(proven),
-            since: self.clock.ticks(),
-            close_command: AtomicU8::new(STAY),
+            authenticated: AtomicBool::new(authenticated),
+            accepted_at: self.clock.ticks(),
+            close_command: AtomicU8::new(COMMAND_CONTINUE),
             counted: AtomicBool::new(true),
             waker: AtomicWaker::new(),
         });
@@ -188,11 +193,11 @@ impl ConnectionRegistry {
         if connections.stopping {
             return None;
         }
-        connections.make_room(ConnectionClass::Client, &self.class_limits);
-        let id = connections.next;
-        connections.next = id.wrapping_add(1);
-        connections.all.insert(id, Arc::clone(&entry));
-        connections.change(ConnectionClass::Client, 1);
+        connections.evict_if_full(ConnectionClass::Client, &self.class_limits);
+        let id = connections.next_id;
+        connections.next_id = id.wrapping_add(1);
+        connections.entries.insert(id, Arc::clone(&entry));
+        connections.adjust_count(ConnectionClass::Client, 1);
         Some(ConnectionPermit { id, entry, registry: Arc::clone(self) })
     }
 
@@ -203,20 +208,22 @@ impl ConnectionRegistry {
 
     /// The number of clients from these origins.
     pub(super) fn count_clients(&self, is_counted: impl Fn(&ConnectionOrigin) -> bool) -> usize {
-        let is_client =
-            |it: &&Arc<ConnectionEntry>| it.class() == ConnectionClass::Client && !it.is_leaving();
+        let is_client = |entry: &&Arc<ConnectionEntry>| {
+            entry.class() == ConnectionClass::Client && !entry.is_closing()
+        };
         let connections = self.lock();
         connections
-            .all
+            .entries
             .values()
             .filter(is_client)
-            .filter(|it| it.origin.get().is_some_and(&is_counted))
+            .filter(|entry| entry.origin.get().is_some_and(&is_counted))
             .count()
     }
 
     /// Closes the longest idle client from these origins.
     pub(super) fn evict_client(&self, is_candidate: impl Fn(&ConnectionOrigin) -> bool) {
-        self.lock().evict(ConnectionClass::Client, |it| it.origin.get().is_some_and(&is_candidate));
+        self.lock()
+            .evict(ConnectionClass::Client, |entry| entry.origin.get().is_some_and(&is_candidate));
     }
 
     /// Closes connections that have been idle for this time (below 0: none), and those that exceed the time
@@ -224,47 +231,48 @@ impl ConnectionRegistry {
     pub fn close_idle(&self, idle_ms: i64) {
         let now = self.clock.ticks();
         let idle_ms = if idle_ms < 0 { i64::MAX } else { idle_ms };
-        for entry in self.lock().all.values() {
-            let silent_ms = now.ms_since(Ticks(entry.heard.load(Ordering::Relaxed)));
+        for entry in self.lock().entries.values() {
+            let inactive_ms = now.ms_since(Ticks(entry.last_active.load(Ordering::Relaxed)));
             let waiting = entry.waiting.load(Ordering::Relaxed);
-            let here_ms = now.ms_since(entry.since);
-            let is_late = !entry.proven.load(Ordering::Relaxed) && here_ms >= PROVEN_WITHIN_MS;
-            if (is_late || !waiting && silent_ms >= idle_ms) && !entry.is_leaving() {
+            let age_ms = now.ms_since(entry.accepted_at);
+            let is_login_overdue =
+                !entry.authenticated.load(Ordering::Relaxed) && age_ms >= AUTHENTICATION_TIMEOUT_MS;
+            if (is_login_overdue || !waiting && inactive_ms >= idle_ms) && !entry.is_closing() {
                 entry.request_close(CloseReason::Idle);
             }
         }
     }
 
     /// Accepts no more connections, and lets those up to this class finish.
-    pub fn stop(&self, up_to: ConnectionClass) {
+    pub fn stop(&self, max_class: ConnectionClass) {
         let mut connections = self.lock();
         connections.stopping = true;
         connections
-            .all
+            .entries
             .values()
-            .filter(|entry| entry.class() <= up_to && !entry.is_leaving())
-            .for_each(|entry| entry.command(FINISH));
+            .filter(|entry| entry.class() <= max_class && !entry.is_closing())
+            .for_each(|entry| entry.command(COMMAND_FINISH));
     }
 
     /// Closes all connections.
     pub fn close_all(&self) {
-        self.lock().all.values().for_each(|entry| entry.request_close(CloseReason::Stopping));
+        self.lock().entries.values().for_each(|entry| entry.request_close(CloseReason::Stopping));
     }
 
     /// Waits, after [`Self::stop`], until all connections up to this class are closed.
-    pub async fn wait_until_closed(&self, up_to: ConnectionClass) {
+    pub async fn wait_until_closed(&self, max_class: ConnectionClass) {
         loop {
-            let gone = self.gone.notified();
-            if self.lock().all.values().all(|entry| entry.class() > up_to) {
+            let notified = self.connection_closed.notified();
+            if self.lock().entries.values().all(|entry| entry.class() > max_class) {
                 return;
             }
-            gone.await;
+            notified.await;
         }
     }
 
     /// The number of connections.
     pub fn len(&self) -> usize {
-        self.lock().all.len()
+        self.lock().entries.len()
     }
 
     /// Whether there are no connections.
@@ -278,36 +286,52 @@ impl ConnectionRegistry {
 }
 
 impl ConnectionTable {
-    fn make_room(&mut self, class: ConnectionClass, class_limits: &ConnectionLimits) {
-        if self.count.get(class as usize).is_some_and(|count| *count >= class_limits.of(class)) {
+    fn evict_if_full(&mut self, class: ConnectionClass, class_limits: &ConnectionLimits) {
+        if self
+            .count
+            .get(class as usize)
+            .is_some_and(|count| *count >= class_limits.limit_for(class))
+        {
             self.evict(class, |_| true);
         }
     }
 
     /// The evicted connection stops counting at once, although its socket closes a moment later.
     fn evict(&mut self, class: ConnectionClass, is_candidate: impl Fn(&ConnectionEntry) -> bool) {
-        let same_kind =
-            |entry: &&Arc<ConnectionEntry>| entry.class() == class && !entry.is_leaving();
+        let is_same_class =
+            |entry: &&Arc<ConnectionEntry>| entry.class() == class && !entry.is_closing();
         // If more than half of the connections are unauthenticated, those are closed first. If they are few,
         // they are probably new connections that are about to authenticate.
-        let is_proven = |entry: &Arc<ConnectionEntry>| entry.proven.load(Ordering::Relaxed);
-        let unproven = self.all.values().filter(|it| same_kind(it) && !is_proven(it)).count();
-        let are_many = self.count.get(class as usize).is_some_and(|all| unproven > all / 2);
-        let silent = |entry: &&Arc<ConnectionEntry>| {
-            (are_many && is_proven(entry), entry.heard.load(Ordering::Relaxed))
+        let is_authenticated =
+            |entry: &Arc<ConnectionEntry>| entry.authenticated.load(Ordering::Relaxed);
+        let unauthenticated = self
+            .entries
+            .values()
+            .filter(|entry| is_same_class(entry) && !is_authenticated(entry))
+            .count();
+        let mostly_unauthenticated =
+            self.count.get(class as usize).is_some_and(|total| unauthenticated > total / 2);
+        let eviction_order = |entry: &&Arc<ConnectionEntry>| {
+            (
+                mostly_unauthenticated && is_authenticated(entry),
+                entry.last_active.load(Ordering::Relaxed),
+            )
         };
-        if let Some(entry) =
-            self.all.values().filter(|it| same_kind(it) && is_candidate(it)).min_by_key(silent)
+        if let Some(entry) = self
+            .entries
+            .values()
+            .filter(|entry| is_same_class(entry) && is_candidate(entry))
+            .min_by_key(eviction_order)
         {
             entry.request_close(CloseReason::Evicted);
             entry.counted.store(false, Ordering::Relaxed);
-            self.change(class, -1);
+            self.adjust_count(class, -1);
         }
     }
 
-    fn change(&mut self, class: ConnectionClass, by: isize) {
+    fn adjust_count(&mut self, class: ConnectionClass, delta: isize) {
         if let Some(count) = self.count.get_mut(class as usize) {
-            *count = count.saturating_add_signed(by);
+            *count = count.saturating_add_signed(delta);
         }
     }
 }
@@ -327,12 +351,12 @@ impl ConnectionPermit {
 
     /// Notes that a complete request has arrived.
     pub fn note_request(&self, now: Ticks) {
-        self.entry.heard.store(now.0, Ordering::Relaxed);
+        self.entry.last_active.store(now.0, Ordering::Relaxed);
     }
 
     /// Notes that the client has authenticated.
     pub fn set_authenticated(&self) {
-        self.entry.proven.store(true, Ordering::Relaxed);
+        self.entry.authenticated.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether the client waits for a response.
@@ -350,21 +374,21 @@ impl ConnectionPermit {
         if !self.entry.counted.load(Ordering::Relaxed) {
             return;
         }
-        connections.make_room(class, &self.registry.class_limits);
+        connections.evict_if_full(class, &self.registry.class_limits);
         self.entry.class.store(class as u8, Ordering::Relaxed);
-        connections.change(before, -1);
-        connections.change(class, 1);
+        connections.adjust_count(before, -1);
+        connections.adjust_count(class, 1);
     }
 
     /// The current command. The task is woken when it changes.
     pub fn command(&self, cx: &Context<'_>) -> ConnectionCommand {
         self.entry.waker.register(cx.waker());
         match self.entry.close_command.load(Ordering::Acquire) {
-            STAY => ConnectionCommand::Continue,
-            FINISH => ConnectionCommand::Finish,
+            COMMAND_CONTINUE => ConnectionCommand::Continue,
+            COMMAND_FINISH => ConnectionCommand::Finish,
             code => {
-                let why = CloseReason::ALL.get(usize::from(code.saturating_sub(LEAVE)));
-                ConnectionCommand::Close(why.copied().unwrap_or(CloseReason::Stopping))
+                let reason = CloseReason::ALL.get(usize::from(code.saturating_sub(COMMAND_CLOSE)));
+                ConnectionCommand::Close(reason.copied().unwrap_or(CloseReason::Stopping))
             }
         }
     }
@@ -373,12 +397,12 @@ impl ConnectionPermit {
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut connections = self.registry.lock();
-        connections.all.remove(&self.id);
+        connections.entries.remove(&self.id);
         if self.entry.counted.load(Ordering::Relaxed) {
-            connections.change(self.entry.class(), -1);
+            connections.adjust_count(self.entry.class(), -1);
         }
         if connections.stopping {
-            self.registry.gone.notify_waiters();
+            self.registry.connection_closed.notify_waiters();
         }
     }
 }
@@ -389,19 +413,19 @@ mod tests {
     use super::*;
     use crate::time_and_random::ManualClock;
 
-    const SEATS: ConnectionLimits = ConnectionLimits { clients: 3, brokers: 2, controllers: 1 };
+    const LIMITS: ConnectionLimits = ConnectionLimits { clients: 3, brokers: 2, controllers: 1 };
 
     const EVICTED: ConnectionCommand = Close(CloseReason::Evicted);
 
-    fn duties(permits: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
+    fn commands(permits: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
         let cx = Context::from_waker(std::task::Waker::noop());
         permits.iter().map(|permit| permit.command(&cx)).collect()
     }
 
     #[test]
-    fn the_longest_silent_stranger_makes_room() {
+    fn longest_idle_client_is_evicted() {
         let clock = Arc::new(ManualClock::at(0));
-        let registry = ConnectionRegistry::new(SEATS, clock.clone());
+        let registry = ConnectionRegistry::new(LIMITS, clock.clone());
         let mut permits: Vec<ConnectionPermit> = Vec::new();
         for _ in 0..3 {
             permits.push(registry.admit(true).unwrap());
@@ -409,40 +433,40 @@ mod tests {
         }
         permits[0].note_request(clock.ticks());
         permits.push(registry.admit(true).unwrap());
-        assert_eq!(duties(&permits), [Continue, EVICTED, Continue, Continue]);
+        assert_eq!(commands(&permits), [Continue, EVICTED, Continue, Continue]);
         // The connection is still open, but a further one evicts another connection and not this one again.
         permits.push(registry.admit(true).unwrap());
-        assert_eq!(duties(&permits)[2], EVICTED);
+        assert_eq!(commands(&permits)[2], EVICTED);
         permits.truncate(0);
         assert!(registry.is_empty());
         assert_eq!(registry.lock().count, [0; 3]);
     }
 
     #[test]
-    fn unauthenticated_connections_are_evicted_first_only_if_they_are_many() {
+    fn unauthenticated_majority_is_evicted_first() {
         let clock = Arc::new(ManualClock::at(0));
-        let registry = ConnectionRegistry::new(SEATS, clock.clone());
-        let admit = |proven| {
+        let registry = ConnectionRegistry::new(LIMITS, clock.clone());
+        let admit = |authenticated| {
             clock.advance_ms(1);
-            registry.admit(proven).unwrap()
+            registry.admit(authenticated).unwrap()
         };
         let permits = [admit(true), admit(true), admit(false), admit(true)];
         assert_eq!(
-            duties(&permits),
+            commands(&permits),
             [EVICTED, Continue, Continue, Continue],
             "one is just coming in"
         );
         let more = [admit(false), admit(false)];
-        assert_eq!(duties(&permits), [EVICTED, EVICTED, EVICTED, Continue], "they are many now");
+        assert_eq!(commands(&permits), [EVICTED, EVICTED, EVICTED, Continue], "they are many now");
         let _next = admit(true);
-        assert_eq!(duties(&more), [EVICTED, Continue]);
-        assert_eq!(duties(&permits[3..]), [Continue]);
+        assert_eq!(commands(&more), [EVICTED, Continue]);
+        assert_eq!(commands(&permits[3..]), [Continue]);
     }
 
     #[test]
     fn brokers_and_controllers_are_not_evicted_for_clients() {
         let clock = Arc::new(ManualClock::at(0));
-        let registry = ConnectionRegistry::new(SEATS, clock.clone());
+        let registry = ConnectionRegistry::new(LIMITS, clock.clone());
         let broker = registry.admit(true).unwrap();
         broker.raise_class(ConnectionClass::Broker);
         broker.raise_class(ConnectionClass::Broker);
@@ -452,36 +476,37 @@ mod tests {
         clock.advance_ms(10);
         let clients: Vec<ConnectionPermit> =
             (0..50).map(|_| registry.admit(true).unwrap()).collect();
-        assert_eq!(duties(&[broker, peer]), [Continue, Continue]);
+        assert_eq!(commands(&[broker, peer]), [Continue, Continue]);
         let evicted =
-            duties(&clients).iter().filter(|close_command| **close_command == EVICTED).count();
+            commands(&clients).iter().filter(|close_command| **close_command == EVICTED).count();
         assert_eq!(evicted, 47);
     }
 
     #[test]
-    fn idle_ones_go_unless_they_wait_for_us() {
+    fn idle_connections_close_unless_awaiting_response() {
         let clock = Arc::new(ManualClock::at(0));
-        let registry = ConnectionRegistry::new(SEATS, clock.clone());
-        let permits = [true, true, true].map(|proven| registry.admit(proven).unwrap());
+        let registry = ConnectionRegistry::new(LIMITS, clock.clone());
+        let permits =
+            [true, true, true].map(|authenticated| registry.admit(authenticated).unwrap());
         permits[1].set_waiting(true);
         clock.advance_ms(600);
         permits[2].note_request(clock.ticks());
         clock.advance_ms(400);
         registry.close_idle(1000);
-        assert_eq!(duties(&permits), [Close(CloseReason::Idle), Continue, Continue]);
+        assert_eq!(commands(&permits), [Close(CloseReason::Idle), Continue, Continue]);
         registry.stop(ConnectionClass::Controller);
-        assert_eq!(duties(&permits), [Close(CloseReason::Idle), Finish, Finish]);
+        assert_eq!(commands(&permits), [Close(CloseReason::Idle), Finish, Finish]);
         assert!(registry.admit(true).is_none());
         registry.close_all();
-        assert_eq!(duties(&permits), [Close(CloseReason::Stopping); 3]);
+        assert_eq!(commands(&permits), [Close(CloseReason::Stopping); 3]);
     }
 
     #[test]
-    fn seats_keep_a_share_for_brokers_and_peers_however_few_there_are() {
+    fn limits_reserve_share_for_brokers_and_controllers() {
         let check = |total, clients, brokers, controllers| {
             let class_limits = ConnectionLimits::within(total);
-            let got = (class_limits.clients, class_limits.brokers, class_limits.controllers);
-            assert_eq!(got, (clients, brokers, controllers), "{total}");
+            let actual = (class_limits.clients, class_limits.brokers, class_limits.controllers);
+            assert_eq!(actual, (clients, brokers, controllers), "{total}");
         };
         check(usize::MAX, 8_192, 4_096, 128);
         check(20_000, 8_192, 4_096, 128);

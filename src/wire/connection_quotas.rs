@@ -53,13 +53,18 @@ struct ListenerQuotas {
 impl ConnectionQuotas {
     /// The quotas of these listeners, without the overrides.
     fn new<'a>(layers: &ConfigLayers<'_>, listeners: impl Iterator<Item = &'a str>) -> Self {
-        let parse = |text: &str| text.trim().parse().ok().filter(|it| *it < i32::MAX as usize);
+        let parse =
+            |text: &str| text.trim().parse().ok().filter(|limit| *limit < i32::MAX as usize);
         let limit = |key: &str| parse(&layers.broker(key)?);
-        let of_listener = |name: &str| {
-            let limit_of = |key| limit(&format!("listener.name.{}.{key}", name.to_lowercase()));
+        let listener_quotas = |name: &str| {
+            let listener_limit =
+                |key| limit(&format!("listener.name.{}.{key}", name.to_lowercase()));
             let creation_rate =
-                limit(CREATION_RATE).into_iter().chain(limit_of(CREATION_RATE)).min();
-            (name.to_owned(), ListenerQuotas { clients: limit_of(MAX_CONNECTIONS), creation_rate })
+                limit(CREATION_RATE).into_iter().chain(listener_limit(CREATION_RATE)).min();
+            (
+                name.to_owned(),
+                ListenerQuotas { clients: listener_limit(MAX_CONNECTIONS), creation_rate },
+            )
         };
         let dynamic =
             layers.node.get(MAX_CONNECTIONS).or_else(|| layers.cluster.get(MAX_CONNECTIONS));
@@ -67,34 +72,37 @@ impl ConnectionQuotas {
             clients: dynamic.and_then(|text| parse(text)),
             per_address: limit(PER_ADDRESS),
             overrides: BTreeMap::new(),
-            listeners: listeners.map(of_listener).collect(),
+            listeners: listeners.map(listener_quotas).collect(),
         }
     }
 
     /// Whether a new connection is accepted. If so, closes the clients that are in its way.
-    pub(super) fn admit(&self, new: &ConnectionOrigin, registry: &ConnectionRegistry) -> bool {
-        let per_address = self.overrides.get(&new.address).copied().or(self.per_address);
-        if per_address
-            .is_some_and(|limit| registry.count_clients(|it| it.address == new.address) >= limit)
-        {
+    pub(super) fn admit(&self, origin: &ConnectionOrigin, registry: &ConnectionRegistry) -> bool {
+        let per_address = self.overrides.get(&origin.address).copied().or(self.per_address);
+        if per_address.is_some_and(|limit| {
+            registry.count_clients(|other| other.address == origin.address) >= limit
+        }) {
             return false;
         }
-        let make_room = |limit: Option<usize>, is_counted: &dyn Fn(&ConnectionOrigin) -> bool| {
-            if limit.is_some_and(|limit| registry.count_clients(is_counted) >= limit) {
-                registry.evict_client(is_counted);
-            }
-        };
-        make_room(self.of_listener(&new.listener).clients, &|it| it.listener == new.listener);
-        make_room(self.clients, &|_| true);
+        let evict_if_full =
+            |limit: Option<usize>, is_counted: &dyn Fn(&ConnectionOrigin) -> bool| {
+                if limit.is_some_and(|limit| registry.count_clients(is_counted) >= limit) {
+                    registry.evict_client(is_counted);
+                }
+            };
+        evict_if_full(self.listener_quotas(&origin.listener).clients, &|other| {
+            other.listener == origin.listener
+        });
+        evict_if_full(self.clients, &|_| true);
         true
     }
 
     /// New connections per second on this listener.
     pub(super) fn creation_rate(&self, listener: &str) -> Option<usize> {
-        self.of_listener(listener).creation_rate
+        self.listener_quotas(listener).creation_rate
     }
 
-    fn of_listener(&self, name: &str) -> ListenerQuotas {
+    fn listener_quotas(&self, name: &str) -> ListenerQuotas {
         self.listeners.get(name).copied().unwrap_or_default()
     }
 }
@@ -162,7 +170,9 @@ async fn resolve(overrides: &str) -> BTreeMap<IpAddr, usize> {
     });
     for (host, limit) in entries {
         match time::timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await {
-            Ok(Ok(found)) => by_address.extend(found.map(|it| (it.ip().to_canonical(), limit))),
+            Ok(Ok(addresses)) => {
+                by_address.extend(addresses.map(|address| (address.ip().to_canonical(), limit)))
+            }
             _ => tracing::warn!("{OVERRIDES} is ignored for {host}: the name does not resolve"),
         }
     }
@@ -173,15 +183,18 @@ async fn resolve(overrides: &str) -> BTreeMap<IpAddr, usize> {
 /// certificates, and defaults of topics.
 fn ignored_keys(layers: &ConfigLayers<'_>) -> String {
     let is_applied = |key: &str| {
-        let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-        match of_listener {
+        let listener_key = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        match listener_key {
             Some((_, key)) => {
                 [MAX_CONNECTIONS, CREATION_RATE].contains(&key)
                     || key.starts_with("ssl.") && key != "ssl.client.auth"
             }
             None => {
                 [MAX_CONNECTIONS, CREATION_RATE, PER_ADDRESS, OVERRIDES].contains(&key)
-                    || TOPIC.iter().flat_map(|it| it.behind).any(|synonym| synonym.name == key)
+                    || TOPIC
+                        .iter()
+                        .flat_map(|config_key| config_key.behind)
+                        .any(|synonym| synonym.name == key)
             }
         }
     };
@@ -193,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dynamic_values_replace_those_of_the_file() {
+    fn dynamic_quotas_override_static_config() {
         let layers = ConfigLayers {
             node: [(PER_ADDRESS, "3"), ("listener.name.admin.max.connection.creation.rate", "5")]
                 .into(),
@@ -203,9 +216,12 @@ mod tests {
         };
         let quotas = ConnectionQuotas::new(&layers, ["CONTROLLER", "ADMIN"].into_iter());
         assert_eq!((quotas.clients, quotas.per_address), (Some(40), Some(3)));
-        assert_eq!(["CONTROLLER", "ADMIN"].map(|it| quotas.creation_rate(it)), [Some(9), Some(5)]);
         assert_eq!(
-            ["CONTROLLER", "ADMIN"].map(|it| quotas.of_listener(it).clients),
+            ["CONTROLLER", "ADMIN"].map(|listener| quotas.creation_rate(listener)),
+            [Some(9), Some(5)]
+        );
+        assert_eq!(
+            ["CONTROLLER", "ADMIN"].map(|listener| quotas.listener_quotas(listener).clients),
             [None, Some(7)]
         );
         let defaults = ConnectionQuotas::new(&ConfigLayers::default(), ["ADMIN"].into_iter());
@@ -216,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_effect_are_named() {
+    fn ignored_dynamic_keys_are_listed() {
         let keys = [
             "num.io.threads",
             "listener.name.a.ssl.client.auth",

@@ -63,7 +63,7 @@ impl Dispatcher {
         let context = authorization::with_authorization(context);
         let frame_bytes_max = usize::try_from(context.settings.socket_request_max_bytes);
         let budget = MemoryBudget::of(BIG_BYTES_MAX);
-        let logins = pre_auth_responses::logins(&context);
+        let logins = pre_auth_responses::sasl_shared_state(&context);
         Self {
             reads: ReadHandler::new(context.clone()),
             broker_watch: context
@@ -87,33 +87,40 @@ impl Dispatcher {
         session: &mut ClientSession,
         mut frame: Bytes,
     ) -> Result<PendingRequest, CloseReason> {
-        let began = self.context.clock.ticks();
+        let received_at = self.context.clock.ticks();
         let size = frame.len();
-        let head = RequestFrameHeader::take(&mut frame)?;
+        let header = RequestFrameHeader::take(&mut frame)?;
         let (rejections, access) = (&self.rejections, &self.controller_access);
-        let opened =
-            classify_request::open(&self.context, rejections, access, session, &head, frame)?;
-        let ParsedRequest { form, start, decoded } = opened;
-        let memory = size.saturating_add(decoded);
-        let (memory, started) = match session.memory.take(memory, RequesterKind::of(head.key)) {
-            true => (memory, self.start(start, &form, session)),
-            false => (0, Err(CloseReason::Memory)),
-        };
+        let parsed = classify_request::parse_frame(
+            &self.context,
+            rejections,
+            access,
+            session,
+            &header,
+            frame,
+        )?;
+        let ParsedRequest { format, target, decoded_size } = parsed;
+        let memory = size.saturating_add(decoded_size);
+        let (memory, started) =
+            match session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
+                true => (memory, self.start(target, &format, session)),
+                false => (0, Err(CloseReason::Memory)),
+            };
         let stage = match started {
             // Errors of an embedded request are reported on the outer one.
-            Err(why) if !matches!(form.wrap, ResponseWrapper::Plain) => {
-                RequestStage::Done(RequestOutcome::Close(why))
+            Err(reason) if !matches!(format.wrapper, ResponseWrapper::Plain) => {
+                RequestStage::Done(RequestOutcome::Close(reason))
             }
             stage => stage?,
         };
-        let api = head.key;
+        let api = header.key;
         Ok(PendingRequest {
             api,
-            form,
+            format,
             stage,
-            began,
+            received_at,
             offset: 0,
-            spent: RequestTiming::Working,
+            timing: RequestTiming::Working,
             memory,
         })
     }
@@ -121,11 +128,11 @@ impl Dispatcher {
     /// Passes a request to its handler.
     fn start(
         &self,
-        start: RequestTarget,
-        form: &ResponseFormat,
+        target: RequestTarget,
+        format: &ResponseFormat,
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
-        let (row, call) = match start {
+        let (row, call) = match target {
             RequestTarget::Row(row, call) => (row, call),
             RequestTarget::Peer(call) => {
                 return Ok(private_request(self.context.peers.answer(call)));
@@ -135,10 +142,10 @@ impl Dispatcher {
                 let response = async move { leader.decide_encoded(&body, Some(caller)).await };
                 return Ok(private_request(Box::pin(response)));
             }
-            RequestTarget::Answered(outcome) => return Ok(RequestStage::Done(outcome)),
+            RequestTarget::Completed(outcome) => return Ok(RequestStage::Done(outcome)),
         };
         // Forwarded requests are not forwarded again, and brokers find the leader themselves.
-        let may_forward = matches!(form.wrap, ResponseWrapper::Plain);
+        let may_forward = matches!(format.wrapper, ResponseWrapper::Plain);
         Ok(match row.kind {
             ApiHandler::Read(decode) => {
                 let request = decode(call.body.clone(), call.version);
@@ -155,8 +162,8 @@ impl Dispatcher {
                 RequestStage::Serve(Arc::clone(&self.context.feed), call)
             }
             ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
-                let answer = self.context.leader.ask_leader(call).map(RequestOutcome::from);
-                RequestStage::Slow(Box::pin(answer), ShutdownPolicy::WaitFor)
+                let response = self.context.leader.ask_leader(call).map(RequestOutcome::from);
+                RequestStage::Async(Box::pin(response), ShutdownPolicy::WaitFor)
             }
             ApiHandler::Quorum => {
                 RequestStage::Serve(Arc::clone(&self.context.leader.quorum), call)
@@ -185,11 +192,12 @@ impl Dispatcher {
         // The leader checks ACLs when it decides. They are checked here if this node does not lead, so that
         // an unauthorized client is not redirected, and for heartbeats, which extend the session before the
         // decision.
-        let is_authorized_first =
-            |it: &PublishedState| !it.quorum.active || call.api == ApiKey::BrokerHeartbeat;
+        let is_authorized_first = |published: &PublishedState| {
+            !published.quorum.active || call.api == ApiKey::BrokerHeartbeat
+        };
         if let Err(refusal) = authorization::check(&self.context, row, &call, is_authorized_first) {
-            let answer = write.refuse(&refusal);
-            return Ok(RequestStage::Done(RequestOutcome::Refused(refusal, answer)));
+            let response = write.refuse(&refusal);
+            return Ok(RequestStage::Done(RequestOutcome::Refused(refusal, response)));
         }
         if may_forward
             && let (Some(watch), Some((broker, epoch))) = (&self.broker_watch, write.heartbeat())
@@ -214,5 +222,5 @@ fn private_request(response: BoxedFuture<Option<Bytes>>) -> RequestStage {
     let outcome = |body: Option<Bytes>| {
         body.map_or(RequestOutcome::Close(CloseReason::Peer), RequestOutcome::Body)
     };
-    RequestStage::Slow(Box::pin(response.map(outcome)), ShutdownPolicy::GiveUp)
+    RequestStage::Async(Box::pin(response.map(outcome)), ShutdownPolicy::Cancel)
 }

@@ -59,24 +59,24 @@ pub fn open(call: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
     let host = address(&envelope.client_host_address)?;
     let mut body = envelope.request_data;
     let unknown_api = || unreadable_inner_request("its API is unknown");
-    let head = RequestFrameHeader::take(&mut body).map_err(|why| match why {
+    let header = RequestFrameHeader::take(&mut body).map_err(|reason| match reason {
         CloseReason::UnknownApi => unknown_api(),
         _ => unreadable_inner_request("its header is cut short"),
     })?;
-    let api = ApiKey::try_from(head.key).map_err(|()| unknown_api())?;
-    if !api::find(head.key).is_some_and(|row| row.is(ApiFlag::Forwarded)) {
+    let api = ApiKey::try_from(header.key).map_err(|()| unknown_api())?;
+    if !api::find(header.key).is_some_and(|row| row.is(ApiFlag::Forwarded)) {
         return Err(refusal::invalid_request(format!("{api:?} is not forwarded for clients.")));
     }
     let caller = Caller {
         principal: format!("{}:{}", principal._type.as_str(), principal.name.as_str()).into(),
         token_authenticated: principal.token_authenticated,
         host: host.to_string(),
-        client_id: head.client_id.as_ref().map(|id| id.as_str().into()),
+        client_id: header.client_id.as_ref().map(|id| id.as_str().into()),
         forwarded: true,
         ..call.caller.as_ref().clone()
     };
-    let reply_to = ResponseFrameHeader::request(&head, api);
-    Ok(EmbeddedRequest { api, version: head.version, body, reply_to, caller: Arc::new(caller) })
+    let reply_to = ResponseFrameHeader::request(&header, api);
+    Ok(EmbeddedRequest { api, version: header.version, body, reply_to, caller: Arc::new(caller) })
 }
 
 /// Reads the output of `DefaultKafkaPrincipalBuilder.serialize`: a version and the struct.
@@ -90,24 +90,24 @@ fn principal(bytes: Option<Bytes>) -> Result<DefaultPrincipalData, Refusal> {
 }
 
 /// The error for an unreadable principal in an envelope.
-fn unreadable_principal(why: impl fmt::Display) -> Refusal {
+fn unreadable_principal(reason: impl fmt::Display) -> Refusal {
     Refusal::new(
         ResponseError::PrincipalDeserializationFailure,
-        format!("The principal of the forwarded request is invalid: {why}."),
+        format!("The principal of the forwarded request is invalid: {reason}."),
     )
 }
 
 fn address(bytes: &[u8]) -> Result<IpAddr, Refusal> {
-    if let Ok(four) = <[u8; 4]>::try_from(bytes) {
-        return Ok(Ipv4Addr::from(four).into());
+    if let Ok(ipv4) = <[u8; 4]>::try_from(bytes) {
+        return Ok(Ipv4Addr::from(ipv4).into());
     }
-    let sixteen = <[u8; 16]>::try_from(bytes).map_err(|_| {
+    let ipv6 = <[u8; 16]>::try_from(bytes).map_err(|_| {
         refusal::invalid_request(format!(
             "The client address has an invalid length of {} bytes.",
             bytes.len()
         ))
     })?;
-    Ok(Ipv6Addr::from(sixteen).into())
+    Ok(Ipv6Addr::from(ipv6).into())
 }
 
 /// The response to an envelope that cannot be opened or belongs to another controller.
@@ -164,12 +164,12 @@ mod tests {
 
     #[test]
     fn token_of_strimzis_principal_builder_is_skipped() {
-        let sent = DefaultPrincipalData::default()
+        let principal_data = DefaultPrincipalData::default()
             .with_type("User".into())
             .with_name("alice".into())
             .with_unknown_tagged_field(575, vec![b'x'; 20_000].into());
         let mut bytes = BytesMut::from(&[0, 0][..]);
-        sent.encode(&mut bytes, 0).unwrap();
+        principal_data.encode(&mut bytes, 0).unwrap();
         assert_eq!(principal(Some(bytes.freeze())).unwrap().name.as_str(), "alice");
     }
 }

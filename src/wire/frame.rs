@@ -25,8 +25,8 @@ pub struct FrameBuffer {
 
 impl FrameBuffer {
     /// Adds received bytes.
-    pub fn extend(&mut self, arrived: &[u8]) {
-        self.bytes.extend_from_slice(arrived);
+    pub fn extend(&mut self, received: &[u8]) {
+        self.bytes.extend_from_slice(received);
     }
 
     /// The number of bytes.
@@ -50,15 +50,15 @@ impl FrameBuffer {
         matches!(*self.bytes, [22, 3, 0..=4, ..])
     }
 
-    /// The next complete frame without its length, of at most `longest` bytes; `None` until all of it has
+    /// The next complete frame without its length, of at most `size_limit` bytes; `None` until all of it has
     /// arrived.
-    pub fn next_frame(&mut self, longest: usize) -> Result<Option<Bytes>, CloseReason> {
+    pub fn next_frame(&mut self, size_limit: usize) -> Result<Option<Bytes>, CloseReason> {
         let Some(prefix) = self.bytes.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
         let length =
             usize::try_from(i32::from_be_bytes(*prefix)).map_err(|_| CloseReason::FrameLength)?;
-        if length > longest.min(FRAME_BYTES_MAX) {
+        if length > size_limit.min(FRAME_BYTES_MAX) {
             return Err(CloseReason::FrameLength);
         }
         if self.bytes.len().saturating_sub(PREFIX_BYTES) < length {
@@ -104,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_whole_however_they_arrive() {
+    fn fragmented_frames_are_reassembled() {
         let sent = [&[0, 0, 0, 3][..], b"abc", &[0, 0, 0, 0], &[0, 0, 0, 1], b"d"].concat();
-        for pieces in 1..sent.len() {
+        for chunk_size in 1..sent.len() {
             let mut inbox = FrameBuffer::default();
             let mut frames = Vec::new();
-            for piece in sent.chunks(pieces) {
-                inbox.extend(piece);
+            for chunk in sent.chunks(chunk_size) {
+                inbox.extend(chunk);
                 while let Some(frame) = inbox.next_frame(1000).unwrap() {
                     frames.push(frame);
                 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_out_of_range_end_the_connection() {
+    fn invalid_frame_length_is_rejected() {
         let length = |length: i32| inbox(&length.to_be_bytes()).next_frame(usize::MAX);
         assert_eq!(length(-1), Err(CloseReason::FrameLength));
         assert_eq!(length(i32::MIN), Err(CloseReason::FrameLength));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_a_frame_does_not_hold_what_came_before_it() {
+    fn buffer_shrinks_after_large_frame() {
         let length = 10 * SMALL_BYTES_MAX;
         let sent = [&(length as i32).to_be_bytes()[..], &vec![7; length], b"x"].concat();
         let mut inbox = inbox(&sent);
@@ -142,17 +142,17 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_frame_takes_no_memory() {
-        let announced = inbox(&(99_000_000_i32).to_be_bytes());
-        assert!(announced.bytes.capacity() <= 64);
+    fn length_prefix_reserves_no_memory() {
+        let buffer = inbox(&(99_000_000_i32).to_be_bytes());
+        assert!(buffer.bytes.capacity() <= 64);
     }
 
     #[test]
-    fn answers_carry_their_length_and_the_right_header() {
+    fn response_frame_has_length_and_header() {
         let mut out = BytesMut::from(&b"before"[..]);
-        let reply = ResponseFrameHeader { correlation_id: 9, flexible: true };
+        let header = ResponseFrameHeader { correlation_id: 9, flexible: true };
         let written: Result<(), ()> = put_frame(&mut out, |out| {
-            reply.put(out);
+            header.put(out);
             out.put_slice(b"xyz");
             Ok(())
         });

@@ -22,7 +22,7 @@ use super::session::ClientSession;
 pub(super) struct ControllerCheck {
     key: ClientKey,
     /// The voters were asked for their keys for this client.
-    is_asked: bool,
+    has_queried_voters: bool,
 }
 
 impl ControllerCheck {
@@ -33,9 +33,9 @@ impl ControllerCheck {
         session: &mut ClientSession,
         dispatcher: &Dispatcher,
     ) -> Option<Self> {
-        let check = Self { key: ClientKey::of(leaf)?, is_asked: false };
+        let check = Self { key: ClientKey::of(leaf)?, has_queried_voters: false };
         let is_needed = dispatcher.context.settings.authorizer_is_set;
-        (is_needed && !check.decide_now(listener, session, dispatcher)).then_some(check)
+        (is_needed && !check.identify_controller(listener, session, dispatcher)).then_some(check)
     }
 
     /// Called before each request of a client that is not known as a controller, with the API key. Returns
@@ -51,25 +51,28 @@ impl ControllerCheck {
             return None;
         }
         let settings = &dispatcher.context.settings;
-        let is_super = settings.super_users.contains(&*session.who().principal);
-        if is_super || self.decide_now(listener, session, dispatcher) || self.is_asked {
+        let is_super_user = settings.super_users.contains(&*session.identity().principal);
+        if is_super_user
+            || self.identify_controller(listener, session, dispatcher)
+            || self.has_queried_voters
+        {
             return None;
         }
-        self.is_asked = true;
-        let voters = VoterEndpoints::of(&dispatcher.context.published.borrow(), settings);
+        self.has_queried_voters = true;
+        let voters = VoterEndpoints::new(&dispatcher.context.published.borrow(), settings);
         let security: ConnectionSecurity = dispatcher.security.clone();
-        let all = [voters.known, voters.to_join].concat();
-        Some(Box::pin(security.look_for_holder(self.key.clone(), all)))
+        let endpoints = [voters.known, voters.bootstrap_servers].concat();
+        Some(Box::pin(security.look_for_holder(self.key.clone(), endpoints)))
     }
 
     /// Whether it is a controller, as far as is known now.
-    fn decide_now(
+    fn identify_controller(
         &self,
         listener: &ListenerSecurity,
         session: &mut ClientSession,
         dispatcher: &Dispatcher,
     ) -> bool {
-        let voters = VoterEndpoints::of(
+        let voters = VoterEndpoints::new(
             &dispatcher.context.published.borrow(),
             &dispatcher.context.settings,
         );
@@ -77,14 +80,20 @@ impl ControllerCheck {
             true => Some("this node".to_owned()),
             false => {
                 let voter = dispatcher.security.holder_of(&self.key, &voters.known);
-                voter.map(|it| format!("the controller at {}", join(&it.host, it.port)))
+                voter.map(|endpoint| {
+                    format!("the controller at {}", join(&endpoint.host, endpoint.port))
+                })
             }
         };
-        let invites = dispatcher.security.holder_of(&self.key, &voters.to_join);
-        session.set_may_invite(invites.is_some());
+        let inviter = dispatcher.security.holder_of(&self.key, &voters.bootstrap_servers);
+        session.set_may_invite(inviter.is_some());
         let Some(key_holder) = key_holder else { return false };
         session.set_controller();
-        dispatcher.rejections.note_controller(session, &key_holder, &dispatcher.context.settings);
+        dispatcher.rejections.log_accepted_controller(
+            session,
+            &key_holder,
+            &dispatcher.context.settings,
+        );
         true
     }
 }

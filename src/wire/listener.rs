@@ -24,9 +24,9 @@ use super::memory_budget::MemoryReservation;
 use super::session::ClientSession;
 
 /// How often idle connections are checked.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after accepting failed for lack of file descriptors or memory.
-const ACCEPT_REST: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long a stop waits for pending responses.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -40,8 +40,8 @@ impl BoundListener {
     /// Binds the port of this listener.
     pub async fn to(endpoint: &Endpoint) -> anyhow::Result<Self> {
         let Endpoint { name, host, port } = endpoint;
-        let place = format!("{name}://{}", join(host, *port));
-        Ok(Self { name: name.clone(), port: BoundPort::take(place, host, *port).await? })
+        let address = format!("{name}://{}", join(host, *port));
+        Ok(Self { name: name.clone(), port: BoundPort::take(address, host, *port).await? })
     }
 }
 
@@ -110,13 +110,14 @@ impl KafkaListeners {
         self.close_connections(ConnectionClass::Broker).await;
     }
 
-    async fn close_connections(&mut self, up_to: ConnectionClass) {
-        self.registry.stop(up_to);
+    async fn close_connections(&mut self, max_class: ConnectionClass) {
+        self.registry.stop(max_class);
         for task in self.tasks.drain(..) {
             task.abort();
             let _ = task.await;
         }
-        let _ = tokio::time::timeout(STOP_TIMEOUT, self.registry.wait_until_closed(up_to)).await;
+        let _ =
+            tokio::time::timeout(STOP_TIMEOUT, self.registry.wait_until_closed(max_class)).await;
     }
 }
 
@@ -150,7 +151,7 @@ async fn accept(
                 // accepted.
                 tracing::warn!(listener = &*listener.name, %error, "cannot accept");
                 registry.evict_one();
-                tokio::time::sleep(ACCEPT_REST).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -166,8 +167,8 @@ fn start_connection(
     sockets::set_socket_options(&stream)?;
     let local = stream.local_addr()?;
     let security = dispatcher.security.at(&origin.listener);
-    let arrival = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
-    let Some(permit) = registry.admit(arrival.is_open()) else {
+    let authenticator = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
+    let Some(permit) = registry.admit(authenticator.requires_no_authentication()) else {
         return Ok(());
     };
     let memory = MemoryReservation::none(&dispatcher.budget);
@@ -176,20 +177,24 @@ fn start_connection(
     let metrics = Arc::clone(&dispatcher.context.metrics);
     metrics.connections_accepted.inc();
     metrics.connections.add(1);
-    let connection =
-        ConnectionTask::new(security.accept(stream), arrival, session, Arc::clone(dispatcher));
+    let connection = ConnectionTask::new(
+        security.accept(stream),
+        authenticator,
+        session,
+        Arc::clone(dispatcher),
+    );
     tokio::spawn(async move {
-        let why = connection.await;
-        tracing::debug!(%peer, ?why, "connection closed");
-        metrics.connection_closed(why);
+        let reason = connection.await;
+        tracing::debug!(%peer, why = ?reason, "connection closed");
+        metrics.connection_closed(reason);
     });
     Ok(())
 }
 
 async fn close_idle_connections(registry: Arc<ConnectionRegistry>, idle_ms: i64) {
-    let mut every = tokio::time::interval(SWEEP_EVERY);
+    let mut interval = tokio::time::interval(IDLE_CHECK_INTERVAL);
     loop {
-        every.tick().await;
+        interval.tick().await;
         registry.close_idle(idle_ms);
     }
 }

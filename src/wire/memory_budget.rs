@@ -15,7 +15,7 @@ pub const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// This fraction (one part in four) is reserved for brokers and controllers, so that clients that send or
 /// read slowly cannot stop the replication of the log.
-const KEPT_FOR_NODES: usize = 4;
+const NODE_RESERVE_DIVISOR: usize = 4;
 
 /// The kind of sender that needs memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum RequesterKind {
 impl RequesterKind {
     /// The kind of sender for this API key. Nothing else is known, because even the first request of a
     /// connection can be large.
-    pub(super) fn of(key: i16) -> Self {
+    pub(super) fn from_api_key(key: i16) -> Self {
         match key >= PEER_KEY_MIN || api::find(key).is_some_and(SupportedApi::is_from_nodes) {
             true => Self::Node,
             false => Self::Client,
@@ -40,15 +40,18 @@ impl RequesterKind {
 /// The remaining budget.
 #[derive(Debug)]
 pub struct MemoryBudget {
-    left: AtomicUsize,
+    available: AtomicUsize,
     /// With at most this much left, clients get nothing.
-    kept_for_nodes: usize,
+    reserved_for_nodes: usize,
 }
 
 impl MemoryBudget {
     /// With so many bytes for all connections together.
     pub fn of(bytes: usize) -> Arc<Self> {
-        Arc::new(Self { left: AtomicUsize::new(bytes), kept_for_nodes: bytes / KEPT_FOR_NODES })
+        Arc::new(Self {
+            available: AtomicUsize::new(bytes),
+            reserved_for_nodes: bytes / NODE_RESERVE_DIVISOR,
+        })
     }
 }
 
@@ -57,50 +60,53 @@ impl MemoryBudget {
 pub struct MemoryReservation {
     budget: Arc<MemoryBudget>,
     /// The memory of the connection.
-    held: usize,
+    used_bytes: usize,
     /// The part of it that is taken from the budget.
-    counted: usize,
+    charged_bytes: usize,
 }
 
 impl MemoryReservation {
     /// An empty share.
     pub fn none(budget: &Arc<MemoryBudget>) -> Self {
-        Self { budget: Arc::clone(budget), held: 0, counted: 0 }
+        Self { budget: Arc::clone(budget), used_bytes: 0, charged_bytes: 0 }
     }
 
     /// Takes this many more bytes, unless less is left for this kind of sender.
     #[must_use]
-    pub fn take(&mut self, bytes: usize, asker: RequesterKind) -> bool {
-        let held = self.held.saturating_add(bytes);
-        if held > SMALL_BYTES_MAX {
-            let more = held.saturating_sub(self.counted);
-            let kept = if asker == RequesterKind::Client { self.budget.kept_for_nodes } else { 0 };
-            let take = |left: usize| left.checked_sub(more).filter(|left| *left >= kept);
-            let left = &self.budget.left;
-            if left.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
+    pub fn take(&mut self, bytes: usize, requester: RequesterKind) -> bool {
+        let used_bytes = self.used_bytes.saturating_add(bytes);
+        if used_bytes > SMALL_BYTES_MAX {
+            let additional = used_bytes.saturating_sub(self.charged_bytes);
+            let reserved =
+                if requester == RequesterKind::Client { self.budget.reserved_for_nodes } else { 0 };
+            let take = |available: usize| {
+                available.checked_sub(additional).filter(|available| *available >= reserved)
+            };
+            let available = &self.budget.available;
+            if available.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
                 return false;
             }
-            self.counted = held;
+            self.charged_bytes = used_bytes;
         }
-        self.held = held;
+        self.used_bytes = used_bytes;
         true
     }
 
     /// Releases this many bytes.
     pub fn release_bytes(&mut self, bytes: usize) {
-        self.held = self.held.saturating_sub(bytes);
-        let counted = if self.held > SMALL_BYTES_MAX { self.held } else { 0 };
-        let less = self.counted.saturating_sub(counted);
-        if less > 0 {
-            self.budget.left.fetch_add(less, Ordering::AcqRel);
-            self.counted = counted;
+        self.used_bytes = self.used_bytes.saturating_sub(bytes);
+        let charged_bytes = if self.used_bytes > SMALL_BYTES_MAX { self.used_bytes } else { 0 };
+        let released = self.charged_bytes.saturating_sub(charged_bytes);
+        if released > 0 {
+            self.budget.available.fetch_add(released, Ordering::AcqRel);
+            self.charged_bytes = charged_bytes;
         }
     }
 }
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.release_bytes(self.held);
+        self.release_bytes(self.used_bytes);
     }
 }
 
@@ -109,32 +115,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_that_hold_much_share_what_there_is_and_give_it_back() {
+    fn large_reservations_share_and_release_budget() {
         let budget = MemoryBudget::of(300_000);
-        let left = || budget.left.load(Ordering::Relaxed);
-        let (mut one, mut two) =
+        let available = || budget.available.load(Ordering::Relaxed);
+        let (mut first, mut second) =
             (MemoryReservation::none(&budget), MemoryReservation::none(&budget));
-        let take = |share: &mut MemoryReservation, bytes| share.take(bytes, RequesterKind::Node);
-        assert!(take(&mut one, SMALL_BYTES_MAX) && left() == 300_000, "little is free");
+        let take = |reservation: &mut MemoryReservation, bytes| {
+            reservation.take(bytes, RequesterKind::Node)
+        };
+        assert!(take(&mut first, SMALL_BYTES_MAX) && available() == 300_000, "little is free");
         assert!(
-            take(&mut one, 1) && left() == 300_000 - SMALL_BYTES_MAX - 1,
+            take(&mut first, 1) && available() == 300_000 - SMALL_BYTES_MAX - 1,
             "much counts as a whole"
         );
-        assert!(take(&mut one, 200_000 - SMALL_BYTES_MAX - 1) && left() == 100_000);
-        assert!(!take(&mut two, 100_001) && left() == 100_000);
-        assert!(take(&mut two, 100_000) && left() == 0);
-        one.release_bytes(130_000);
-        assert_eq!(left(), 130_000);
-        drop(two);
-        one.release_bytes(10_000);
-        assert_eq!(left(), 300_000);
-        assert!(take(&mut one, 240_000));
-        drop(one);
-        assert_eq!(left(), 300_000);
+        assert!(take(&mut first, 200_000 - SMALL_BYTES_MAX - 1) && available() == 100_000);
+        assert!(!take(&mut second, 100_001) && available() == 100_000);
+        assert!(take(&mut second, 100_000) && available() == 0);
+        first.release_bytes(130_000);
+        assert_eq!(available(), 130_000);
+        drop(second);
+        first.release_bytes(10_000);
+        assert_eq!(available(), 300_000);
+        assert!(take(&mut first, 240_000));
+        drop(first);
+        assert_eq!(available(), 300_000);
     }
 
     #[test]
-    fn clients_leave_a_part_to_nodes() {
+    fn clients_cannot_use_node_reserve() {
         let budget = MemoryBudget::of(400_000);
         let [mut client, mut other, mut node] = [(); 3].map(|()| MemoryReservation::none(&budget));
         assert!(!client.take(300_001, RequesterKind::Client));

@@ -4,7 +4,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{FetchRequest, FetchSnapshotRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::broker_registration::id_of_a_voter;
+use crate::api::broker_registration::voter_id_conflict;
 use crate::api::{AnyResponse, ApiResult};
 use crate::controller::BoxedFuture;
 use crate::controller::leader_router::{AsyncApiHandler, KafkaRequest};
@@ -15,62 +15,62 @@ use crate::refusal;
 
 impl AsyncApiHandler for FetchServer {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let feed = self.clone();
-        Box::pin(async move { serve(&feed, &call).await })
+        let server = self.clone();
+        Box::pin(async move { serve(&server, &call).await })
     }
 }
 
-async fn serve(feed: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
+async fn serve(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
     let (version, listener) = (call.version, &call.caller.listener);
     Some(match call.api {
         ApiKey::Fetch => {
             let request: FetchRequest = call.request()?;
-            let answer = feed.fetch(&request, version, listener).await?;
-            let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            let response = server.fetch(&request, version, listener).await?;
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let codes = partitions.map(|partition| partition.error_code);
-            let code = first_error(answer.error_code, codes);
-            let asker = fetch::replica(&request, version).0;
-            served(feed, asker, request.cluster_id.as_ref(), code, answer)
+            let code = first_error(response.error_code, codes);
+            let replica_id = fetch::replica(&request, version).0;
+            to_api_result(server, replica_id, request.cluster_id.as_ref(), code, response)
         }
         ApiKey::FetchSnapshot => {
             let request: FetchSnapshotRequest = call.request()?;
-            let answer = feed.fetch_snapshot(&request, version, listener).await?;
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let response = server.fetch_snapshot(&request, version, listener).await?;
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let codes = partitions.map(|partition| partition.error_code);
-            let code = first_error(answer.error_code, codes);
-            served(feed, request.replica_id, request.cluster_id.as_ref(), code, answer)
+            let code = first_error(response.error_code, codes);
+            to_api_result(server, request.replica_id, request.cluster_id.as_ref(), code, response)
         }
         _ => return None,
     })
 }
 
-fn first_error(whole: i16, partitions: impl Iterator<Item = i16>) -> i16 {
-    let mut codes = std::iter::once(whole).chain(partitions);
+fn first_error(top_level: i16, partitions: impl Iterator<Item = i16>) -> i16 {
+    let mut codes = std::iter::once(top_level).chain(partitions);
     codes.find(|code| *code != 0).unwrap_or(0)
 }
 
 /// Errors about leadership, epochs and snapshots are temporary, and brokers recover from them. The others
 /// mean that the sender is no broker of this cluster, or has the id of a controller.
-fn served(
-    feed: &FetchServer,
-    asker: BrokerId,
+fn to_api_result(
+    server: &FetchServer,
+    replica_id: BrokerId,
     cluster_id: Option<&StrBytes>,
     code: i16,
-    answer: impl AnyResponse,
+    response: impl AnyResponse,
 ) -> ApiResult {
-    let answer = Box::new(answer);
+    let response = Box::new(response);
     let refusal = match ResponseError::try_from_code(code) {
         Some(ResponseError::InconsistentClusterId) => {
-            let theirs = cluster_id.map_or("", |id| id.as_str());
-            refusal::inconsistent_cluster_id(feed.cluster_id(), theirs)
+            let request_cluster_id = cluster_id.map_or("", |id| id.as_str());
+            refusal::inconsistent_cluster_id(server.cluster_id(), request_cluster_id)
         }
         Some(ResponseError::InvalidRequest) => refusal::invalid_request(
             "The request is not a fetch of the metadata log as replicas send it.",
         ),
-        Some(ResponseError::DuplicateBrokerRegistration) => id_of_a_voter(asker),
-        _ => return Ok(answer),
+        Some(ResponseError::DuplicateBrokerRegistration) => voter_id_conflict(replica_id),
+        _ => return Ok(response),
     };
-    Err((refusal, answer))
+    Err((refusal, response))
 }
 
 #[cfg(test)]
@@ -90,12 +90,12 @@ mod tests {
     /// Sends a body, and returns the top-level error code of the response; `None` if the connection closes.
     async fn error_code(api: ApiKey, version: i16, body: Bytes) -> Option<i16> {
         let (_publisher, published) = watch::channel(Arc::new(PublishedState::default()));
-        let feed = FetchServer::new(published, Arc::new(SystemClock::new()), "cluster", 2_000);
+        let server = FetchServer::new(published, Arc::new(SystemClock::new()), "cluster", 2_000);
         let caller = Arc::new(Caller::internal());
-        match feed.serve(KafkaRequest { api, version, body, caller }).await {
-            Some(Ok(answer) | Err((_, answer))) => {
+        match server.serve(KafkaRequest { api, version, body, caller }).await {
+            Some(Ok(response) | Err((_, response))) => {
                 let mut bytes = BytesMut::new();
-                answer.append_to(&mut bytes, version).unwrap();
+                response.append_to(&mut bytes, version).unwrap();
                 Some(i16::from_be_bytes([bytes[4], bytes[5]]))
             }
             None => None,
@@ -109,12 +109,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_reach_the_feed_in_every_version() {
+    async fn all_fetch_versions_reach_fetch_server() {
         for version in 4..=18 {
             let fetch = body(&FetchRequest::default(), version);
-            let answer = error_code(ApiKey::Fetch, version, fetch).await;
+            let code = error_code(ApiKey::Fetch, version, fetch).await;
             // Versions below 7 have no error field, and the response is empty.
-            assert_eq!(answer, Some(if version < 7 { 0 } else { 42 }));
+            assert_eq!(code, Some(if version < 7 { 0 } else { 42 }));
         }
         for version in 0..=1 {
             let fetch = body(&FetchSnapshotRequest::default(), version);
@@ -123,10 +123,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_read_closes() {
-        let whole = body(&FetchRequest::default(), 18);
-        assert_eq!(error_code(ApiKey::Fetch, 18, whole.slice(1..)).await, None);
-        let longer = [&whole[..], &[0]].concat();
+    async fn malformed_fetch_closes_connection() {
+        let valid = body(&FetchRequest::default(), 18);
+        assert_eq!(error_code(ApiKey::Fetch, 18, valid.slice(1..)).await, None);
+        let longer = [&valid[..], &[0]].concat();
         assert_eq!(error_code(ApiKey::Fetch, 18, longer.into()).await, Some(42));
         assert_eq!(error_code(ApiKey::Metadata, 0, Bytes::new()).await, None);
     }

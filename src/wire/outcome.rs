@@ -22,7 +22,7 @@ impl RequestOutcome {
     /// Appends the body of the response.
     pub(super) fn put(&self, version: i16, out: &mut BytesMut) -> anyhow::Result<()> {
         match self {
-            Self::Answer(answer) | Self::Refused(_, answer) => answer.append_to(out, version),
+            Self::Answer(response) | Self::Refused(_, response) => response.append_to(out, version),
             Self::Body(body) => {
                 out.put_slice(body);
                 Ok(())
@@ -33,16 +33,16 @@ impl RequestOutcome {
 }
 
 impl From<Option<ApiResult>> for RequestOutcome {
-    fn from(served: Option<ApiResult>) -> Self {
-        served.map_or(Self::Close(CloseReason::NotNow), Self::from)
+    fn from(result: Option<ApiResult>) -> Self {
+        result.map_or(Self::Close(CloseReason::NotNow), Self::from)
     }
 }
 
 impl From<ApiResult> for RequestOutcome {
     fn from(result: ApiResult) -> Self {
         match result {
-            Ok(answer) => Self::Answer(answer),
-            Err((refusal, answer)) => Self::Refused(refusal, answer),
+            Ok(response) => Self::Answer(response),
+            Err((refusal, response)) => Self::Refused(refusal, response),
         }
     }
 }

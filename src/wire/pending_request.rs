@@ -30,15 +30,15 @@ pub struct PendingRequest {
     /// The API key.
     pub(super) api: i16,
     /// The format of the response.
-    pub(super) form: ResponseFormat,
+    pub(super) format: ResponseFormat,
     /// The progress of the request.
     pub(super) stage: RequestStage,
     /// When its frame was complete.
-    pub(super) began: Ticks,
+    pub(super) received_at: Ticks,
     /// The end offset from which an image holds the result of a write; 0 for other requests.
     pub(super) offset: Offset,
     /// Durations for the metrics.
-    pub(super) spent: RequestTiming,
+    pub(super) timing: RequestTiming,
     /// Bytes that it takes of its connection's memory.
     pub(super) memory: usize,
 }
@@ -62,11 +62,11 @@ pub(super) enum RequestStage {
     /// Waits for the controller.
     Write(oneshot::Receiver<RequestResult>),
     /// Runs asynchronously.
-    Slow(BoxedFuture<RequestOutcome>, ShutdownPolicy),
+    Async(BoxedFuture<RequestOutcome>, ShutdownPolicy),
     /// The response is ready.
     Done(RequestOutcome),
     /// The response was taken.
-    Gone,
+    Taken,
 }
 
 /// Whether a stop of the node waits for a response.
@@ -75,17 +75,17 @@ pub(super) enum ShutdownPolicy {
     /// It comes soon and confirms a write.
     WaitFor,
     /// It can take long, and no information is lost without it: a waiting Fetch, or a read.
-    GiveUp,
+    Cancel,
 }
 
 /// The format of a response.
 pub(super) struct ResponseFormat {
-    pub(super) to: ResponseFrameHeader,
+    pub(super) header: ResponseFrameHeader,
     /// The version of the body.
     pub(super) version: i16,
     /// The version that the body is converted to afterwards, if the request had a removed one.
     pub(super) removed: Option<&'static RemovedVersion>,
-    pub(super) wrap: ResponseWrapper,
+    pub(super) wrapper: ResponseWrapper,
 }
 
 /// What precedes or surrounds the body of a response.
@@ -106,16 +106,16 @@ impl PendingRequest {
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
         loop {
-            match std::mem::replace(&mut self.stage, RequestStage::Gone) {
+            match std::mem::replace(&mut self.stage, RequestStage::Taken) {
                 RequestStage::Read(request, call) => self.stage = read(request, call),
                 RequestStage::Serve(handler, call) => {
-                    let answer = handler.serve(call).map(RequestOutcome::from);
-                    self.stage = RequestStage::Slow(Box::pin(answer), ShutdownPolicy::GiveUp);
+                    let response = handler.serve(call).map(RequestOutcome::from);
+                    self.stage = RequestStage::Async(Box::pin(response), ShutdownPolicy::Cancel);
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
                         self.offset = offset;
-                        self.spent = RequestTiming::InController(times);
+                        self.timing = RequestTiming::InController(times);
                         return Poll::Ready(RequestOutcome::from(result));
                     }
                     Poll::Ready(Err(_)) => {
@@ -126,16 +126,16 @@ impl PendingRequest {
                         return Poll::Pending;
                     }
                 },
-                RequestStage::Slow(mut slow, shutdown_policy) => match slow.poll_unpin(cx) {
+                RequestStage::Async(mut future, shutdown_policy) => match future.poll_unpin(cx) {
                     Poll::Ready(outcome) => return Poll::Ready(outcome),
                     Poll::Pending => {
-                        self.spent = RequestTiming::Waiting;
-                        self.stage = RequestStage::Slow(slow, shutdown_policy);
+                        self.timing = RequestTiming::Waiting;
+                        self.stage = RequestStage::Async(future, shutdown_policy);
                         return Poll::Pending;
                     }
                 },
                 RequestStage::Done(outcome) => return Poll::Ready(outcome),
-                RequestStage::Gone => {
+                RequestStage::Taken => {
                     return Poll::Ready(RequestOutcome::Close(CloseReason::Failed));
                 }
             }
@@ -144,10 +144,10 @@ impl PendingRequest {
 
     /// Polls a request that is not the first of the queue, so that asynchronous work continues.
     pub fn poll_ahead(&mut self, cx: &mut Context<'_>) {
-        if let RequestStage::Slow(slow, _) = &mut self.stage {
-            match slow.poll_unpin(cx) {
+        if let RequestStage::Async(future, _) = &mut self.stage {
+            match future.poll_unpin(cx) {
                 Poll::Ready(outcome) => self.stage = RequestStage::Done(outcome),
-                Poll::Pending => self.spent = RequestTiming::Waiting,
+                Poll::Pending => self.timing = RequestTiming::Waiting,
             }
         }
     }
@@ -156,7 +156,7 @@ impl PendingRequest {
     pub fn cancel_long_waits(&mut self) {
         if matches!(
             self.stage,
-            RequestStage::Serve(..) | RequestStage::Slow(_, ShutdownPolicy::GiveUp)
+            RequestStage::Serve(..) | RequestStage::Async(_, ShutdownPolicy::Cancel)
         ) {
             self.stage = RequestStage::Done(RequestOutcome::Close(CloseReason::Stopping));
         }
@@ -165,7 +165,7 @@ impl PendingRequest {
     /// A refusal to log: the request came from a broker, or claimed to, and no broker of this cluster sends
     /// such a request. The controller logs refusals of its own decisions.
     pub(super) fn error_reason(&self, outcome: &RequestOutcome) -> Option<Refusal> {
-        match (&self.form.wrap, outcome) {
+        match (&self.format.wrapper, outcome) {
             (ResponseWrapper::Plain, RequestOutcome::Refused(refusal, _)) => Some(refusal.clone()),
             (ResponseWrapper::Envelope(_), outcome) => envelope::error_reason(outcome),
             _ => None,
@@ -181,26 +181,26 @@ impl PendingRequest {
         now: Ticks,
         out: &mut BytesMut,
     ) -> Result<Duration, CloseReason> {
-        if let RequestOutcome::Close(why) = outcome
-            && matches!(self.form.wrap, ResponseWrapper::Plain)
+        if let RequestOutcome::Close(reason) = outcome
+            && matches!(self.format.wrapper, ResponseWrapper::Plain)
         {
-            return Err(*why);
+            return Err(*reason);
         }
-        let counted = metrics.api(self.api);
-        counted.requests.inc();
-        let total_us = now.0.saturating_sub(self.began.0);
-        let times = match self.spent {
+        let api_metrics = metrics.api(self.api);
+        api_metrics.requests.inc();
+        let total_us = now.0.saturating_sub(self.received_at.0);
+        let times = match self.timing {
             RequestTiming::Working => RequestTimes::default(),
             RequestTiming::InController(times) => times,
             RequestTiming::Waiting => RequestTimes { queue_us: 0, remote_us: total_us },
         };
-        counted.time.note_us(total_us);
-        counted.queue_time.note_us(times.queue_us);
-        counted.remote_time.note_us(times.remote_us);
-        let elsewhere_us = times.queue_us.saturating_add(times.remote_us);
-        counted.local_time.note_us(total_us.saturating_sub(elsewhere_us));
+        api_metrics.time.note_us(total_us);
+        api_metrics.queue_time.note_us(times.queue_us);
+        api_metrics.remote_time.note_us(times.remote_us);
+        let non_local_us = times.queue_us.saturating_add(times.remote_us);
+        api_metrics.local_time.note_us(total_us.saturating_sub(non_local_us));
         if matches!(outcome, RequestOutcome::Refused(..)) {
-            counted.errors.inc();
+            api_metrics.errors.inc();
         }
         let before = out.len();
         let written = catch_unwind(AssertUnwindSafe(|| self.put(outcome, out)));
@@ -208,8 +208,8 @@ impl PendingRequest {
             return Ok(self.throttle_time(outcome, out.get(before..).unwrap_or_default()));
         }
         out.truncate(before);
-        if let RequestOutcome::Close(why) = outcome {
-            return Err(*why);
+        if let RequestOutcome::Close(reason) = outcome {
+            return Err(*reason);
         }
         let error = written.ok().and_then(Result::err);
         tracing::error!(api = self.api, ?error, "an answer could not be encoded");
@@ -220,32 +220,32 @@ impl PendingRequest {
     /// the broker throttles its client (`RequestHandlerHelper.sendResponseMaybeThrottleWithControllerQuota`,
     /// 4.3.1).
     fn throttle_time(&self, outcome: &RequestOutcome, frame: &[u8]) -> Duration {
-        let is_direct = matches!(self.form.wrap, ResponseWrapper::Plain);
+        let is_direct = matches!(self.format.wrapper, ResponseWrapper::Plain);
         if !is_direct || !api::find(self.api).is_some_and(|row| row.is(ApiFlag::Throttled)) {
             return Duration::ZERO;
         }
-        let wait_ms = match self.form.removed {
-            None => self.form.to.body_of(frame).try_get_i32().ok(),
+        let wait_ms = match self.format.removed {
+            None => self.format.header.body_of(frame).try_get_i32().ok(),
             // The removed versions have no such field, but their clients are throttled as well.
             Some(_) => {
                 let mut body = BytesMut::new();
                 outcome
-                    .put(self.form.version, &mut body)
+                    .put(self.format.version, &mut body)
                     .ok()
                     .and_then(|()| body.try_get_i32().ok())
             }
         };
-        Duration::from_millis(wait_ms.map_or(0, |it| it.max(0) as u64))
+        Duration::from_millis(wait_ms.map_or(0, |millis| millis.max(0) as u64))
     }
 
     fn put(&self, outcome: &RequestOutcome, out: &mut BytesMut) -> anyhow::Result<()> {
-        let ResponseFormat { to, version, wrap, .. } = &self.form;
+        let ResponseFormat { header, version, wrapper, .. } = &self.format;
         put_frame(out, |out| {
-            to.put(out);
-            match wrap {
-                ResponseWrapper::Plain => self.form.put_body(outcome, out),
+            header.put(out);
+            match wrapper {
+                ResponseWrapper::Plain => self.format.put_body(outcome, out),
                 ResponseWrapper::Envelope(inner) => {
-                    envelope::put_in_format(*inner, outcome, &self.form, out)
+                    envelope::put_in_format(*inner, outcome, &self.format, out)
                 }
                 ResponseWrapper::Forwarded => {
                     out.put_i64(self.offset);
@@ -266,8 +266,8 @@ impl From<WriteReply> for RequestStage {
         match reply {
             WriteReply::Local(reply) => Self::Write(reply),
             WriteReply::Remote(reply) => {
-                let answer = reply.map(|replied| RequestOutcome::from(replied.result));
-                Self::Slow(Box::pin(answer), ShutdownPolicy::WaitFor)
+                let response = reply.map(|response| RequestOutcome::from(response.result));
+                Self::Async(Box::pin(response), ShutdownPolicy::WaitFor)
             }
         }
     }
@@ -275,8 +275,8 @@ impl From<WriteReply> for RequestStage {
 
 impl ResponseFormat {
     /// A format without anything around the body.
-    pub(super) fn plain(to: ResponseFrameHeader, version: i16) -> Self {
-        Self { to, version, removed: None, wrap: ResponseWrapper::Plain }
+    pub(super) fn plain(header: ResponseFrameHeader, version: i16) -> Self {
+        Self { header, version, removed: None, wrapper: ResponseWrapper::Plain }
     }
 
     /// Appends the body in the version of the request.

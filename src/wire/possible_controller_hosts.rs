@@ -9,29 +9,32 @@ use crate::settings::Settings;
 pub(super) struct VoterEndpoints {
     pub(super) known: Vec<Vec<Endpoint>>,
     /// The configured controllers, as long as this node knows no voter. They may only add it to their quorum.
-    pub(super) to_join: Vec<Vec<Endpoint>>,
+    pub(super) bootstrap_servers: Vec<Vec<Endpoint>>,
 }
 
 impl VoterEndpoints {
     /// The hosts of all of them.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.known.iter().chain(&self.to_join).flatten().map(|endpoint| &*endpoint.host)
+        self.known.iter().chain(&self.bootstrap_servers).flatten().map(|endpoint| &*endpoint.host)
     }
 
-    pub(super) fn of(published: &PublishedState, settings: &Settings) -> Self {
+    pub(super) fn new(published: &PublishedState, settings: &Settings) -> Self {
         let committed = &published.quorum.voters;
         let is_empty = committed.is_empty();
         let voters = if is_empty { &settings.initial_voters } else { &**committed };
-        let others = voters.iter().filter(|it| it.id != settings.node_id);
-        let mut known: Vec<Vec<Endpoint>> = others.map(|it| it.endpoints.clone()).collect();
-        let at = |host: &String, port: u16| {
+        let others = voters.iter().filter(|voter| voter.id != settings.node_id);
+        let mut known: Vec<Vec<Endpoint>> = others.map(|voter| voter.endpoints.clone()).collect();
+        let endpoints = |host: &String, port: u16| {
             vec![Endpoint { name: String::new(), host: host.clone(), port }]
         };
         let configured = settings.controller_quorum_voters.iter();
         let configured = configured.filter(|(id, ..)| *id != settings.node_id);
-        known.extend(configured.map(|(_, host, port)| at(host, *port)));
-        let joins = is_empty && (known.is_empty() || settings.log_was_lost);
-        let servers = settings.controller_quorum_bootstrap_servers.iter().filter(|_| joins);
-        Self { known, to_join: servers.map(|(host, port)| at(host, *port)).collect() }
+        known.extend(configured.map(|(_, host, port)| endpoints(host, *port)));
+        let is_joining = is_empty && (known.is_empty() || settings.log_was_lost);
+        let servers = settings.controller_quorum_bootstrap_servers.iter().filter(|_| is_joining);
+        Self {
+            known,
+            bootstrap_servers: servers.map(|(host, port)| endpoints(host, *port)).collect(),
+        }
     }
 }

@@ -18,9 +18,9 @@ use super::context::{WireContext, view};
 use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 
 /// The state that all SASL logins of a node share.
-pub(super) fn logins(context: &WireContext) -> Arc<SaslSharedState> {
-    let front = Box::new(PreAuthApis(context.clone()));
-    Arc::new(SaslSharedState::new(front, &context.settings.cluster_id, secure_random_bytes()))
+pub(super) fn sasl_shared_state(context: &WireContext) -> Arc<SaslSharedState> {
+    let handler = Box::new(PreAuthApis(context.clone()));
+    Arc::new(SaslSharedState::new(handler, &context.settings.cluster_id, secure_random_bytes()))
 }
 
 /// Answers requests of clients that are not authenticated yet.
@@ -30,39 +30,43 @@ struct PreAuthApis(WireContext);
 const DECODED_BYTES_MAX: usize = 1 << 20;
 
 impl PreAuthHandler for PreAuthApis {
-    fn api_versions(&self, head: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
+    fn api_versions(&self, header: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
         let api = ApiKey::ApiVersions;
         let row = api::find(api as i16)?;
         let mut out = BytesMut::new();
-        ResponseFrameHeader::request(head, api).put(&mut out);
-        if !row.versions.contains(&head.version) {
+        ResponseFrameHeader::request(header, api).put(&mut out);
+        if !row.versions.contains(&header.version) {
             api::unsupported_api_versions().append_to(&mut out, 0).ok()?;
             return Some(out.freeze());
         }
-        message_schemas::check_body(api, head.version, &body).ok()?;
+        message_schemas::check_body(api, header.version, &body).ok()?;
         let api::ApiHandler::Read(decode) = row.kind else { return None };
-        let read = decode(body.clone(), head.version).ok()?;
+        let read = decode(body.clone(), header.version).ok()?;
         let published = Arc::clone(&self.0.published.borrow());
-        let call =
-            KafkaRequest { api, version: head.version, body, caller: Arc::new(Caller::internal()) };
-        read.answer(&view(&self.0, &published, &call)).append_to(&mut out, head.version).ok()?;
+        let call = KafkaRequest {
+            api,
+            version: header.version,
+            body,
+            caller: Arc::new(Caller::internal()),
+        };
+        read.answer(&view(&self.0, &published, &call)).append_to(&mut out, header.version).ok()?;
         Some(out.freeze())
     }
-    fn illegal_sasl_state(&self, head: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
-        let row = api::find(head.key).filter(|row| row.versions.contains(&head.version))?;
-        let decoded = message_schemas::check_body(row.key, head.version, &body).ok()?;
-        if decoded > DECODED_BYTES_MAX {
+    fn illegal_sasl_state(&self, header: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {
+        let row = api::find(header.key).filter(|row| row.versions.contains(&header.version))?;
+        let decoded_size = message_schemas::check_body(row.key, header.version, &body).ok()?;
+        if decoded_size > DECODED_BYTES_MAX {
             return None;
         }
-        let why = format!("{:?} is not allowed during authentication", row.key);
-        let refusal = Refusal::new(ResponseError::IllegalSaslState, why);
-        let answer = match row.kind {
-            api::ApiHandler::Write(decode) => decode(body, head.version).ok()?.refuse(&refusal),
-            _ => row.refuse(body, head.version, &refusal)?,
+        let reason = format!("{:?} is not allowed during authentication", row.key);
+        let refusal = Refusal::new(ResponseError::IllegalSaslState, reason);
+        let response = match row.kind {
+            api::ApiHandler::Write(decode) => decode(body, header.version).ok()?.refuse(&refusal),
+            _ => row.refuse(body, header.version, &refusal)?,
         };
         let mut out = BytesMut::new();
-        ResponseFrameHeader::request(head, row.key).put(&mut out);
-        answer.append_to(&mut out, head.version).ok()?;
+        ResponseFrameHeader::request(header, row.key).put(&mut out);
+        response.append_to(&mut out, header.version).ok()?;
         Some(out.freeze())
     }
 }

@@ -20,7 +20,7 @@ use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
 
 /// The first requests of clients. They wait for a cluster that is about to start.
-const FIRST_ASKED: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
+const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 
 /// How long they wait for a leader and the first feature levels.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 pub const READ_AT_ONCE_PARTITIONS_MAX: usize = 10_000;
 
 /// The same for a DescribeConfigs body of more bytes than this: up to 50 resources, each with all its keys.
-const DESCRIBE_AT_ONCE_BYTES_MAX: usize = 250;
+const INLINE_DESCRIBE_BYTES_MAX: usize = 250;
 
 /// Most such responses that are created at a time, because each can need about 100 MB until it is encoded.
 pub const READS_ASIDE_MAX: usize = 2;
@@ -41,13 +41,13 @@ pub struct ReadHandler {
     /// Permits for responses on blocking threads.
     pub aside: Arc<Semaphore>,
     /// The topics that are being created for clients.
-    under_way: Arc<PendingTopicCreations>,
+    pending_creations: Arc<PendingTopicCreations>,
 }
 
 impl ReadHandler {
     pub(super) fn new(context: WireContext) -> Self {
-        let aside = Arc::new(Semaphore::new(READS_ASIDE_MAX));
-        Self { context, aside, under_way: Arc::default() }
+        let permits = Arc::new(Semaphore::new(READS_ASIDE_MAX));
+        Self { context, aside: permits, pending_creations: Arc::default() }
     }
 
     /// Answers a read, at once or after what it must wait for.
@@ -57,82 +57,83 @@ impl ReadHandler {
         call: KafkaRequest,
     ) -> RequestStage {
         let published = Arc::clone(&self.context.published.borrow());
-        if call.api != ApiKey::ApiVersions && is_left_behind(&published) {
+        if call.api != ApiKey::ApiVersions && is_removed_from_quorum(&published) {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
-        if let Some(refused) = authorization::refused(&self.context, &call) {
-            return RequestStage::Done(refused.into());
+        if let Some(denial) = authorization::denial_response(&self.context, &call) {
+            return RequestStage::Done(denial.into());
         }
-        let is_long = match call.api {
-            ApiKey::DescribeConfigs => call.body.len() > DESCRIBE_AT_ONCE_BYTES_MAX,
+        let is_large = match call.api {
+            ApiKey::DescribeConfigs => call.body.len() > INLINE_DESCRIBE_BYTES_MAX,
             _ => {
                 request.max_items_in_response(&view(&self.context, &published, &call))
                     > READ_AT_ONCE_PARTITIONS_MAX
             }
         };
         let has_leader = published.quorum.leader.is_some();
-        let must_wait = !is_begun(&published) && FIRST_ASKED.contains(&call.api);
-        let creation = has_leader
-            .then(|| self.under_way.create_missing(&*request, &self.context, &published, &call));
+        let must_wait = !is_initialized(&published) && BOOTSTRAP_APIS.contains(&call.api);
+        let creation = has_leader.then(|| {
+            self.pending_creations.create_missing(&*request, &self.context, &published, &call)
+        });
         let creation = creation.flatten();
-        if !must_wait && !is_long && creation.is_none() {
+        if !must_wait && !is_large && creation.is_none() {
             return RequestStage::Done(read_now(&self.context, &*request, &call));
         }
-        let (context, aside) = (self.context.clone(), Arc::clone(&self.aside));
-        let answer = async move {
+        let (context, permits) = (self.context.clone(), Arc::clone(&self.aside));
+        let response = async move {
             if must_wait {
                 let mut published = context.published.clone();
-                let known = published.wait_for(|now| is_begun(now));
-                let _ = tokio::time::timeout(LEADER_TIMEOUT, known).await;
+                let initialized = published.wait_for(|state| is_initialized(state));
+                let _ = tokio::time::timeout(LEADER_TIMEOUT, initialized).await;
             }
             if let Some(creation) = creation {
                 creation.await;
             }
-            if is_long {
-                read_aside(aside, context, request, call).await
+            if is_large {
+                read_on_blocking_thread(permits, context, request, call).await
             } else {
                 read_now(&context, &*request, &call)
             }
         };
-        RequestStage::Slow(Box::pin(answer), ShutdownPolicy::GiveUp)
+        RequestStage::Async(Box::pin(response), ShutdownPolicy::Cancel)
     }
 }
 
 /// Whether this node was removed from its quorum. Its state becomes outdated, so clients should use another
 /// node.
-fn is_left_behind(published: &PublishedState) -> bool {
+fn is_removed_from_quorum(published: &PublishedState) -> bool {
     let quorum = &published.quorum;
     quorum.leader.is_none() && !quorum.voters.is_empty() && !quorum.votes()
 }
 
 /// Whether the cluster has a leader and a metadata.version.
-fn is_begun(published: &PublishedState) -> bool {
+fn is_initialized(published: &PublishedState) -> bool {
     published.quorum.leader.is_some() && published.image.features().metadata_version().is_some()
 }
 
 /// Creates and encodes the response on a blocking thread, once a permit is free.
-async fn read_aside(
-    aside: Arc<Semaphore>,
+async fn read_on_blocking_thread(
+    permits: Arc<Semaphore>,
     context: WireContext,
     request: Box<dyn AnyReadRequest>,
     call: KafkaRequest,
 ) -> RequestOutcome {
     let version = call.version;
-    let permit = aside.acquire_owned().await;
+    let permit = permits.acquire_owned().await;
     let work = move || {
         // Held until the work ends, even if the client no longer waits.
         let _permit = permit;
         let outcome = read_now(&context, &*request, &call);
         let mut body = BytesMut::new();
         match &outcome {
-            RequestOutcome::Answer(answer) if answer.append_to(&mut body, version).is_ok() => {
+            RequestOutcome::Answer(response) if response.append_to(&mut body, version).is_ok() => {
                 RequestOutcome::Body(body.freeze())
             }
             _ => outcome,
         }
     };
-    let answered = tokio::task::spawn_blocking(work).await;
-    answered.unwrap_or(RequestOutcome::Close(CloseReason::Failed))
+    let result = tokio::task::spawn_blocking(work).await;
+    result.unwrap_or(RequestOutcome::Close(CloseReason::Failed))
 }
 
 fn read_now(
@@ -142,11 +143,11 @@ fn read_now(
 ) -> RequestOutcome {
     let published = Arc::clone(&context.published.borrow());
     let view = view(context, &published, call);
-    let answered = catch_unwind(AssertUnwindSafe(|| match request.expects_answer() {
+    let result = catch_unwind(AssertUnwindSafe(|| match request.expects_answer() {
         true => RequestOutcome::Answer(request.answer(&view)),
         false => RequestOutcome::Close(CloseReason::NoAnswerWanted),
     }));
-    answered.unwrap_or_else(|_| {
+    result.unwrap_or_else(|_| {
         tracing::error!(api = ?call.api, version = call.version, "an answer panicked");
         RequestOutcome::Close(CloseReason::Failed)
     })

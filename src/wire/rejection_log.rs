@@ -18,7 +18,7 @@ use super::pending_request::PendingRequest;
 use super::session::ClientSession;
 
 /// Maximum length of a client id that is remembered and logged.
-const CLIENT_ID_SHOWN_MAX: usize = 100;
+const CLIENT_ID_LENGTH_MAX: usize = 100;
 /// Maximum number of principals that are logged as controllers.
 const LOGGED_CONTROLLERS_MAX: usize = 1_000;
 
@@ -26,7 +26,7 @@ const LOGGED_CONTROLLERS_MAX: usize = 1_000;
 #[derive(Default)]
 pub struct RejectionLog {
     /// Refused requests, by host and client id, or by host and principal for a controller.
-    refused: Mutex<RefusalLog<(String, String)>>,
+    refusals: Mutex<RefusalLog<(String, String)>>,
     /// Failed authentications, by host.
     clients: Mutex<RefusalLog<String>>,
     /// Principals that were accepted as controllers.
@@ -35,66 +35,71 @@ pub struct RejectionLog {
 
 impl RejectionLog {
     /// Logs a refused request once.
-    pub(super) fn note(&self, turn: &PendingRequest, outcome: &RequestOutcome, caller: &Caller) {
-        if !api::find(turn.api).is_some_and(|row| row.is(ApiFlag::LogsDenials)) {
+    pub(super) fn log_refusal(
+        &self,
+        request: &PendingRequest,
+        outcome: &RequestOutcome,
+        caller: &Caller,
+    ) {
+        if !api::find(request.api).is_some_and(|row| row.is(ApiFlag::LogsDenials)) {
             return;
         }
-        let mut refused = lock(&self.refused);
-        let error_reason = turn.error_reason(outcome);
-        if error_reason.is_none() && refused.is_empty() {
+        let mut refusals = lock(&self.refusals);
+        let error_reason = request.error_reason(outcome);
+        if error_reason.is_none() && refusals.is_empty() {
             return;
         }
         let client = caller.client_id.as_deref().unwrap_or_default();
-        let client: String = client.chars().take(CLIENT_ID_SHOWN_MAX).collect();
-        let who = (caller.host.clone(), client.clone());
+        let client: String = client.chars().take(CLIENT_ID_LENGTH_MAX).collect();
+        let key = (caller.host.clone(), client.clone());
         match error_reason {
             Some(refusal) => {
-                let shown = format_args!("client {client:?} at {}", caller.host);
-                refused.note(who, turn.api, shown, &refusal);
+                let description = format_args!("client {client:?} at {}", caller.host);
+                refusals.note(key, request.api, description, &refusal);
             }
-            None => refused.forget(who, turn.api),
+            None => refusals.forget(key, request.api),
         }
     }
 
     /// Logs a failed authentication once.
-    pub(super) fn log_failed_authentication(&self, session: &ClientSession, why: &str) {
-        let Caller { host, listener, .. } = session.who();
-        let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, why.to_owned());
-        let shown = format_args!("a client at {host} by listener {listener}");
+    pub(super) fn log_failed_authentication(&self, session: &ClientSession, reason: &str) {
+        let Caller { host, listener, .. } = session.identity();
+        let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason.to_owned());
+        let description = format_args!("a client at {host} by listener {listener}");
         let api = ApiKey::SaslAuthenticate as i16;
-        lock(&self.clients).note(host.clone(), api, shown, &refusal);
+        lock(&self.clients).note(host.clone(), api, description, &refusal);
     }
 
     /// Logs once that a client sends requests of a controller without permission.
-    pub(super) fn note_false_controller(&self, session: &ClientSession, refusal: &Refusal) {
-        let Caller { host, listener, principal, .. } = session.who();
-        let who = (host.clone(), principal.to_string());
-        let shown = format_args!("a controller at {host} by listener {listener}");
-        lock(&self.refused).note(who, ApiKey::Envelope as i16, shown, refusal);
+    pub(super) fn log_unauthorized_controller(&self, session: &ClientSession, refusal: &Refusal) {
+        let Caller { host, listener, principal, .. } = session.identity();
+        let key = (host.clone(), principal.to_string());
+        let description = format_args!("a controller at {host} by listener {listener}");
+        lock(&self.refusals).note(key, ApiKey::Envelope as i16, description, refusal);
     }
 
     /// Forgets the failures from this host after a successful authentication.
     pub(super) fn clear_failed_authentication(&self, session: &ClientSession) {
         let mut clients = lock(&self.clients);
         if !clients.is_empty() {
-            clients.forget(session.who().host.clone(), ApiKey::SaslAuthenticate as i16);
+            clients.forget(session.identity().host.clone(), ApiKey::SaslAuthenticate as i16);
         }
     }
 
     /// Logs, once for each principal, that a client has all rights as a controller although `super.users`
     /// does not contain it, and whose key it has.
-    pub(super) fn note_controller(
+    pub(super) fn log_accepted_controller(
         &self,
         session: &ClientSession,
         key_holder: &str,
         settings: &Settings,
     ) {
-        let Caller { principal, host, .. } = session.who();
+        let Caller { principal, host, .. } = session.identity();
         if settings.super_users.contains(&**principal) {
             return;
         }
-        let mut told = lock(&self.controllers);
-        if told.len() < LOGGED_CONTROLLERS_MAX && told.insert(principal.to_string()) {
+        let mut logged = lock(&self.controllers);
+        if logged.len() < LOGGED_CONTROLLERS_MAX && logged.insert(principal.to_string()) {
             let principal = principal.escape_debug();
             tracing::info!(
                 "{principal} at {host} is accepted as a controller without an entry in \
@@ -108,14 +113,14 @@ impl RejectionLog {
         if key != ApiKey::Vote as i16 && key != ApiKey::BeginQuorumEpoch as i16 {
             return;
         }
-        let host = &session.who().host;
+        let host = &session.identity().host;
         let refusal = Refusal::new(
             ResponseError::UnsupportedVersion,
             "it belongs to a quorum of Kafka controllers. If the cluster was migrated from that \
              quorum, stop it and disable it",
         );
-        let shown = format_args!("a controller at {host}");
-        let who = (host.clone(), String::new());
-        lock(&self.refused).note(who, ApiKey::Vote as i16, shown, &refusal);
+        let description = format_args!("a controller at {host}");
+        let key = (host.clone(), String::new());
+        lock(&self.refusals).note(key, ApiKey::Vote as i16, description, &refusal);
     }
 }

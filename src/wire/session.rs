@@ -68,7 +68,7 @@ impl ClientSession {
     }
 
     /// The other side has logged in.
-    pub(super) fn has_logged_in(&mut self, identity: &AuthenticatedPrincipal) {
+    pub(super) fn set_login(&mut self, identity: &AuthenticatedPrincipal) {
         self.set_principal(&identity.principal, identity.token_authenticated);
         self.role = Some(identity.role);
         self.has_voter_address = false;
@@ -126,7 +126,7 @@ impl ClientSession {
     }
 
     /// The client as far as it is known, without the client id of a request.
-    pub(super) fn who(&self) -> &Caller {
+    pub(super) fn identity(&self) -> &Caller {
         &self.caller
     }
 

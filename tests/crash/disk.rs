@@ -9,48 +9,48 @@ use anyhow::{Context, Result, bail};
 /// A disk that can simulate power loss. Dropping it unmounts it.
 pub(crate) struct Disk {
     process: Child,
-    orders: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    stdin: Option<ChildStdin>,
+    stdout: BufReader<ChildStdout>,
 }
 
 impl Disk {
     /// Mounts an empty one on a directory.
-    pub(crate) fn mount(lossy: &Path, at: &Path) -> Result<Self> {
+    pub(crate) fn mount(lossy: &Path, mount_point: &Path) -> Result<Self> {
         let mut process = Command::new(lossy)
-            .arg(at)
+            .arg(mount_point)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .with_context(|| lossy.display().to_string())?;
-        let answers = process.stdout.take().context("its output is piped")?;
+        let stdout = process.stdout.take().context("its output is piped")?;
         let mut disk =
-            Self { orders: process.stdin.take(), process, answers: BufReader::new(answers) };
-        disk.hear()?;
+            Self { stdin: process.stdin.take(), process, stdout: BufReader::new(stdout) };
+        disk.read_response()?;
         Ok(disk)
     }
 
     /// Cuts the power. All I/O fails until [`Self::restart`].
-    pub(crate) fn cut(&mut self, seed: u64) -> Result<()> {
-        self.order(&format!("cut {seed}"))
+    pub(crate) fn cut_power(&mut self, seed: u64) -> Result<()> {
+        self.command(&format!("cut {seed}"))
     }
 
     /// Restores the power and remounts the disk. No file on it may be open.
     pub(crate) fn restart(&mut self) -> Result<()> {
-        self.order("restart")
+        self.command("restart")
     }
 
-    fn order(&mut self, order: &str) -> Result<()> {
-        let orders = self.orders.as_mut().context("it still takes orders")?;
-        writeln!(orders, "{order}")?;
-        self.hear()
+    fn command(&mut self, command: &str) -> Result<()> {
+        let stdin = self.stdin.as_mut().context("it still takes orders")?;
+        writeln!(stdin, "{command}")?;
+        self.read_response()
     }
 
-    fn hear(&mut self) -> Result<()> {
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer)?;
-        match answer.trim() {
+    fn read_response(&mut self) -> Result<()> {
+        let mut response = String::new();
+        self.stdout.read_line(&mut response)?;
+        match response.trim() {
             "done" => Ok(()),
-            trouble => bail!("the disk says: {trouble}"),
+            error => bail!("the disk says: {error}"),
         }
     }
 }
@@ -58,7 +58,7 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         // It unmounts when its input ends.
-        drop(self.orders.take());
+        drop(self.stdin.take());
         drop(self.process.wait());
     }
 }

@@ -45,15 +45,15 @@ use std::time::Instant;
 use anyhow::Result;
 use clap::Parser;
 
-use options::{Plan, Site};
-use run::Tally;
+use options::{Environment, Plan};
+use run::Stats;
 
 /// Findings shown per cluster; the rest are mostly consequences of these.
-const SHOWN_MAX: usize = 5;
+const PRINTED_FINDINGS_MAX: usize = 5;
 
 fn main() -> ExitCode {
     match execute(&Plan::parse()) {
-        Ok(tally) if tally.findings.is_empty() => ExitCode::SUCCESS,
+        Ok(stats) if stats.findings.is_empty() => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(error) => {
             println!("{error:#}");
@@ -62,35 +62,36 @@ fn main() -> ExitCode {
     }
 }
 
-fn execute(plan: &Plan) -> Result<Tally> {
-    let site = Site::new(plan)?;
-    let begun = Instant::now();
+fn execute(plan: &Plan) -> Result<Stats> {
+    let env = Environment::new(plan)?;
+    let start = Instant::now();
     let runtime = tokio::runtime::Runtime::new()?;
-    let mut all = Tally::default();
+    let mut total = Stats::default();
     let mut rounds = 0;
-    for (nodes, seed, count) in plan.lives() {
-        let tally = runtime.block_on(run::live(&site, nodes, seed, count));
-        for finding in tally.findings.iter().take(SHOWN_MAX) {
+    for (nodes, seed, count) in plan.cluster_runs() {
+        let stats = runtime.block_on(run::run_cluster(&env, nodes, seed, count));
+        for finding in stats.findings.iter().take(PRINTED_FINDINGS_MAX) {
             println!("FOUND: {finding}");
         }
-        if let Some(more) = tally.findings.len().checked_sub(SHOWN_MAX + 1) {
-            println!("... and {} more", more + 1);
+        if let Some(omitted) = stats.findings.len().checked_sub(PRINTED_FINDINGS_MAX + 1) {
+            println!("... and {} more", omitted + 1);
         }
-        if !tally.findings.is_empty() {
-            let files = site.work.join(format!("{seed}-{nodes}"));
-            println!("its files are in {}", files.display());
+        if !stats.findings.is_empty() {
+            let directory = env.work_dir.join(format!("{seed}-{nodes}"));
+            println!("its files are in {}", directory.display());
         }
         rounds += count;
-        all.add(tally);
+        total.add(stats);
     }
-    let ends: Vec<_> = all.ends.iter().map(|(end, count)| format!("{count} {end:?}")).collect();
+    let faults: Vec<_> =
+        total.faults.iter().map(|(fault, count)| format!("{count} {fault:?}")).collect();
     println!(
         "{rounds} rounds in {} s: {}; {} acknowledged, {} batches compared, {} findings",
-        begun.elapsed().as_secs(),
-        ends.join(", "),
-        all.acknowledged,
-        all.compared,
-        all.findings.len()
+        start.elapsed().as_secs(),
+        faults.join(", "),
+        total.acknowledged,
+        total.compared_batches,
+        total.findings.len()
     );
-    Ok(all)
+    Ok(total)
 }

@@ -12,32 +12,32 @@ use rand::rngs::SmallRng;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::disk::Disk;
-use crate::options::Site;
+use crate::options::Environment;
 use crate::ports;
 
 /// A node whose disk fails has ended within this time: a write, or a vote, comes up sooner.
-const FAIL_PATIENCE: Duration = Duration::from_secs(15);
+const DISK_FAILURE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After SIGTERM a node has ended within this time.
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A snapshot every so many bytes, so that there is always one being written, sent or purged for.
 const SNAPSHOT_BYTES: u64 = 16 * 1024;
 
 /// Addresses and ids of a quorum's nodes.
-pub(crate) struct Seats {
+pub(crate) struct QuorumConfig {
     pub(crate) cluster_id: String,
     pub(crate) kafka: Vec<String>,
     pub(crate) http: Vec<String>,
 }
 
-impl Seats {
+impl QuorumConfig {
     pub(crate) fn new(count: usize) -> Self {
-        let addresses = || (0..count).map(|_| format!("127.0.0.1:{}", ports::take())).collect();
+        let addresses = || (0..count).map(|_| format!("127.0.0.1:{}", ports::allocate())).collect();
         let cluster_id = "crash-test-of-YAKt-000".to_owned();
         Self { cluster_id, kafka: addresses(), http: addresses() }
     }
 
-    fn properties(&self, at: usize, data: &Path) -> String {
+    fn properties(&self, index: usize, data: &Path) -> String {
         let voters: Vec<_> =
             (1..).zip(&self.kafka).map(|(id, address)| format!("{id}@{address}")).collect();
         format!(
@@ -50,10 +50,10 @@ impl Seats {
              log.dirs={}\n\
              metadata.log.max.record.bytes.between.snapshots={SNAPSHOT_BYTES}\n\
              yakt.history.retention.ms=0\n",
-            at + 1,
+            index + 1,
             voters.join(","),
-            self.kafka[at],
-            self.http[at],
+            self.kafka[index],
+            self.http[index],
             data.display(),
         )
     }
@@ -61,7 +61,7 @@ impl Seats {
 
 /// How a node ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum End {
+pub(crate) enum Fault {
     /// The power of its disk goes, then the process.
     PowerLoss,
     /// The power of its disk goes, and the process must end by itself.
@@ -74,7 +74,7 @@ pub(crate) enum End {
 
 /// One node.
 pub(crate) struct Node {
-    pub(crate) at: usize,
+    pub(crate) index: usize,
     directory: PathBuf,
     /// `None` where nothing can be mounted.
     disk: Option<Disk>,
@@ -83,27 +83,32 @@ pub(crate) struct Node {
 
 impl Node {
     /// A node with an empty disk, in a directory of its own.
-    pub(crate) fn new(site: &Site, work: &Path, at: usize, seats: &Seats) -> Result<Self> {
-        let directory = work.join(format!("node-{}", at + 1));
-        let below = directory.join("disk");
-        fs::create_dir_all(&below).with_context(|| directory.display().to_string())?;
-        let properties = seats.properties(at, &below.join("data"));
+    pub(crate) fn new(
+        env: &Environment,
+        work_dir: &Path,
+        index: usize,
+        quorum: &QuorumConfig,
+    ) -> Result<Self> {
+        let directory = work_dir.join(format!("node-{}", index + 1));
+        let mount_point = directory.join("disk");
+        fs::create_dir_all(&mount_point).with_context(|| directory.display().to_string())?;
+        let properties = quorum.properties(index, &mount_point.join("data"));
         fs::write(directory.join("properties"), properties)?;
-        let lossy = site.lossy.as_ref();
+        let lossy = env.lossy.as_ref();
         Ok(Self {
-            at,
+            index,
             directory,
-            disk: lossy.map(|lossy| Disk::mount(lossy, &below)).transpose()?,
+            disk: lossy.map(|lossy| Disk::mount(lossy, &mount_point)).transpose()?,
             process: None,
         })
     }
 
-    pub(crate) fn start(&mut self, yakt: &Path, seats: &Seats) -> Result<()> {
+    pub(crate) fn start(&mut self, yakt: &Path, quorum: &QuorumConfig) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
         let child = Command::new(yakt)
             .arg("run")
             .arg(self.directory.join("properties"))
-            .args(["--cluster-id", &seats.cluster_id])
+            .args(["--cluster-id", &quorum.cluster_id])
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -124,52 +129,52 @@ impl Node {
         let Some(status) = process.try_wait()? else {
             return Ok(());
         };
-        bail!("node {} ended with {status}: {}", self.at + 1, self.last_words())
+        bail!("node {} ended with {status}: {}", self.index + 1, self.log_tail())
     }
 
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-        let mut last: Vec<_> = log.lines().rev().take(3).collect();
-        last.reverse();
-        last.join(" / ")
+        let mut lines: Vec<_> = log.lines().rev().take(3).collect();
+        lines.reverse();
+        lines.join(" / ")
     }
 
     /// Ends it.
-    pub(crate) async fn end(&mut self, how: End, random: &mut SmallRng) -> Result<()> {
-        match how {
-            End::Kill => self.kill(),
-            End::Stop => {
+    pub(crate) async fn inject_fault(&mut self, fault: Fault, random: &mut SmallRng) -> Result<()> {
+        match fault {
+            Fault::Kill => self.kill(),
+            Fault::Stop => {
                 let pid = Pid::from_child(self.process.as_ref().context("it does not run")?);
                 kill_process(pid, Signal::TERM)?;
-                let ended = self.ends_by_itself(STOP_PATIENCE).await?;
+                let status = self.wait_for_exit(STOP_TIMEOUT).await?;
                 // The process may not have installed its SIGTERM handler yet.
-                let young = ended.signal() == Some(Signal::TERM.as_raw());
-                self.expect(ended, young || ended.code() == Some(0))?;
+                let killed_before_handler = status.signal() == Some(Signal::TERM.as_raw());
+                self.check_exit(status, killed_before_handler || status.code() == Some(0))?;
             }
-            End::PowerLoss | End::DiskFails => {
+            Fault::PowerLoss | Fault::DiskFails => {
                 if let Some(disk) = &mut self.disk {
-                    disk.cut(random.random())?;
+                    disk.cut_power(random.random())?;
                 }
-                if how == End::DiskFails && self.disk.is_some() {
-                    let ended = self.ends_by_itself(FAIL_PATIENCE).await?;
-                    self.expect(ended, ended.code() == Some(1))?;
+                if fault == Fault::DiskFails && self.disk.is_some() {
+                    let status = self.wait_for_exit(DISK_FAILURE_TIMEOUT).await?;
+                    self.check_exit(status, status.code() == Some(1))?;
                 } else {
                     // It goes on for a moment, on a disk that gives nothing but errors.
-                    let moment = Duration::from_millis(random.random_range(0..20));
-                    tokio::time::sleep(moment).await;
+                    let delay = Duration::from_millis(random.random_range(0..20));
+                    tokio::time::sleep(delay).await;
                     self.kill();
                 }
-                self.come_back(random)?;
+                self.restore_power(random)?;
             }
         }
         Ok(())
     }
 
     /// The power is back.
-    fn come_back(&mut self, random: &mut SmallRng) -> Result<()> {
+    fn restore_power(&mut self, random: &mut SmallRng) -> Result<()> {
         match &mut self.disk {
             Some(disk) => disk.restart(),
-            None => tear_unfinished(&self.directory.join("disk/data"), random),
+            None => truncate_temp_files(&self.directory.join("disk/data"), random),
         }
     }
 
@@ -182,25 +187,25 @@ impl Node {
     }
 
     /// Waits until the process has ended by itself: how.
-    async fn ends_by_itself(&mut self, patience: Duration) -> Result<ExitStatus> {
+    async fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let process = self.process.as_mut().context("it does not run")?;
-        let begun = Instant::now();
+        let start = Instant::now();
         let status = loop {
             if let Some(status) = process.try_wait()? {
                 break status;
             }
-            if begun.elapsed() > patience {
-                bail!("node {} does not end: {}", self.at + 1, self.last_words());
+            if start.elapsed() > timeout {
+                bail!("node {} does not end: {}", self.index + 1, self.log_tail());
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         self.process = None;
         Ok(status)
     }
 
-    fn expect(&self, ended: ExitStatus, expected: bool) -> Result<()> {
-        if !expected {
-            bail!("node {} ended with {ended}: {}", self.at + 1, self.last_words());
+    fn check_exit(&self, status: ExitStatus, is_expected: bool) -> Result<()> {
+        if !is_expected {
+            bail!("node {} ended with {status}: {}", self.index + 1, self.log_tail());
         }
         Ok(())
     }
@@ -238,15 +243,15 @@ impl Drop for Node {
 
 /// Fallback where nothing can be mounted: damages only files that have no final name yet, because it is unknown which
 /// other data was synced.
-fn tear_unfinished(data: &Path, random: &mut SmallRng) -> Result<()> {
+fn truncate_temp_files(data: &Path, random: &mut SmallRng) -> Result<()> {
     let Ok(listing) = fs::read_dir(data) else {
         return Ok(());
     };
     for entry in listing {
         let path = entry?.path();
         if path.is_dir() {
-            tear_unfinished(&path, random)?;
-        } else if path.extension().is_some_and(|it| it == "tmp") {
+            truncate_temp_files(&path, random)?;
+        } else if path.extension().is_some_and(|extension| extension == "tmp") {
             let file = File::options().write(true).open(&path)?;
             file.set_len(random.random_range(0..=file.metadata()?.len()))?;
         }

@@ -8,7 +8,7 @@ use clap::Parser;
 use crate::disk::Disk;
 
 /// Number of rounds per cluster.
-const ROUNDS_OF_A_LIFE: u64 = 20;
+const ROUNDS_PER_CLUSTER: u64 = 20;
 
 /// Cuts the power under YAKt, again and again.
 #[derive(Debug, Parser)]
@@ -25,41 +25,41 @@ pub(crate) struct Plan {
 }
 
 /// The run of one cluster: node count, seed and rounds.
-pub(crate) type Life = (usize, u64, u64);
+pub(crate) type ClusterRun = (usize, u64, u64);
 
 impl Plan {
     /// The lives that make up all rounds: one node and three, in turn.
-    pub(crate) fn lives(&self) -> Vec<Life> {
-        let each = ROUNDS_OF_A_LIFE.min(self.rounds.div_ceil(2));
-        let mut left = self.rounds;
-        let mut lives = Vec::new();
-        while left > 0 {
-            let rounds = each.min(left);
-            let nodes = if lives.len() % 2 == 0 { 1 } else { 3 };
-            lives.push((nodes, self.seed + lives.len() as u64, rounds));
-            left -= rounds;
+    pub(crate) fn cluster_runs(&self) -> Vec<ClusterRun> {
+        let rounds_per_cluster = ROUNDS_PER_CLUSTER.min(self.rounds.div_ceil(2));
+        let mut remaining = self.rounds;
+        let mut runs = Vec::new();
+        while remaining > 0 {
+            let rounds = rounds_per_cluster.min(remaining);
+            let nodes = if runs.len() % 2 == 0 { 1 } else { 3 };
+            runs.push((nodes, self.seed + runs.len() as u64, rounds));
+            remaining -= rounds;
         }
-        lives
+        runs
     }
 }
 
 /// Where the program is, and where the data goes.
-pub(crate) struct Site {
+pub(crate) struct Environment {
     pub(crate) yakt: PathBuf,
-    pub(crate) work: PathBuf,
+    pub(crate) work_dir: PathBuf,
     /// The program that mounts lossy disks; `None` where mounting is not possible.
     pub(crate) lossy: Option<PathBuf>,
 }
 
-impl Site {
+impl Environment {
     pub(crate) fn new(plan: &Plan) -> Result<Self> {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let named = || std::env::var_os("YAKT").map(PathBuf::from);
-        let built = || PathBuf::from(env!("CARGO_BIN_EXE_yakt"));
-        let work = package.join("target/crash");
-        std::fs::create_dir_all(&work).with_context(|| work.display().to_string())?;
+        let from_env = || std::env::var_os("YAKT").map(PathBuf::from);
+        let from_cargo = || PathBuf::from(env!("CARGO_BIN_EXE_yakt"));
+        let work_dir = package.join("target/crash");
+        std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
         let lossy = package.join("target/lossy/debug/examples/lossy");
-        let lossy = match try_mount(&lossy, &work) {
+        let lossy = match try_mount(&lossy, &work_dir) {
             Ok(()) => Some(lossy),
             Err(error) => {
                 println!(
@@ -69,16 +69,21 @@ impl Site {
                 None
             }
         };
-        Ok(Self { yakt: plan.yakt.clone().or_else(named).unwrap_or_else(built), work, lossy })
+        Ok(Self {
+            yakt: plan.yakt.clone().or_else(from_env).unwrap_or_else(from_cargo),
+            work_dir,
+            lossy,
+        })
     }
 }
 
-fn try_mount(lossy: &Path, work: &Path) -> Result<()> {
-    let at = work.join("try");
-    std::fs::create_dir_all(&at)?;
-    let disk = Disk::mount(lossy, &at)?;
+fn try_mount(lossy: &Path, work_dir: &Path) -> Result<()> {
+    let mount_point = work_dir.join("try");
+    std::fs::create_dir_all(&mount_point)?;
+    let disk = Disk::mount(lossy, &mount_point)?;
     // Not merely mounted, but served.
-    let written = std::fs::write(at.join("a"), "b").and_then(|()| std::fs::read(at.join("a")));
+    let result = std::fs::write(mount_point.join("a"), "b")
+        .and_then(|()| std::fs::read(mount_point.join("a")));
     drop(disk);
-    written.map(drop).context("a file cannot be written")
+    result.map(drop).context("a file cannot be written")
 }

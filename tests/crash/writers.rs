@@ -22,14 +22,14 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::client::Client;
-use crate::node::Seats;
+use crate::node::QuorumConfig;
 
 /// Clients that write at the same time.
 const CLIENTS: usize = 6;
 /// An answer that takes longer counts as none.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Before asking another node.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Topics that are asked for at once.
 const NAMES_MAX: usize = 500;
 /// The default timeout of a Kafka request, in milliseconds.
@@ -40,7 +40,7 @@ const UNKNOWN_TOPIC: i16 = 3;
 
 /// Whether a topic must be there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Topic {
+enum TopicState {
     Created,
     Deleted,
     /// It was asked for, and no answer came.
@@ -49,10 +49,10 @@ enum Topic {
 
 /// What was acknowledged since the disks were empty.
 #[derive(Debug, Default)]
-pub(crate) struct Promised {
-    topics: BTreeMap<String, Topic>,
-    /// Topics that were written since [`Self::recent`] was asked last.
-    touched: Vec<String>,
+pub(crate) struct AcknowledgedWrites {
+    topics: BTreeMap<String, TopicState>,
+    /// Topics that were written since [`Self::take_recent_topics`] was asked last.
+    recent_topics: Vec<String>,
     /// First ids of blocks of producer ids.
     blocks: BTreeSet<i64>,
     /// Epochs of registrations, which are offsets.
@@ -62,18 +62,18 @@ pub(crate) struct Promised {
     pub(crate) acknowledged: u64,
 }
 
-impl Promised {
-    fn begin(&mut self, name: &str) {
-        self.topics.insert(name.to_owned(), Topic::Unknown);
-        self.touched.push(name.to_owned());
+impl AcknowledgedWrites {
+    fn mark_pending(&mut self, name: &str) {
+        self.topics.insert(name.to_owned(), TopicState::Unknown);
+        self.recent_topics.push(name.to_owned());
     }
 
-    fn is(&mut self, name: &str, topic: Topic) {
-        self.topics.insert(name.to_owned(), topic);
+    fn acknowledge_topic(&mut self, name: &str, state: TopicState) {
+        self.topics.insert(name.to_owned(), state);
         self.acknowledged += 1;
     }
 
-    fn block(&mut self, first: i64) {
+    fn acknowledge_block(&mut self, first: i64) {
         self.acknowledged += 1;
         if !self.blocks.insert(first) {
             let finding = format!("the producer ids from {first} on were given twice");
@@ -81,7 +81,7 @@ impl Promised {
         }
     }
 
-    fn epoch(&mut self, epoch: i64) {
+    fn acknowledge_epoch(&mut self, epoch: i64) {
         self.acknowledged += 1;
         if !self.epochs.insert(epoch) {
             let finding = format!("offset {epoch} was given to two registrations");
@@ -90,45 +90,45 @@ impl Promised {
     }
 
     /// The topics that were written since this was asked last.
-    pub(crate) fn recent(&mut self) -> Vec<String> {
-        let mut touched = std::mem::take(&mut self.touched);
-        touched.sort_unstable();
-        touched.dedup();
-        touched
+    pub(crate) fn take_recent_topics(&mut self) -> Vec<String> {
+        let mut recent_topics = std::mem::take(&mut self.recent_topics);
+        recent_topics.sort_unstable();
+        recent_topics.dedup();
+        recent_topics
     }
 
     /// All topics.
-    pub(crate) fn all(&self) -> Vec<String> {
+    pub(crate) fn all_topics(&self) -> Vec<String> {
         self.topics.keys().cloned().collect()
     }
 }
 
 /// The clients of one cluster. Dropping them ends them.
 pub(crate) struct Clients {
-    pub(crate) promised: Arc<Mutex<Promised>>,
+    pub(crate) writes: Arc<Mutex<AcknowledgedWrites>>,
     paused: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Clients {
-    pub(crate) fn start(seats: &Arc<Seats>, seed: u64) -> Self {
-        let promised = Arc::<Mutex<Promised>>::default();
+    pub(crate) fn start(quorum: &Arc<QuorumConfig>, seed: u64) -> Self {
+        let writes = Arc::<Mutex<AcknowledgedWrites>>::default();
         let paused = Arc::new(AtomicBool::new(false));
         let start = |id| {
             let worker = Worker {
                 id,
-                seats: Arc::clone(seats),
-                promised: Arc::clone(&promised),
+                quorum: Arc::clone(quorum),
+                writes: Arc::clone(&writes),
                 paused: Arc::clone(&paused),
                 random: SmallRng::seed_from_u64(seed ^ (id as u64) << 32),
                 count: 0,
-                broker: None,
-                own: Vec::new(),
+                broker_epoch: None,
+                created_topics: Vec::new(),
             };
             tokio::spawn(worker.run())
         };
         let tasks = (1..=CLIENTS).map(start).collect();
-        Self { promised, paused, tasks }
+        Self { writes, paused, tasks }
     }
 
     /// Lets the clients rest, or go on.
@@ -145,77 +145,78 @@ impl Drop for Clients {
 
 struct Worker {
     id: usize,
-    seats: Arc<Seats>,
-    promised: Arc<Mutex<Promised>>,
+    quorum: Arc<QuorumConfig>,
+    writes: Arc<Mutex<AcknowledgedWrites>>,
     paused: Arc<AtomicBool>,
     random: SmallRng,
     count: u64,
     /// Epoch of this client's registration.
-    broker: Option<i64>,
+    broker_epoch: Option<i64>,
     /// Topics of its own that are there.
-    own: Vec<String>,
+    created_topics: Vec<String>,
 }
 
 impl Worker {
     async fn run(mut self) {
         loop {
-            let at = self.random.random_range(0..self.seats.kafka.len());
+            let index = self.random.random_range(0..self.quorum.kafka.len());
             // Whatever goes wrong: what was asked has no answer, and another node is asked next.
-            drop(self.talk(at).await);
-            tokio::time::sleep(ASK_AGAIN).await;
+            drop(self.write_to_node(index).await);
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn talk(&mut self, at: usize) -> Result<()> {
-        let address = self.seats.kafka[at].clone();
-        let mut client = timeout(PATIENCE, Client::connect(&address)).await??;
+    async fn write_to_node(&mut self, index: usize) -> Result<()> {
+        let address = self.quorum.kafka[index].clone();
+        let mut client = timeout(REQUEST_TIMEOUT, Client::connect(&address)).await??;
         loop {
             while self.paused.load(Ordering::Acquire) {
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             match self.random.random_range(0..20) {
-                0..11 => self.create(at).await?,
+                0..11 => self.create(index).await?,
                 11..14 => self.delete(&mut client).await?,
                 14..17 => self.allocate(&mut client).await?,
                 17..19 => self.register(&mut client).await?,
                 _ => {
                     // Refused where one is being taken, or by a node that follows.
-                    post(&self.seats.http[at], "/v1/snapshots", "").await?;
+                    post(&self.quorum.http[index], "/v1/snapshots", "").await?;
                 }
             }
         }
     }
 
-    async fn create(&mut self, at: usize) -> Result<()> {
+    async fn create(&mut self, index: usize) -> Result<()> {
         self.count += 1;
         let name = format!("topic-{}-{}", self.id, self.count);
-        lock(&self.promised).begin(&name);
+        lock(&self.writes).mark_pending(&name);
         let body = format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}"}}}}"#);
-        let status = post(&self.seats.http[at], "/create_topic", &body).await?;
+        let status = post(&self.quorum.http[index], "/create_topic", &body).await?;
         ensure!(status == 200, "status {status}");
-        lock(&self.promised).is(&name, Topic::Created);
-        self.own.push(name);
+        lock(&self.writes).acknowledge_topic(&name, TopicState::Created);
+        self.created_topics.push(name);
         Ok(())
     }
 
     async fn delete(&mut self, client: &mut Client) -> Result<()> {
-        if self.own.is_empty() {
+        if self.created_topics.is_empty() {
             return Ok(());
         }
-        let name = self.own.swap_remove(self.random.random_range(0..self.own.len()));
-        lock(&self.promised).begin(&name);
+        let name =
+            self.created_topics.swap_remove(self.random.random_range(0..self.created_topics.len()));
+        lock(&self.writes).mark_pending(&name);
         let topic = TopicName(name.clone().into());
         let topics = vec![DeleteTopicState::default().with_name(Some(topic))];
         let request =
             DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-        let answer = timeout(PATIENCE, client.call(&request)).await??;
-        let code = answer.responses.first().context("no topic")?.error_code;
+        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        let code = response.responses.first().context("no topic")?.error_code;
         if code == UNKNOWN_TOPIC {
             // No other client deletes it, and this request changed nothing, so it must exist.
-            lock(&self.promised).is(&name, Topic::Created);
+            lock(&self.writes).acknowledge_topic(&name, TopicState::Created);
         }
         ensure!(code == 0, "error {code}");
-        lock(&self.promised).is(&name, Topic::Deleted);
+        lock(&self.writes).acknowledge_topic(&name, TopicState::Deleted);
         Ok(())
     }
 
@@ -224,45 +225,45 @@ impl Worker {
             .with_name("PLAINTEXT".into())
             .with_host("127.0.0.1".into())
             .with_port(30_000 + self.id as u16);
-        let features = client.versions().features().map(|(name, least, most)| {
+        let features = client.versions().features().map(|(name, min, max)| {
             Feature::default()
                 .with_name(name)
-                .with_min_supported_version(least)
-                .with_max_supported_version(most)
+                .with_min_supported_version(min)
+                .with_max_supported_version(max)
         });
         let request = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(100 + self.id as i32))
-            .with_cluster_id(self.seats.cluster_id.clone().into())
+            .with_cluster_id(self.quorum.cluster_id.clone().into())
             .with_incarnation_id(Uuid::from_u128(self.random.random()))
             .with_listeners(vec![listener])
             .with_features(features.collect())
             .with_log_dirs(vec![Uuid::from_u128(self.random.random())])
             .with_previous_broker_epoch(-1);
-        self.broker = None;
-        let answer = timeout(PATIENCE, client.call(&request)).await??;
-        ensure!(answer.error_code == 0, "error {}", answer.error_code);
-        self.broker = Some(answer.broker_epoch);
-        lock(&self.promised).epoch(answer.broker_epoch);
+        self.broker_epoch = None;
+        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        ensure!(response.error_code == 0, "error {}", response.error_code);
+        self.broker_epoch = Some(response.broker_epoch);
+        lock(&self.writes).acknowledge_epoch(response.broker_epoch);
         Ok(())
     }
 
     async fn allocate(&self, client: &mut Client) -> Result<()> {
-        let Some(epoch) = self.broker else {
+        let Some(epoch) = self.broker_epoch else {
             return Ok(());
         };
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(100 + self.id as i32))
             .with_broker_epoch(epoch);
-        let answer = timeout(PATIENCE, client.call(&request)).await??;
-        ensure!(answer.error_code == 0, "error {}", answer.error_code);
-        lock(&self.promised).block(answer.producer_id_start.0);
+        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        ensure!(response.error_code == 0, "error {}", response.error_code);
+        lock(&self.writes).acknowledge_block(response.producer_id_start.0);
         Ok(())
     }
 }
 
 /// Asks over HTTP; the status of the answer.
 async fn post(address: &str, path: &str, body: &str) -> Result<u16> {
-    let asked = async {
+    let request = async {
         let mut stream = TcpStream::connect(address).await?;
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
@@ -270,19 +271,19 @@ async fn post(address: &str, path: &str, body: &str) -> Result<u16> {
             body.len()
         );
         stream.write_all((head + body).as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        let status = answer.split(' ').nth(1).and_then(|it| it.parse().ok());
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        let status = response.split(' ').nth(1).and_then(|code| code.parse().ok());
         status.context("no answer")
     };
-    timeout(PATIENCE, asked).await?
+    timeout(REQUEST_TIMEOUT, request).await?
 }
 
 /// Compares the topics on this node with the acknowledged writes.
 pub(crate) async fn compare(
     address: &str,
     names: &[String],
-    promised: &Mutex<Promised>,
+    writes: &Mutex<AcknowledgedWrites>,
 ) -> Result<()> {
     let mut client = Client::connect(address).await?;
     for names in names.chunks(NAMES_MAX) {
@@ -295,24 +296,25 @@ pub(crate) async fn compare(
             .with_allow_auto_topic_creation(false);
         // What is still under way may be answered at any moment: only what was known before and is
         // known after counts.
-        let known = |name: &String| lock(promised).topics.get(name).copied();
-        let before: BTreeMap<_, _> = names.iter().map(|name| (name.clone(), known(name))).collect();
-        let answer = client.call(&request).await?;
-        if answer.topics.len() < names.len() {
-            bail!("{} topics of {}", answer.topics.len(), names.len());
+        let topic_state = |name: &String| lock(writes).topics.get(name).copied();
+        let before: BTreeMap<_, _> =
+            names.iter().map(|name| (name.clone(), topic_state(name))).collect();
+        let response = client.call(&request).await?;
+        if response.topics.len() < names.len() {
+            bail!("{} topics of {}", response.topics.len(), names.len());
         }
-        let mut promised = lock(promised);
-        for topic in answer.topics {
+        let mut writes = lock(writes);
+        for topic in response.topics {
             let name = topic.name.context("a topic without name")?.to_string();
-            let is_there = topic.error_code != UNKNOWN_TOPIC;
-            let now = promised.topics.get(&name).copied();
-            let unchanged = now.filter(|_| before.get(&name) == Some(&now));
+            let exists = topic.error_code != UNKNOWN_TOPIC;
+            let current = writes.topics.get(&name).copied();
+            let unchanged = current.filter(|_| before.get(&name) == Some(&current));
             let finding = match unchanged {
-                Some(Topic::Created) if !is_there => "was created and is lost",
-                Some(Topic::Deleted) if is_there => "was deleted and is back",
+                Some(TopicState::Created) if !exists => "was created and is lost",
+                Some(TopicState::Deleted) if exists => "was deleted and is back",
                 _ => continue,
             };
-            promised.findings.push(format!("topic {name} {finding}"));
+            writes.findings.push(format!("topic {name} {finding}"));
         }
     }
     Ok(())

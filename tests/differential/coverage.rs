@@ -17,49 +17,49 @@ type Codes = BTreeSet<i16>;
 
 /// Pairs of API and error code.
 pub(crate) struct Coverage {
-    wanted: BTreeMap<&'static str, Codes>,
-    excused: Vec<Excuse>,
+    expected: BTreeMap<&'static str, Codes>,
+    exemptions: Vec<Exemption>,
     seen: BTreeMap<String, Codes>,
 }
 
 /// Codes of an API, and why no run sees them, or only some.
-struct Excuse {
+struct Exemption {
     api: &'static str,
     codes: Codes,
-    by_chance: bool,
+    is_random: bool,
     reason: &'static str,
 }
 
 impl Default for Coverage {
     fn default() -> Self {
-        let (mut wanted, mut excused) = (BTreeMap::new(), Vec::new());
-        let lines = TEXT.lines().filter(|it| !it.is_empty() && !it.starts_with('#'));
+        let (mut expected, mut exemptions) = (BTreeMap::new(), Vec::new());
+        let lines = TEXT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         for line in lines {
             let (head, rest) = line.split_once(':').expect("a line has a colon");
-            let excuse = |by_chance, (api, listed): (&'static str, &str)| Excuse {
+            let exemption = |is_random, (api, listed): (&'static str, &str)| Exemption {
                 api: api.trim(),
-                codes: codes(listed),
-                by_chance,
+                codes: parse_codes(listed),
+                is_random,
                 reason: rest.trim(),
             };
             if let Some(never) = head.split_once(NEVER) {
-                excused.push(excuse(false, never));
+                exemptions.push(exemption(false, never));
             } else if let Some(perhaps) = head.split_once(PERHAPS) {
-                excused.push(excuse(true, perhaps));
+                exemptions.push(exemption(true, perhaps));
             } else {
-                wanted.insert(head, codes(rest));
+                expected.insert(head, parse_codes(rest));
             }
         }
-        Self { wanted, excused, seen: BTreeMap::new() }
+        Self { expected, exemptions, seen: BTreeMap::new() }
     }
 }
 
 impl Coverage {
     /// Notes the codes of an answer of Kafka's.
-    pub(crate) fn note(&mut self, api: &str, answer: &Node) {
-        answer.clone().walk(&mut |_, field, node| {
+    pub(crate) fn record(&mut self, api: &str, response: &Node) {
+        response.clone().walk(&mut |_, field, node| {
             if field.ends_with("error_code")
-                && let Some(code) = node.text().and_then(|it| it.parse().ok())
+                && let Some(code) = node.text().and_then(|text| text.parse().ok())
             {
                 self.seen.entry(api.to_owned()).or_default().insert(code);
             }
@@ -72,39 +72,45 @@ impl Coverage {
         println!("Error codes that Kafka answered (tests/differential/coverage.txt):");
         for api in self.apis() {
             let seen = self.seen(api);
-            let missing = &self.wanted(api) - &seen;
-            let by_chance = &self.excused(api, true) - &seen;
+            let missing = &self.expected(api) - &seen;
+            let random_codes = &self.exempt_codes(api, true) - &seen;
             let parts = [
                 ("seen", seen),
                 ("not seen", missing),
-                ("left to chance", by_chance),
-                ("out of reach", self.excused(api, false)),
+                ("left to chance", random_codes),
+                ("out of reach", self.exempt_codes(api, false)),
             ];
             let parts = parts.iter().filter(|(_, codes)| !codes.is_empty());
-            let parts: Vec<String> =
-                parts.map(|(what, codes)| format!("{what} {}", list(codes, number))).collect();
+            let parts: Vec<String> = parts
+                .map(|(label, codes)| format!("{label} {}", join_codes(codes, error_number)))
+                .collect();
             println!("  {api}: {}", parts.join("; "));
             if with_reasons {
-                self.excuses(api).for_each(|it| println!("    {}", it.say(number)));
+                self.exemptions(api)
+                    .for_each(|exemption| println!("    {}", exemption.describe(error_number)));
             }
         }
     }
 
     /// What is not as `coverage.txt` says, a sentence each.
     pub(crate) fn gaps(&self) -> Vec<String> {
-        let missing = self.wanted.iter().map(|(api, wanted)| (api, wanted - &self.seen(api)));
+        let missing = self.expected.iter().map(|(api, expected)| (api, expected - &self.seen(api)));
         let missing = missing.filter(|(_, codes)| !codes.is_empty());
-        let missing = missing
-            .map(|(api, codes)| format!("{api} was not seen to answer {}", list(&codes, name)));
-        let beyond = self.seen.iter().map(|(api, seen)| {
-            let listed = &self.wanted(api) | &self.excused(api, true);
+        let missing = missing.map(|(api, codes)| {
+            format!("{api} was not seen to answer {}", join_codes(&codes, error_name))
+        });
+        let unlisted = self.seen.iter().map(|(api, seen)| {
+            let listed = &self.expected(api) | &self.exempt_codes(api, true);
             (api, seen - &listed)
         });
-        let beyond = beyond.filter(|(_, codes)| !codes.is_empty());
-        let beyond = beyond.map(|(api, codes)| {
-            format!("{api} answers {}, which coverage.txt does not say", list(&codes, name))
+        let unlisted = unlisted.filter(|(_, codes)| !codes.is_empty());
+        let unlisted = unlisted.map(|(api, codes)| {
+            format!(
+                "{api} answers {}, which coverage.txt does not say",
+                join_codes(&codes, error_name)
+            )
         });
-        missing.chain(beyond).collect()
+        missing.chain(unlisted).collect()
     }
 
     /// The table of `tests/differential/README.md`: what every run of ten seeds sees, and what none can.
@@ -112,55 +118,60 @@ impl Coverage {
         let mut table =
             "| request | answers seen | out of reach |\n| --- | --- | --- |\n".to_owned();
         for api in self.apis() {
-            let excuses: Vec<String> = self.excuses(api).map(|it| it.say(name)).collect();
-            let seen = list(&self.wanted(api), name);
-            table += &format!("| {api} | {seen} | {} |\n", excuses.join("; "));
+            let exemptions: Vec<String> =
+                self.exemptions(api).map(|exemption| exemption.describe(error_name)).collect();
+            let seen = join_codes(&self.expected(api), error_name);
+            table += &format!("| {api} | {seen} | {} |\n", exemptions.join("; "));
         }
         table
     }
 
     /// Whatever a line of `coverage.txt` begins with. "every other" comes last by itself.
     fn apis(&self) -> BTreeSet<&'static str> {
-        self.wanted.keys().copied().chain(self.excused.iter().map(|it| it.api)).collect()
+        self.expected
+            .keys()
+            .copied()
+            .chain(self.exemptions.iter().map(|exemption| exemption.api))
+            .collect()
     }
 
-    fn wanted(&self, api: &str) -> Codes {
-        self.wanted.get(api).cloned().unwrap_or_default()
+    fn expected(&self, api: &str) -> Codes {
+        self.expected.get(api).cloned().unwrap_or_default()
     }
 
     fn seen(&self, api: &str) -> Codes {
         self.seen.get(api).cloned().unwrap_or_default()
     }
 
-    fn excuses(&self, api: &str) -> impl Iterator<Item = &Excuse> {
-        self.excused.iter().filter(move |it| it.api == api)
+    fn exemptions(&self, api: &str) -> impl Iterator<Item = &Exemption> {
+        self.exemptions.iter().filter(move |exemption| exemption.api == api)
     }
 
-    fn excused(&self, api: &str, by_chance: bool) -> Codes {
-        let excuses = self.excuses(api).filter(|it| it.by_chance == by_chance);
-        excuses.flat_map(|it| &it.codes).copied().collect()
-    }
-}
-
-impl Excuse {
-    fn say(&self, word: fn(i16) -> String) -> String {
-        let by_chance = if self.by_chance { "by chance " } else { "" };
-        format!("{by_chance}{}: {}", list(&self.codes, word), self.reason)
+    fn exempt_codes(&self, api: &str, is_random: bool) -> Codes {
+        let exemptions = self.exemptions(api).filter(|exemption| exemption.is_random == is_random);
+        exemptions.flat_map(|exemption| &exemption.codes).copied().collect()
     }
 }
 
-fn list(codes: &Codes, word: fn(i16) -> String) -> String {
-    let words: Vec<String> = codes.iter().map(|code| word(*code)).collect();
-    words.join(" ")
+impl Exemption {
+    fn describe(&self, format_code: fn(i16) -> String) -> String {
+        let label = if self.is_random { "by chance " } else { "" };
+        format!("{label}{}: {}", join_codes(&self.codes, format_code), self.reason)
+    }
+}
+
+fn join_codes(codes: &Codes, format_code: fn(i16) -> String) -> String {
+    let tokens: Vec<String> = codes.iter().map(|code| format_code(*code)).collect();
+    tokens.join(" ")
 }
 
 /// As `coverage.txt` writes it: short.
-fn number(code: i16) -> String {
+fn error_number(code: i16) -> String {
     code.to_string()
 }
 
 /// As Kafka spells it: `INVALID_REQUEST`. The crate writes names in camel case, and does not know the newest.
-fn name(code: i16) -> String {
+fn error_name(code: i16) -> String {
     if code == CONTROLLER_ID_NOT_REGISTERED.code() {
         return "CONTROLLER_ID_NOT_REGISTERED".to_owned();
     }
@@ -170,16 +181,16 @@ fn name(code: i16) -> String {
         Some(error) => error.to_string(),
     };
     let mut name = String::new();
-    for it in error.chars() {
-        if it.is_uppercase() && !name.is_empty() {
+    for ch in error.chars() {
+        if ch.is_uppercase() && !name.is_empty() {
             name.push('_');
         }
-        name.extend(it.to_uppercase());
+        name.extend(ch.to_uppercase());
     }
     name
 }
 
-fn codes(text: &str) -> Codes {
-    let words = text.split_whitespace();
-    words.map(|it| it.parse().expect("coverage.txt: a code is a number")).collect()
+fn parse_codes(text: &str) -> Codes {
+    let tokens = text.split_whitespace();
+    tokens.map(|token| token.parse().expect("coverage.txt: a code is a number")).collect()
 }

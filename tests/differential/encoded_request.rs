@@ -15,24 +15,24 @@ use super::tree::Node;
 use crate::client::Client;
 
 /// Time limit for a response.
-const SILENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request to one subject.
-pub(crate) struct Question {
+pub(crate) struct EncodedRequest {
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
     /// What it asks.
-    pub(crate) text: Node,
+    pub(crate) tree: Node,
     /// Replicas are placed by chance: what comes out is compared by its shape, and these topics are
     /// deleted again.
-    pub(crate) placed_by_chance: Vec<String>,
+    pub(crate) randomly_placed: Vec<String>,
     /// Sent first, each compared for itself.
-    pub(crate) before: Vec<Self>,
+    pub(crate) preceding: Vec<Self>,
     /// The name by which `known.txt` calls it: its API, or a scene of the epilogue.
-    pub(crate) known_as: String,
+    pub(crate) scenario: String,
     /// The principal of a forwarded request.
     forwarded_for: Option<String>,
-    answer_version: i16,
+    response_version: i16,
     header_version: i16,
     body: Bytes,
     decode: fn(Bytes, i16) -> Result<Node>,
@@ -41,38 +41,38 @@ pub(crate) struct Question {
 /// What came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    Answer(Node),
+    Response(Node),
     /// The connection was closed.
     Closed,
     /// Nothing, although the connection stands.
-    Silence,
+    TimedOut,
 }
 
-impl Question {
+impl EncodedRequest {
     /// In the version that was asked for, or the nearest one that can carry what is in it.
-    pub(crate) fn new<R>(request: &R, wanted: i16) -> Result<Self>
+    pub(crate) fn new<R>(request: &R, preferred_version: i16) -> Result<Self>
     where
         R: Request + Debug,
         R::Response: Debug,
     {
-        let newer = wanted..=R::VERSIONS.max;
-        let older = (R::VERSIONS.min..wanted).rev();
-        let mut fitting = newer.chain(older).filter_map(|version| {
+        let newer = preferred_version..=R::VERSIONS.max;
+        let older = (R::VERSIONS.min..preferred_version).rev();
+        let mut candidates = newer.chain(older).filter_map(|version| {
             let mut body = BytesMut::new();
             request.encode(&mut body, version).ok()?;
             Some((version, body.freeze()))
         });
         let (version, body) =
-            fitting.next().with_context(|| format!("{request:?} fits no version"))?;
+            candidates.next().with_context(|| format!("{request:?} fits no version"))?;
         let api = ApiKey::try_from(R::KEY).ok().context("an API without a name")?;
         Ok(Self {
             api,
             version,
-            known_as: format!("{api:?}"),
-            answer_version: version,
-            text: Node::of(request)?,
-            placed_by_chance: Vec::new(),
-            before: Vec::new(),
+            scenario: format!("{api:?}"),
+            response_version: version,
+            tree: Node::from_debug(request)?,
+            randomly_placed: Vec::new(),
+            preceding: Vec::new(),
             forwarded_for: None,
             header_version: R::header_version(version),
             body,
@@ -81,7 +81,7 @@ impl Question {
     }
 
     /// Says that it is of a version that the wire crate does not know: the same bytes.
-    pub(crate) fn called_version(mut self, version: i16) -> Self {
+    pub(crate) fn with_declared_version(mut self, version: i16) -> Self {
         self.version = version;
         self
     }
@@ -89,20 +89,20 @@ impl Question {
     /// Adds fields that the wire crate does not know: behind all others, before the tagged ones, of which
     /// there must be none.
     pub(crate) fn with_fields(mut self, fields: &[u8]) -> Self {
-        let (known, no_tags) = self.body.split_at(self.body.len() - 1);
-        self.body = [known, fields, no_tags].concat().into();
+        let (known_fields, no_tags) = self.body.split_at(self.body.len() - 1);
+        self.body = [known_fields, fields, no_tags].concat().into();
         self
     }
 
     /// Says that what comes of it is known by a name of its own.
-    pub(crate) fn in_scene(mut self, name: &str) -> Self {
-        name.clone_into(&mut self.known_as);
+    pub(crate) fn with_scenario(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.scenario);
         self
     }
 
     /// Says in which version it is answered, where that is not its own.
-    pub(crate) fn answered_in_version(mut self, version: i16) -> Self {
-        self.answer_version = version;
+    pub(crate) fn with_response_version(mut self, version: i16) -> Self {
+        self.response_version = version;
         self
     }
 
@@ -116,30 +116,30 @@ impl Question {
         self.forwarded_for.is_some()
     }
 
-    pub(crate) async fn ask(&self, client: &mut Client) -> Result<Reply> {
+    pub(crate) async fn send(&self, client: &mut Client) -> Result<Reply> {
         let reply = async {
             match &self.forwarded_for {
-                None => self.ask_directly(client).await,
-                Some(principal) => self.ask_forwarded(client, principal).await,
+                None => self.send_directly(client).await,
+                Some(principal) => self.send_forwarded(client, principal).await,
             }
         };
-        let Ok(reply) = tokio::time::timeout(SILENCE, reply).await else {
-            return Ok(Reply::Silence);
+        let Ok(reply) = tokio::time::timeout(RESPONSE_TIMEOUT, reply).await else {
+            return Ok(Reply::TimedOut);
         };
         match reply {
-            Ok(node) => Ok(Reply::Answer(node)),
+            Ok(node) => Ok(Reply::Response(node)),
             Err(error) if error.to_string().contains("connection was closed") => Ok(Reply::Closed),
             Err(error) if error.downcast_ref::<std::io::Error>().is_some() => Ok(Reply::Closed),
-            Err(error) => Err(error.context(format!("{:?} {}", self.api, self.text))),
+            Err(error) => Err(error.context(format!("{:?} {}", self.api, self.tree))),
         }
     }
 
-    async fn ask_directly(&self, client: &mut Client) -> Result<Node> {
+    async fn send_directly(&self, client: &mut Client) -> Result<Node> {
         let frame = client.exchange(self.api as i16, self.version, self.header_version, &self.body);
-        (self.decode)(frame.await?, self.answer_version)
+        (self.decode)(frame.await?, self.response_version)
     }
 
-    async fn ask_forwarded(&self, client: &mut Client, principal: &str) -> Result<Node> {
+    async fn send_forwarded(&self, client: &mut Client, principal: &str) -> Result<Node> {
         let envelope = EnvelopeRequest::default()
             .with_request_data(inner_request(self.api, self.version, &self.body)?)
             .with_request_principal(Some(principal_bytes(principal)?))
@@ -149,10 +149,10 @@ impl Question {
         let (key, header) = (EnvelopeRequest::KEY, EnvelopeRequest::header_version(0));
         let mut frame = client.exchange(key, 0, header, &body).await?;
         ResponseHeader::decode(&mut frame, EnvelopeResponse::header_version(0))?;
-        let answer = EnvelopeResponse::decode(&mut frame, 0)?;
-        match answer.response_data {
-            Some(inner) if answer.error_code == 0 => (self.decode)(inner, self.answer_version),
-            _ => Node::of(&answer),
+        let response = EnvelopeResponse::decode(&mut frame, 0)?;
+        match response.response_data {
+            Some(inner) if response.error_code == 0 => (self.decode)(inner, self.response_version),
+            _ => Node::from_debug(&response),
         }
     }
 }
@@ -163,9 +163,9 @@ where
     R::Response: Debug,
 {
     ResponseHeader::decode(&mut frame, R::Response::header_version(version))?;
-    let answer = R::Response::decode(&mut frame, version)?;
-    ensure!(frame.is_empty(), "{} bytes behind the answer {answer:?}", frame.len());
-    Node::of(&answer)
+    let response = R::Response::decode(&mut frame, version)?;
+    ensure!(frame.is_empty(), "{} bytes behind the answer {response:?}", frame.len());
+    Node::from_debug(&response)
 }
 
 /// A request as an Envelope carries it: header and body.

@@ -9,47 +9,47 @@ use super::normalize::Mismatch;
 const TEXT: &str = include_str!("known.txt");
 
 /// The lines, and how often each was needed.
-pub(crate) struct Known {
-    lines: Vec<Line>,
+pub(crate) struct KnownDifferences {
+    lines: Vec<KnownDifference>,
 }
 
-struct Line {
-    by_chance: bool,
+struct KnownDifference {
+    is_random: bool,
     api: &'static str,
     path: &'static str,
     yakt: &'static str,
     kafka: &'static str,
     reason: &'static str,
-    seen: u64,
+    hit_count: u64,
 }
 
-impl Default for Known {
+impl Default for KnownDifferences {
     fn default() -> Self {
-        let lines = TEXT.lines().filter(|it| !it.is_empty() && !it.starts_with('#'));
-        Self { lines: lines.map(Line::read).collect() }
+        let lines = TEXT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+        Self { lines: lines.map(KnownDifference::parse).collect() }
     }
 }
 
-impl Known {
+impl KnownDifferences {
     /// Whether a line explains this; it counts as seen then.
     pub(crate) fn explains(&mut self, api: &str, mismatch: &Mismatch) -> bool {
         let mut lines = self.lines.iter_mut();
-        let line = lines.find(|it| is_like(it.api, api) && it.matches(mismatch));
-        line.map(|it| it.seen += 1).is_some()
+        let line = lines.find(|line| matches_glob(line.api, api) && line.matches(mismatch));
+        line.map(|line| line.hit_count += 1).is_some()
     }
 
     /// Prints the lines that were needed, and how often.
     pub(crate) fn report(&self) {
         println!("Known differences:");
-        for line in self.lines.iter().filter(|it| it.seen > 0) {
-            println!("  {:5} × {line}", line.seen);
+        for line in self.lines.iter().filter(|line| line.hit_count > 0) {
+            println!("  {:5} × {line}", line.hit_count);
         }
     }
 
     /// Differences that are gone: a sentence each.
     pub(crate) fn stale(&self) -> Vec<String> {
-        let gone = self.lines.iter().filter(|it| it.seen == 0 && !it.by_chance);
-        gone.map(|it| format!("the known difference was not seen: {it}")).collect()
+        let unseen = self.lines.iter().filter(|line| line.hit_count == 0 && !line.is_random);
+        unseen.map(|line| format!("the known difference was not seen: {line}")).collect()
     }
 
     /// The table of `tests/differential/README.md`.
@@ -57,41 +57,41 @@ impl Known {
         let mut table =
             "| request | where | YAKt | Kafka | why |\n| --- | --- | --- | --- | --- |\n"
                 .to_owned();
-        for Line { by_chance, api, path, yakt, kafka, reason, .. } in &self.lines {
-            let by_chance = if *by_chance { " (by chance)" } else { "" };
+        for KnownDifference { is_random, api, path, yakt, kafka, reason, .. } in &self.lines {
+            let is_random = if *is_random { " (by chance)" } else { "" };
             table +=
-                &format!("| {api} | `{path}` | `{yakt}` | `{kafka}` | {reason}{by_chance} |\n");
+                &format!("| {api} | `{path}` | `{yakt}` | `{kafka}` | {reason}{is_random} |\n");
         }
         table
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for KnownDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { api, path, reason, .. } = self;
         write!(f, "{api} {path}: {reason}")
     }
 }
-impl Line {
-    fn read(line: &'static str) -> Self {
+impl KnownDifference {
+    fn parse(line: &'static str) -> Self {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
         let [api, path, yakt, kafka, reason] = columns[..] else {
             panic!("known.txt: not five columns: {line}");
         };
-        let by_chance = api.starts_with('?');
+        let is_random = api.starts_with('?');
         let api = api.trim_start_matches(['?', ' ']);
-        Self { by_chance, api, path, yakt, kafka, reason, seen: 0 }
+        Self { is_random, api, path, yakt, kafka, reason, hit_count: 0 }
     }
 
     fn matches(&self, mismatch: &Mismatch) -> bool {
-        is_like(self.path, &mismatch.path)
-            && is_like(self.yakt, &mismatch.yakt)
-            && is_like(self.kafka, &mismatch.kafka)
+        matches_glob(self.path, &mismatch.path)
+            && matches_glob(self.yakt, &mismatch.yakt)
+            && matches_glob(self.kafka, &mismatch.kafka)
     }
 }
 
 /// Whether a text has the pieces between the stars, in their order.
-fn is_like(pattern: &str, text: &str) -> bool {
+fn matches_glob(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
     let first = pieces.next().unwrap_or_default();
     let Some(mut rest) = text.strip_prefix(first) else {
@@ -99,10 +99,10 @@ fn is_like(pattern: &str, text: &str) -> bool {
     };
     let mut last = first;
     for piece in pieces {
-        let Some(at) = rest.find(piece) else {
+        let Some(position) = rest.find(piece) else {
             return false;
         };
-        rest = &rest[at + piece.len()..];
+        rest = &rest[position + piece.len()..];
         last = piece;
     }
     rest.is_empty() || (pattern.contains('*') && last.is_empty())

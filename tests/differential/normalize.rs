@@ -7,9 +7,9 @@ use super::tree::Node;
 
 /// Values of one subject that stand for those of the other, learned where they first appear.
 #[derive(Default)]
-pub(crate) struct Pairs {
-    of_yakt: BTreeMap<String, String>,
-    of_kafka: BTreeSet<String>,
+pub(crate) struct ValueMapping {
+    yakt_to_kafka: BTreeMap<String, String>,
+    kafka_values: BTreeSet<String>,
 }
 
 /// A place where two trees differ.
@@ -22,11 +22,11 @@ pub(crate) struct Mismatch {
 }
 
 /// Fields whose numbers each cluster counts by itself.
-const COUNTED: &[&str] = &["broker_epoch", "previous_broker_epoch"];
+const COUNTER_FIELDS: &[&str] = &["broker_epoch", "previous_broker_epoch"];
 /// Fields of texts and bytes that each cluster makes up.
-const MADE_UP: &[&str] = &["token_id", "hmac", "cluster_id"];
+const GENERATED_FIELDS: &[&str] = &["token_id", "hmac", "cluster_id"];
 /// Fields that tell the time, or how far a log has come.
-const MOMENTS: &[&str] = &[
+const TIME_AND_OFFSET_FIELDS: &[&str] = &[
     "issue_timestamp",
     "max_timestamp",
     "expiration_timestamp",
@@ -78,8 +78,8 @@ const UNORDERED_RECORDS: &[&str] = &[
     "RemoveUserScramCredentialRecord",
 ];
 
-/// Takes out of one subject's tree what only it can know: `own` are texts with what they are.
-pub(crate) fn prepare(node: &mut Node, own: &[(String, String)]) {
+/// Takes out of one subject's tree what only it can know: `replacements` are texts with what they are.
+pub(crate) fn mask_cluster_values(node: &mut Node, replacements: &[(String, String)]) {
     node.walk(&mut |_, field, node| match node {
         Node::Struct(_, fields) => fields.retain(|(name, _)| name != "unknown_tagged_fields"),
         Node::Leaf(text) if field == "error_message" && text != "null" => {
@@ -89,17 +89,18 @@ pub(crate) fn prepare(node: &mut Node, own: &[(String, String)]) {
             "a while".clone_into(text);
         }
         Node::Leaf(text)
-            if MOMENTS.contains(&field) && text.parse().is_ok_and(|it: i64| it >= 0) =>
+            if TIME_AND_OFFSET_FIELDS.contains(&field)
+                && text.parse().is_ok_and(|number: i64| number >= 0) =>
         {
             "a moment".clone_into(text);
         }
         Node::Leaf(text) => {
-            for (value, meaning) in own {
+            for (value, placeholder) in replacements {
                 if text == value
                     || text.contains(&format!(":{value}"))
                     || text.contains(&format!("/{value}"))
                 {
-                    *text = text.replace(value, meaning);
+                    *text = text.replace(value, placeholder);
                 }
             }
         }
@@ -113,7 +114,7 @@ fn sort_records(records: &mut [Node]) {
         Node::Struct(name, _) => name.clone(),
         Node::Leaf(_) | Node::List(_) => String::new(),
     };
-    for run in records.chunk_by_mut(|one, other| kind(one) == kind(other)) {
+    for run in records.chunk_by_mut(|first, other| kind(first) == kind(other)) {
         match kind(&run[0]).as_str() {
             // Those of one topic have an order, topics among themselves have none.
             "PartitionRecord" => run.sort_by_key(topic_id),
@@ -149,51 +150,68 @@ pub(crate) fn sort(node: &mut Node) {
     });
 }
 
-impl Pairs {
+impl ValueMapping {
     /// Puts Kafka's values in the places of YAKt's, as far as the pairs are known.
     pub(crate) fn translate(&self, yakt: &mut Node) {
         yakt.walk(&mut |_, field, node| {
             if let Node::Leaf(text) = node
-                && let Some(known) = self.of_yakt.get(&key(field, text))
+                && let Some(mapped) = self.yakt_to_kafka.get(&key(field, text))
             {
-                text.clone_from(known);
+                text.clone_from(mapped);
             }
         });
     }
 
     /// Compares trees, YAKt's translated already, and learns pairs on the way.
     pub(crate) fn compare(&mut self, path: &str, yakt: &Node, kafka: &Node) -> Vec<Mismatch> {
-        let mut found = Vec::new();
-        self.look(path, "", yakt, kafka, &mut found);
-        found
+        let mut mismatches = Vec::new();
+        self.compare_nodes(path, "", yakt, kafka, &mut mismatches);
+        mismatches
     }
 
-    fn look(
+    fn compare_nodes(
         &mut self,
         path: &str,
         field: &str,
         yakt: &Node,
         kafka: &Node,
-        found: &mut Vec<Mismatch>,
+        mismatches: &mut Vec<Mismatch>,
     ) {
         match (yakt, kafka) {
-            (Node::Struct(one, ours), Node::Struct(other, theirs))
-                if one == other && ours.len() == theirs.len() =>
+            (Node::Struct(name_a, yakt_part), Node::Struct(name_b, kafka_part))
+                if name_a == name_b && yakt_part.len() == kafka_part.len() =>
             {
-                for ((name, ours), (_, theirs)) in ours.iter().zip(theirs) {
-                    self.look(&format!("{path}.{name}"), name, ours, theirs, found);
+                for ((name, yakt_part), (_, kafka_part)) in yakt_part.iter().zip(kafka_part) {
+                    self.compare_nodes(
+                        &format!("{path}.{name}"),
+                        name,
+                        yakt_part,
+                        kafka_part,
+                        mismatches,
+                    );
                 }
             }
-            (Node::List(ours), Node::List(theirs)) if ours.len() == theirs.len() => {
-                for (ours, theirs) in ours.iter().zip(theirs) {
-                    self.look(&format!("{path}[]"), field, ours, theirs, found);
+            (Node::List(yakt_items), Node::List(kafka_items))
+                if yakt_items.len() == kafka_items.len() =>
+            {
+                for (yakt_part, kafka_part) in yakt_items.iter().zip(kafka_items) {
+                    self.compare_nodes(
+                        &format!("{path}[]"),
+                        field,
+                        yakt_part,
+                        kafka_part,
+                        mismatches,
+                    );
                 }
             }
-            (Node::List(ours), Node::List(theirs)) if have_names(ours) && have_names(theirs) => {
-                self.look_by_name(path, ours, theirs, found);
+            (Node::List(yakt_items), Node::List(kafka_items))
+                if have_names(yakt_items) && have_names(kafka_items) =>
+            {
+                self.compare_by_name(path, yakt_items, kafka_items, mismatches);
             }
-            (Node::Leaf(ours), Node::Leaf(theirs)) if self.same(field, ours, theirs) => {}
-            _ => found.push(Mismatch {
+            (Node::Leaf(yakt_part), Node::Leaf(kafka_part))
+                if self.is_equivalent(field, yakt_part, kafka_part) => {}
+            _ => mismatches.push(Mismatch {
                 path: path.to_owned(),
                 yakt: yakt.to_string(),
                 kafka: kafka.to_string(),
@@ -202,72 +220,72 @@ impl Pairs {
     }
 
     /// Elements with names, some of which only one of the lists has.
-    fn look_by_name(
+    fn compare_by_name(
         &mut self,
         path: &str,
         yakt: &[Node],
         kafka: &[Node],
-        found: &mut Vec<Mismatch>,
+        mismatches: &mut Vec<Mismatch>,
     ) {
         let path = format!("{path}[]");
-        let named = |list: &[Node], name: Option<&Node>| -> Option<Node> {
-            list.iter().find(|it| name_of(it) == name).cloned()
+        let find_by_name = |list: &[Node], name: Option<&Node>| -> Option<Node> {
+            list.iter().find(|item| name_of(item) == name).cloned()
         };
-        for ours in yakt {
-            let theirs = named(kafka, name_of(ours)).unwrap_or_else(Node::null);
-            self.look(&path, "", ours, &theirs, found);
+        for yakt_part in yakt {
+            let kafka_part = find_by_name(kafka, name_of(yakt_part)).unwrap_or_else(Node::null);
+            self.compare_nodes(&path, "", yakt_part, &kafka_part, mismatches);
         }
-        for theirs in kafka {
-            if named(yakt, name_of(theirs)).is_none() {
-                self.look(&path, "", &Node::null(), theirs, found);
+        for kafka_part in kafka {
+            if find_by_name(yakt, name_of(kafka_part)).is_none() {
+                self.compare_nodes(&path, "", &Node::null(), kafka_part, mismatches);
             }
         }
     }
 
-    fn same(&mut self, field: &str, yakt: &str, kafka: &str) -> bool {
-        let (ours, theirs) = (key(field, yakt), key(field, kafka));
-        let known = self.of_kafka.contains(&theirs);
-        if yakt == kafka && (known || !is_own(field, yakt)) {
+    fn is_equivalent(&mut self, field: &str, yakt: &str, kafka: &str) -> bool {
+        let (yakt_key, kafka_key) = (key(field, yakt), key(field, kafka));
+        let is_mapped = self.kafka_values.contains(&kafka_key);
+        if yakt == kafka && (is_mapped || !is_cluster_specific(field, yakt)) {
             return true;
         }
-        if let Some(paired) = self.of_yakt.get(&ours) {
+        if let Some(paired) = self.yakt_to_kafka.get(&yakt_key) {
             return paired == kafka;
         }
-        if !is_own(field, yakt) || !is_own(field, kafka) || known {
+        if !is_cluster_specific(field, yakt) || !is_cluster_specific(field, kafka) || is_mapped {
             return false;
         }
-        self.of_kafka.insert(theirs);
-        self.of_yakt.insert(ours, kafka.to_owned());
+        self.kafka_values.insert(kafka_key);
+        self.yakt_to_kafka.insert(yakt_key, kafka.to_owned());
         true
     }
 }
 
 /// Elements that only one of two lists has, whatever their order.
-pub(crate) fn only_in_one(path: &str, yakt: &Node, kafka: &Node) -> Vec<Mismatch> {
-    let (Node::List(ours), Node::List(theirs)) = (yakt, kafka) else {
+pub(crate) fn symmetric_difference(path: &str, yakt: &Node, kafka: &Node) -> Vec<Mismatch> {
+    let (Node::List(yakt_items), Node::List(kafka_items)) = (yakt, kafka) else {
         return Vec::new();
     };
-    let mut missing = theirs.clone();
-    let mut found = Vec::new();
+    let mut missing = kafka_items.clone();
+    let mut mismatches = Vec::new();
     let mut push = |yakt: &Node, kafka: &Node| {
-        found.push(Mismatch {
+        mismatches.push(Mismatch {
             path: path.to_owned(),
             yakt: yakt.to_string(),
             kafka: kafka.to_string(),
         });
     };
-    for it in ours {
-        match missing.iter().position(|other| other == it) {
-            Some(at) => drop(missing.swap_remove(at)),
-            None => push(it, &Node::null()),
+    for item in yakt_items {
+        match missing.iter().position(|other| other == item) {
+            Some(index) => drop(missing.swap_remove(index)),
+            None => push(item, &Node::null()),
         }
     }
-    missing.iter().for_each(|it| push(&Node::null(), it));
-    found
+    missing.iter().for_each(|item| push(&Node::null(), item));
+    mismatches
 }
 
 fn have_names(list: &[Node]) -> bool {
-    list.iter().all(|it| name_of(it).is_some())
+    list.iter().all(|item| name_of(item).is_some())
 }
 
 /// By what an element of a list is known.
@@ -277,19 +295,22 @@ fn name_of(node: &Node) -> Option<&Node> {
 
 /// Uuids and counted numbers are the same in all fields, texts only in their own.
 fn key(field: &str, text: &str) -> String {
-    if is_uuid(text) || COUNTED.contains(&field) {
+    if is_uuid(text) || COUNTER_FIELDS.contains(&field) {
         return text.to_owned();
     }
     format!("{field} {text}")
 }
 
 /// Whether each cluster may have a value of its own here. Those that mean "none" are all clusters'.
-fn is_own(field: &str, text: &str) -> bool {
+fn is_cluster_specific(field: &str, text: &str) -> bool {
     is_uuid(text)
-        || (COUNTED.contains(&field) && text.parse().is_ok_and(|it: i64| it >= 0))
-        || (MADE_UP.contains(&field) && text != "null" && text != "\"\"" && text != "b\"\"")
+        || (COUNTER_FIELDS.contains(&field) && text.parse().is_ok_and(|number: i64| number >= 0))
+        || (GENERATED_FIELDS.contains(&field)
+            && text != "null"
+            && text != "\"\""
+            && text != "b\"\"")
 }
 
 fn is_uuid(text: &str) -> bool {
-    text.len() == 36 && uuid::Uuid::try_parse(text).is_ok_and(|it| it.as_u128() >= 100)
+    text.len() == 36 && uuid::Uuid::try_parse(text).is_ok_and(|uuid| uuid.as_u128() >= 100)
 }

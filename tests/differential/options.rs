@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 
 use super::coverage::Coverage;
-use super::known_differences::Known;
+use super::known_differences::KnownDifferences;
 use super::{run, tables};
-use crate::subject::Site;
+use crate::subject::Environment;
 
 /// Sends the same admin requests to YAKt and to Apache Kafka's controller, and compares.
 #[derive(Parser)]
@@ -57,7 +57,7 @@ const ALL_SEEDS: u64 = 10;
 /// What all runs together found.
 #[derive(Default)]
 pub(crate) struct Findings {
-    pub(crate) known: Known,
+    pub(crate) known: KnownDifferences,
     pub(crate) coverage: Coverage,
     pub(crate) requests: u64,
     /// Differences that no line of `known.txt` explains.
@@ -67,27 +67,27 @@ pub(crate) struct Findings {
 impl Plan {
     /// Whether no difference was found but known ones.
     pub(crate) async fn execute(&self) -> Result<bool> {
-        let (answers, known) = (Coverage::default().table(), Known::default().table());
-        tables::put(&[("answers", &answers), ("known", &known)], self.write)?;
+        let (coverage, known) = (Coverage::default().table(), KnownDifferences::default().table());
+        tables::write_or_check(&[("answers", &coverage), ("known", &known)], self.write)?;
         if self.write {
             return Ok(true);
         }
-        let site = Site::new(&self.yakt, &self.kafka_libs)?;
+        let env = Environment::new(&self.yakt, &self.kafka_libs)?;
         ensure!(
-            self.subject_only || site.has_apache(),
+            self.subject_only || env.has_apache(),
             "Apache Kafka's jars are not in {}: scripts/setup brings them",
             self.kafka_libs.display()
         );
         let mut findings = Findings::default();
         for seed in self.seed..self.seed + self.seeds() {
-            let began = Instant::now();
-            run::run(self, &site, seed, &mut findings).await?;
-            println!("seed {seed}: {} s", began.elapsed().as_secs());
+            let start = Instant::now();
+            run::run(self, &env, seed, &mut findings).await?;
+            println!("seed {seed}: {} s", start.elapsed().as_secs());
         }
         if self.all || self.epilogue {
-            run::epilogue(self, &site, &mut findings).await?;
+            run::epilogue(self, &env, &mut findings).await?;
         }
-        Ok(self.subject_only || self.sum_up(&findings))
+        Ok(self.subject_only || self.print_summary(&findings))
     }
 
     fn seeds(&self) -> u64 {
@@ -99,14 +99,14 @@ impl Plan {
     }
 
     /// Prints what was found. Whether it is as it should be.
-    fn sum_up(&self, findings: &Findings) -> bool {
+    fn print_summary(&self, findings: &Findings) -> bool {
         findings.known.report();
         findings.coverage.report(self.all);
         let gaps = [findings.coverage.gaps(), findings.known.stale()].concat();
         // One seed cannot see everything that is listed.
         if self.all {
             println!("Listed and not seen, or seen and not listed:");
-            gaps.iter().for_each(|it| println!("  {it}"));
+            gaps.iter().for_each(|gap| println!("  {gap}"));
         }
         let (requests, differences) = (findings.requests, findings.differences);
         println!("{requests} requests, {differences} unlisted differences, {} gaps", gaps.len());

@@ -1,6 +1,6 @@
 //! Prints requests, responses, records and differences.
 
-use super::encoded_request::{Question, Reply};
+use super::encoded_request::{EncodedRequest, Reply};
 use super::normalize::Mismatch;
 use super::side::Outcome;
 use super::tree::Node;
@@ -9,42 +9,42 @@ use super::tree::Node;
 const LINES_MAX: usize = 50;
 
 /// An answer as a tree; a closed connection is one too.
-pub(crate) fn answer(reply: &Reply) -> Node {
+pub(crate) fn response_tree(reply: &Reply) -> Node {
     match reply {
-        Reply::Answer(node) => node.clone(),
+        Reply::Response(node) => node.clone(),
         Reply::Closed => Node::leaf("the connection was closed"),
-        Reply::Silence => Node::leaf("no answer"),
+        Reply::TimedOut => Node::leaf("no answer"),
     }
 }
 
 /// The request.
-pub(crate) fn request(question: &Question) {
-    println!("{:?} v{}\n  request: {}", question.api, question.version, question.text);
+pub(crate) fn request(encoded: &EncodedRequest) {
+    println!("{:?} v{}\n  request: {}", encoded.api, encoded.version, encoded.tree);
 }
 
 /// The answer, and the records.
-pub(crate) fn outcome(who: &str, outcome: &Outcome) {
-    let mut answer = answer(&outcome.reply);
-    answer.walk(&mut |_, _, node| {
+pub(crate) fn outcome(subject: &str, outcome: &Outcome) {
+    let mut response = response_tree(&outcome.reply);
+    response.walk(&mut |_, _, node| {
         if let Node::Struct(_, fields) = node {
             fields.retain(|(name, _)| name != "unknown_tagged_fields");
         }
     });
-    println!("  {who}: {answer}");
-    beginning_of(&outcome.records, |record| match Node::of_record(record) {
-        Ok(node) => println!("    {who} wrote {node}"),
-        Err(error) => println!("    {who} wrote {record:?} ({error:#})"),
+    println!("  {subject}: {response}");
+    print_truncated(&outcome.records, |record| match Node::from_record(record) {
+        Ok(node) => println!("    {subject} wrote {node}"),
+        Err(error) => println!("    {subject} wrote {record:?} ({error:#})"),
     });
 }
 
 /// Where two answers or two lists of records differ.
 pub(crate) fn mismatches(mismatches: &[Mismatch]) {
-    beginning_of(mismatches, |Mismatch { path, yakt, kafka }| {
+    print_truncated(mismatches, |Mismatch { path, yakt, kafka }| {
         println!("  differs in {path}: yakt {yakt}, kafka {kafka}");
     });
 }
 
-fn beginning_of<T>(items: &[T], print: impl Fn(&T)) {
+fn print_truncated<T>(items: &[T], print: impl Fn(&T)) {
     items.iter().take(LINES_MAX).for_each(print);
     if items.len() > LINES_MAX {
         println!("    …({} in all)", items.len());

@@ -9,28 +9,30 @@ use super::tree::Node;
 
 /// Replaces replicas, ISR and leader of a partition of these topics by their shape: how many, on how
 /// many racks, and whether the active ones are in sync and the first of them leads.
-pub(crate) fn leave_the_shape(node: &mut Node, image: &Image, by_chance: &[String]) {
-    let topic = node.field("topic_id").and_then(|it| it.text()?.parse().ok());
-    let name = topic.and_then(|it| Some(image.topic(it)?.name()));
-    let is_by_chance = name.is_some_and(|it| by_chance.iter().any(|name| name == it));
+pub(crate) fn mask_random_placement(node: &mut Node, image: &Image, random_topics: &[String]) {
+    let topic = node.field("topic_id").and_then(|field| field.text()?.parse().ok());
+    let name = topic.and_then(|id| Some(image.topic(id)?.name()));
+    let is_random =
+        name.is_some_and(|topic_name| random_topics.iter().any(|name| name == topic_name));
     let Node::Struct(kind, fields) = node else {
         return;
     };
-    if kind != "PartitionRecord" || !is_by_chance {
+    if kind != "PartitionRecord" || !is_random {
         return;
     }
-    let ids = |fields: &[(String, Node)], wanted: &str| -> Vec<i32> {
-        let found = fields.iter().find(|(name, _)| name == wanted);
-        let Some((_, Node::List(items))) = found else {
+    let ids = |fields: &[(String, Node)], field_name: &str| -> Vec<i32> {
+        let field = fields.iter().find(|(name, _)| name == field_name);
+        let Some((_, Node::List(items))) = field else {
             return Vec::new();
         };
-        items.iter().filter_map(|it| it.text()?.parse().ok()).collect()
+        items.iter().filter_map(|item| item.text()?.parse().ok()).collect()
     };
     let (replicas, isr) = (ids(fields, "replicas"), ids(fields, "isr"));
-    let is_active = |id: &i32| image.broker(BrokerId(*id)).is_some_and(|it| it.is_active());
+    let is_active = |id: &i32| image.broker(BrokerId(*id)).is_some_and(|broker| broker.is_active());
     let active: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
-    let racks =
-        replicas.iter().map(|id| image.broker(BrokerId(*id)).and_then(|it| it.rack.clone()));
+    let racks = replicas
+        .iter()
+        .map(|id| image.broker(BrokerId(*id)).and_then(|broker| broker.rack.clone()));
     let racks: BTreeSet<_> = racks.collect();
     for (name, value) in fields {
         *value = match name.as_str() {

@@ -8,14 +8,14 @@ use kafka_protocol::messages::BrokerId;
 use yakt::ids::ApiKey;
 use yakt::records::Record;
 
-use super::draw::{self, Ask, Draw};
-use super::encoded_request::{Question, Reply};
-use super::normalize::{self, Mismatch, Pairs};
+use super::draw::{self, Draw, Generator};
+use super::encoded_request::{EncodedRequest, Reply};
+use super::normalize::{self, Mismatch, ValueMapping};
 use super::options::{Findings, Plan};
 use super::side::{Outcome, Side};
 use super::tree::Node;
 use super::{print_results, random_placement, snapshots};
-use crate::subject::{Site, Subject};
+use crate::subject::{Environment, Subject};
 
 /// Nothing may happen by itself while requests are compared: no session ends, no idle record is
 /// written, no leadership is balanced.
@@ -35,7 +35,7 @@ const SECURED: &str = "\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:ANONYMOUS;User:throttled\n";
 /// Instead of all that: no topic can be deleted either.
-const SWITCHED_OFF: &str = "delete.topic.enable=false\n";
+const FEATURES_DISABLED: &str = "delete.topic.enable=false\n";
 /// How the clusters of a seed are formatted, by turns: as 4.4 does, without eligible leader replicas,
 /// and as older releases did.
 const FORMATS: &[&str] = &[
@@ -48,31 +48,31 @@ const FORMATS: &[&str] = &[
 /// Both controllers have this id.
 const CONTROLLER: BrokerId = BrokerId(3000);
 /// The first metadata.version at which controllers register themselves.
-const CONTROLLERS_REGISTER: i16 = 15;
+const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
 /// So many records of 32 kB make a megabyte, and then a snapshot.
 const PADDING_MAX: u64 = 40;
 /// Steps of the fixed setup have their own numbers, above those of all random steps.
-const BEGINNING: u64 = 1 << 40;
+const SETUP_STEP: u64 = 1 << 40;
 /// And so have those of the end.
-const ENDING: u64 = 2 << 40;
+const PADDING_STEP: u64 = 2 << 40;
 /// And those of the epilogue, whose clusters are formatted as those of the first seed.
-const EPILOGUE: u64 = 3 << 40;
+const EPILOGUE_STEP: u64 = 3 << 40;
 const EPILOGUE_SEED: u64 = 1;
 /// Looks for the registration of a controller, and the time between two of them.
-const REGISTRATION_LOOKS_MAX: usize = 500;
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const REGISTRATION_POLLS_MAX: usize = 500;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What changes a broker, and with it the partitions that it leads or is in sync with.
-const OF_A_BROKER: [ApiKey; 3] =
+const BROKER_CHANGE_APIS: [ApiKey; 3] =
     [ApiKey::BrokerHeartbeat, ApiKey::BrokerRegistration, ApiKey::UnregisterBroker];
 
 /// What places replicas.
-const OF_NEW_PARTITIONS: [ApiKey; 2] = [ApiKey::CreateTopics, ApiKey::CreatePartitions];
+const PLACEMENT_APIS: [ApiKey; 2] = [ApiKey::CreateTopics, ApiKey::CreatePartitions];
 /// Part of Kafka's sentence when its placer has chosen only brokers that are not active.
 const NONE_ACTIVE: &str = "time(s): All brokers are currently fenced or in controlled shutdown.";
 
 /// Answered by Kafka from what it has published of the log, a moment after it has written it.
-const FROM_THE_IMAGE: [ApiKey; 6] = [
+const IMAGE_READ_APIS: [ApiKey; 6] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeAcls,
     ApiKey::DescribeCluster,
@@ -81,110 +81,118 @@ const FROM_THE_IMAGE: [ApiKey; 6] = [
     ApiKey::ExpireDelegationToken,
 ];
 /// So often it is asked, and again after so long: a loaded machine makes a long moment of it.
-const LOOKS_MAX: usize = 50;
-const PUBLISHED: Duration = Duration::from_millis(100);
+const ATTEMPTS_MAX: usize = 50;
+const PUBLISH_DELAY: Duration = Duration::from_millis(100);
 
 /// Kafka knows a token by its proof, and for how long it is good, only a moment after it has written it, and heeds an
 /// ACL only then. Who asks too soon may change what should be refused, and that cannot be asked again.
-const SETTLED: Duration = Duration::from_millis(500);
+const SETTLE_DELAY: Duration = Duration::from_millis(500);
 
 /// Two clusters with the same history. Without Kafka there is nothing to compare.
-struct Arena<'a> {
+struct ClusterPair<'a> {
     plan: &'a Plan,
     seed: u64,
     yakt: Side<'a>,
     kafka: Option<Side<'a>>,
-    pairs: Pairs,
+    mapping: ValueMapping,
 }
 
 /// Runs one seed.
 pub(crate) async fn run(
     plan: &Plan,
-    site: &Site,
+    env: &Environment,
     seed: u64,
     findings: &mut Findings,
 ) -> Result<()> {
-    let mut arena = Arena::start(plan, site, seed, findings).await?;
+    let mut clusters = ClusterPair::start(plan, env, seed, findings).await?;
     for step in 0..plan.requests {
         let draw = if plan.rights { draw::rights::draw } else { draw::draw };
-        let alike = arena.step(step, draw, findings).await?;
+        let same_history = clusters.step(step, draw, findings).await?;
         findings.requests += 1;
-        if !alike {
+        if !same_history {
             println!("the clusters have parted: new ones\n");
-            arena = Arena::start(plan, site, seed, findings).await?;
+            clusters = ClusterPair::start(plan, env, seed, findings).await?;
         }
     }
-    arena.compare_snapshots(findings).await
+    clusters.compare_snapshots(findings).await
 }
 
 /// Runs the scenarios that the random generator never produces, each with new clusters.
-pub(crate) async fn epilogue(plan: &Plan, site: &Site, findings: &mut Findings) -> Result<()> {
-    for scene in draw::epilogue::SCENES {
-        let arena = Arena::start_with(plan, site, EPILOGUE_SEED, &secured(), findings).await?;
-        arena.play(scene, findings).await?;
+pub(crate) async fn epilogue(
+    plan: &Plan,
+    env: &Environment,
+    findings: &mut Findings,
+) -> Result<()> {
+    for scenario in draw::epilogue::SCENARIOS {
+        let clusters =
+            ClusterPair::start_with(plan, env, EPILOGUE_SEED, &security_properties(), findings)
+                .await?;
+        clusters.run_scenario(scenario, findings).await?;
     }
-    let arena = Arena::start_with(plan, site, EPILOGUE_SEED, SWITCHED_OFF, findings).await?;
-    arena.play(draw::epilogue::SWITCHED_OFF, findings).await
+    let clusters =
+        ClusterPair::start_with(plan, env, EPILOGUE_SEED, FEATURES_DISABLED, findings).await?;
+    clusters.run_scenario(draw::epilogue::FEATURES_DISABLED, findings).await
 }
 
 /// The lines of a cluster that has ACLs and tokens.
-fn secured() -> String {
+fn security_properties() -> String {
     format!("{SECURED}delegation.token.secret.key={}\n", draw::security::TOKEN_SECRET)
 }
 
-impl<'a> Arena<'a> {
+impl<'a> ClusterPair<'a> {
     async fn start(
         plan: &'a Plan,
-        site: &'a Site,
+        env: &'a Environment,
         seed: u64,
         findings: &mut Findings,
     ) -> Result<Self> {
-        let further = format!("{SNAPSHOTS}{}", secured());
-        Self::start_with(plan, site, seed, &further, findings).await
+        let extra_properties = format!("{SNAPSHOTS}{}", security_properties());
+        Self::start_with(plan, env, seed, &extra_properties, findings).await
     }
 
     /// With these lines of configuration beside [`PROPERTIES`].
     async fn start_with(
         plan: &'a Plan,
-        site: &'a Site,
+        env: &'a Environment,
         seed: u64,
-        further: &str,
+        extra_properties: &str,
         findings: &mut Findings,
     ) -> Result<Self> {
         let format = FORMATS[(seed as usize).wrapping_sub(1) % FORMATS.len()];
-        let properties = format!("{PROPERTIES}{further}");
-        let yakt = Side::start(site, Subject::Yakt, format, &properties).await?;
+        let properties = format!("{PROPERTIES}{extra_properties}");
+        let yakt = Side::start(env, Subject::Yakt, format, &properties).await?;
         let kafka = if plan.subject_only {
             None
         } else {
-            Some(Side::start(site, Subject::Apache, format, &properties).await?)
+            Some(Side::start(env, Subject::Apache, format, &properties).await?)
         };
-        let mut arena = Self { plan, seed, yakt, kafka, pairs: Pairs::default() };
-        arena.read_beginning(findings).await?;
-        for (at, draw) in beginning().into_iter().enumerate() {
-            arena.step(BEGINNING + at as u64, draw, findings).await?;
+        let mut clusters = Self { plan, seed, yakt, kafka, mapping: ValueMapping::default() };
+        clusters.compare_initial_records(findings).await?;
+        for (index, draw) in setup_requests().into_iter().enumerate() {
+            clusters.step(SETUP_STEP + index as u64, draw, findings).await?;
         }
-        Ok(arena)
+        Ok(clusters)
     }
 
     /// Runs one scenario of the epilogue.
-    async fn play(mut self, scene: &[Draw], findings: &mut Findings) -> Result<()> {
-        for (at, draw) in scene.iter().enumerate() {
-            self.step(EPILOGUE + at as u64, *draw, findings).await?;
+    async fn run_scenario(mut self, scenario: &[Draw], findings: &mut Findings) -> Result<()> {
+        for (index, draw) in scenario.iter().enumerate() {
+            self.step(EPILOGUE_STEP + index as u64, *draw, findings).await?;
         }
         Ok(())
     }
 
     /// Compares what formatting and the first start brought into the logs.
-    async fn read_beginning(&mut self, findings: &mut Findings) -> Result<()> {
-        let yakt = until_registered(&mut self.yakt).await?;
+    async fn compare_initial_records(&mut self, findings: &mut Findings) -> Result<()> {
+        let yakt = wait_for_registration(&mut self.yakt).await?;
         let Some(kafka) = &mut self.kafka else {
             return Ok(());
         };
-        let kafka = until_registered(kafka).await?;
-        let (ours, theirs) = (self.records(true, &yakt, &[]), self.records(false, &kafka, &[]));
-        let mut mismatches = self.compare("records", ours?, theirs?);
-        mismatches.retain(|it| !findings.known.explains("format", it));
+        let kafka = wait_for_registration(kafka).await?;
+        let (yakt_records, kafka_records) =
+            (self.records(true, &yakt, &[]), self.records(false, &kafka, &[]));
+        let mut mismatches = self.compare("records", yakt_records?, kafka_records?);
+        mismatches.retain(|mismatch| !findings.known.explains("format", mismatch));
         if !mismatches.is_empty() {
             findings.differences += 1;
             println!("the first records differ:");
@@ -195,34 +203,34 @@ impl<'a> Arena<'a> {
 
     /// Draws a request for both, sends it and compares. Whether both still have the same history.
     async fn step(&mut self, step: u64, draw: Draw, findings: &mut Findings) -> Result<bool> {
-        let ours = self.draw(step, draw, &self.yakt)?;
-        let theirs = match &self.kafka {
+        let yakt_request = self.draw(step, draw, &self.yakt)?;
+        let kafka_request = match &self.kafka {
             None => None,
             Some(kafka) => Some(self.draw(step, draw, kafka)?),
         };
-        for (at, ours) in ours.before.iter().enumerate() {
-            let theirs = theirs.as_ref().map(|it| &it.before[at]);
-            if !self.send(step, ours, theirs, findings).await? {
+        for (index, yakt_request) in yakt_request.preceding.iter().enumerate() {
+            let kafka_request = kafka_request.as_ref().map(|request| &request.preceding[index]);
+            if !self.send(step, yakt_request, kafka_request, findings).await? {
                 return Ok(false);
             }
         }
-        let alike = self.send(step, &ours, theirs.as_ref(), findings).await?;
-        if !alike || ours.placed_by_chance.is_empty() {
-            return Ok(alike);
+        let same_history = self.send(step, &yakt_request, kafka_request.as_ref(), findings).await?;
+        if !same_history || yakt_request.randomly_placed.is_empty() {
+            return Ok(same_history);
         }
-        let clean_up = draw::topics::delete_by_name(&ours.placed_by_chance)?;
+        let clean_up = draw::topics::delete_by_name(&yakt_request.randomly_placed)?;
         self.send(step, &clean_up, Some(&clean_up), findings).await
     }
 
-    fn draw(&self, step: u64, draw: Draw, side: &Side<'_>) -> Result<Question> {
+    fn draw(&self, step: u64, draw: Draw, side: &Side<'_>) -> Result<EncodedRequest> {
         let range = |api_key| self.range(api_key);
-        let mut ask = Ask {
+        let mut generator = Generator {
             random: draw::random(self.seed, step),
             image: &side.image,
             cluster_id: &side.cluster.id,
             range: &range,
         };
-        draw(&mut ask)
+        draw(&mut generator)
     }
 
     /// What both serve of an API, if both do.
@@ -238,72 +246,77 @@ impl<'a> Arena<'a> {
     async fn send(
         &mut self,
         step: u64,
-        ours: &Question,
-        theirs: Option<&Question>,
+        yakt_request: &EncodedRequest,
+        kafka_request: Option<&EncodedRequest>,
         findings: &mut Findings,
     ) -> Result<bool> {
-        let (Some(kafka), Some(theirs)) = (&mut self.kafka, theirs) else {
-            let outcome = self.yakt.ask(ours).await?;
-            print_results::request(ours);
+        let (Some(kafka), Some(kafka_request)) = (&mut self.kafka, kafka_request) else {
+            let outcome = self.yakt.send(yakt_request).await?;
+            print_results::request(yakt_request);
             print_results::outcome("yakt", &outcome);
             return Ok(true);
         };
-        let (yakt, mut kafka) = tokio::try_join!(self.yakt.ask(ours), kafka.ask(theirs))?;
-        let settles = match kafka.records.last() {
+        let (yakt, mut kafka) =
+            tokio::try_join!(self.yakt.send(yakt_request), kafka.send(kafka_request))?;
+        let needs_delay = match kafka.records.last() {
             Some(Record::DelegationToken(_)) => true,
             Some(Record::AccessControlEntry(_) | Record::RemoveAccessControlEntry(_)) => {
                 self.plan.rights
             }
             _ => false,
         };
-        if settles {
-            tokio::time::sleep(SETTLED).await;
+        if needs_delay {
+            tokio::time::sleep(SETTLE_DELAY).await;
         }
-        let api = format!("{:?}", ours.api);
-        let mut looks = 0;
-        let (mismatches, alike) = loop {
-            let mut mismatches = self.judge(ours, theirs, &yakt, &kafka)?;
-            let alike = !mismatches.iter().any(|it| !it.path.starts_with("answer"));
-            let fault = self.fault_of_kafka(ours.api, &kafka.reply);
-            let known_as = fault.filter(|_| ours.known_as == api).unwrap_or(&ours.known_as);
-            mismatches.retain(|it| !findings.known.explains(known_as, it));
-            looks += 1;
-            let may_come = FROM_THE_IMAGE.contains(&ours.api) && kafka.records.is_empty();
+        let api = format!("{:?}", yakt_request.api);
+        let mut attempts = 0;
+        let (mismatches, same_history) = loop {
+            let mut mismatches =
+                self.find_mismatches(yakt_request, kafka_request, &yakt, &kafka)?;
+            let same_history =
+                !mismatches.iter().any(|mismatch| !mismatch.path.starts_with("answer"));
+            let fault = self.known_kafka_fault(yakt_request.api, &kafka.reply);
+            let scenario =
+                fault.filter(|_| yakt_request.scenario == api).unwrap_or(&yakt_request.scenario);
+            mismatches.retain(|mismatch| !findings.known.explains(scenario, mismatch));
+            attempts += 1;
+            let may_be_stale =
+                IMAGE_READ_APIS.contains(&yakt_request.api) && kafka.records.is_empty();
             match &mut self.kafka {
-                Some(side) if may_come && !mismatches.is_empty() && looks < LOOKS_MAX => {
-                    tokio::time::sleep(PUBLISHED).await;
-                    kafka = side.ask(theirs).await?;
+                Some(side) if may_be_stale && !mismatches.is_empty() && attempts < ATTEMPTS_MAX => {
+                    tokio::time::sleep(PUBLISH_DELAY).await;
+                    kafka = side.send(kafka_request).await?;
                 }
-                _ => break (mismatches, alike),
+                _ => break (mismatches, same_history),
             }
         };
-        if let Reply::Answer(answer) = &kafka.reply {
-            findings.coverage.note(&api, answer);
+        if let Reply::Response(response) = &kafka.reply {
+            findings.coverage.record(&api, response);
         }
         if self.plan.verbose || !mismatches.is_empty() {
-            print_results::request(ours);
+            print_results::request(yakt_request);
             print_results::outcome("yakt", &yakt);
             print_results::outcome("kafka", &kafka);
         }
         if !mismatches.is_empty() {
             findings.differences += 1;
             print_results::mismatches(&mismatches);
-            println!("  replay: scripts/suites/differential {}\n", self.replay(step));
+            println!("  replay: scripts/suites/differential {}\n", self.replay_args(step));
         }
-        Ok(alike)
+        Ok(same_history)
     }
 
     /// The name in `known.txt` of what only the whole history shows to be wrong on Kafka's side.
-    fn fault_of_kafka(&self, api: ApiKey, reply: &Reply) -> Option<&'static str> {
-        let Reply::Answer(answer) = reply else {
+    fn known_kafka_fault(&self, api: ApiKey, reply: &Reply) -> Option<&'static str> {
+        let Reply::Response(response) = reply else {
             return None;
         };
         let mut brokers = self.kafka.as_ref()?.image.brokers();
-        if OF_A_BROKER.contains(&api) && is_unknown_server_error(answer) {
+        if BROKER_CHANGE_APIS.contains(&api) && is_unknown_server_error(response) {
             Some("a failed change of a broker")
-        } else if OF_NEW_PARTITIONS.contains(&api)
-            && brokers.any(|it| it.in_controlled_shutdown && !it.fenced)
-            && answer.to_string().contains(NONE_ACTIVE)
+        } else if PLACEMENT_APIS.contains(&api)
+            && brokers.any(|broker| broker.in_controlled_shutdown && !broker.fenced)
+            && response.to_string().contains(NONE_ACTIVE)
         {
             Some("a broker that is stopping registers again")
         } else {
@@ -312,10 +325,10 @@ impl<'a> Arena<'a> {
     }
 
     /// The arguments that lead to this step again.
-    fn replay(&self, step: u64) -> String {
+    fn replay_args(&self, step: u64) -> String {
         match step {
-            EPILOGUE.. => "--epilogue".to_owned(),
-            BEGINNING.. => format!("--seed {} --requests 0", self.seed),
+            EPILOGUE_STEP.. => "--epilogue".to_owned(),
+            SETUP_STEP.. => format!("--seed {} --requests 0", self.seed),
             _ if self.plan.rights => {
                 format!("--rights --seed {} --requests {}", self.seed, step + 1)
             }
@@ -329,10 +342,10 @@ impl<'a> Arena<'a> {
         let Some(directory) = self.kafka.as_ref().map(Side::metadata_log) else {
             return Ok(());
         };
-        let end = self.kafka.as_ref().map_or(0, |it| it.image.end_offset());
+        let end = self.kafka.as_ref().map_or(0, |side| side.image.end_offset());
         for step in 0..PADDING_MAX {
-            self.step(ENDING + step, draw::configs::pad, findings).await?;
-            if let Some(file) = snapshots::newest_since(&directory, end + 1).await? {
+            self.step(PADDING_STEP + step, draw::configs::pad, findings).await?;
+            if let Some(file) = snapshots::wait_for_snapshot(&directory, end + 1).await? {
                 return self.compare_snapshot_with(&file, findings).await;
             }
         }
@@ -340,15 +353,15 @@ impl<'a> Arena<'a> {
     }
 
     async fn compare_snapshot_with(mut self, file: &Path, findings: &mut Findings) -> Result<()> {
-        let yakt = snapshots::of_yakt(&mut self.yakt).await?;
+        let yakt = snapshots::export_from_yakt(&mut self.yakt).await?;
         let mut yakt = Node::List(snapshots::records(&self.yakt, &yakt)?);
         let Some(kafka) = &self.kafka else {
             return Ok(());
         };
         let mut kafka = Node::List(snapshots::records(kafka, file)?);
-        self.make_alike(&mut yakt, &mut kafka);
-        let mut mismatches = normalize::only_in_one("snapshot", &yakt, &kafka);
-        mismatches.retain(|it| !findings.known.explains("snapshot", it));
+        self.normalize_both(&mut yakt, &mut kafka);
+        let mut mismatches = normalize::symmetric_difference("snapshot", &yakt, &kafka);
+        mismatches.retain(|mismatch| !findings.known.explains("snapshot", mismatch));
         if !mismatches.is_empty() {
             findings.differences += 1;
             println!("seed {}: the snapshots differ:", self.seed);
@@ -357,58 +370,61 @@ impl<'a> Arena<'a> {
         Ok(())
     }
 
-    fn judge(
+    fn find_mismatches(
         &mut self,
-        ours: &Question,
-        theirs: &Question,
+        yakt_request: &EncodedRequest,
+        kafka_request: &EncodedRequest,
         yakt: &Outcome,
         kafka: &Outcome,
     ) -> Result<Vec<Mismatch>> {
-        let asked = self.compare("request", ours.text.clone(), theirs.text.clone());
-        let by_chance = &ours.placed_by_chance;
+        let requests =
+            self.compare("request", yakt_request.tree.clone(), kafka_request.tree.clone());
+        let random_topics = &yakt_request.randomly_placed;
         let records = self.compare(
             "records",
-            self.records(true, &yakt.records, by_chance)?,
-            self.records(false, &kafka.records, by_chance)?,
+            self.records(true, &yakt.records, random_topics)?,
+            self.records(false, &kafka.records, random_topics)?,
         );
-        let answers = self.compare(
+        let responses = self.compare(
             "answer",
-            print_results::answer(&yakt.reply),
-            print_results::answer(&kafka.reply),
+            print_results::response_tree(&yakt.reply),
+            print_results::response_tree(&kafka.reply),
         );
-        Ok([asked, records, answers].concat())
+        Ok([requests, records, responses].concat())
     }
 
     fn compare(&mut self, path: &str, mut yakt: Node, mut kafka: Node) -> Vec<Mismatch> {
-        self.make_alike(&mut yakt, &mut kafka);
-        self.pairs.compare(path, &yakt, &kafka)
+        self.normalize_both(&mut yakt, &mut kafka);
+        self.mapping.compare(path, &yakt, &kafka)
     }
 
     /// Takes out what only one of both can know, and the order where there is none.
-    fn make_alike(&self, yakt: &mut Node, kafka: &mut Node) {
-        let of_kafka = self.kafka.as_ref().map_or_else(Vec::new, Side::own_texts);
-        let mut of_yakt = self.yakt.own_texts();
-        of_yakt.extend(self.kafka.iter().flat_map(|kafka| self.yakt.epochs_as(kafka)));
-        normalize::prepare(yakt, &of_yakt);
-        normalize::prepare(kafka, &of_kafka);
-        self.pairs.translate(yakt);
+    fn normalize_both(&self, yakt: &mut Node, kafka: &mut Node) {
+        let kafka_replacements =
+            self.kafka.as_ref().map_or_else(Vec::new, Side::cluster_specific_values);
+        let mut yakt_replacements = self.yakt.cluster_specific_values();
+        yakt_replacements
+            .extend(self.kafka.iter().flat_map(|kafka| self.yakt.epoch_mapping(kafka)));
+        normalize::mask_cluster_values(yakt, &yakt_replacements);
+        normalize::mask_cluster_values(kafka, &kafka_replacements);
+        self.mapping.translate(yakt);
         normalize::sort(yakt);
         normalize::sort(kafka);
     }
 
-    fn records(&self, of_yakt: bool, records: &[Record], by_chance: &[String]) -> Result<Node> {
+    fn records(&self, is_yakt: bool, records: &[Record], random_topics: &[String]) -> Result<Node> {
         let image = match &self.kafka {
-            Some(kafka) if !of_yakt => &kafka.image,
+            Some(kafka) if !is_yakt => &kafka.image,
             _ => &self.yakt.image,
         };
         let mut nodes = Vec::new();
         for record in records {
-            if is_own_registration(record) {
+            if is_self_registration(record) {
                 continue;
             }
-            let mut node = Node::of_record(record)?;
-            if !by_chance.is_empty() {
-                random_placement::leave_the_shape(&mut node, image, by_chance);
+            let mut node = Node::from_record(record)?;
+            if !random_topics.is_empty() {
+                random_placement::mask_random_placement(&mut node, image, random_topics);
             }
             nodes.push(node);
         }
@@ -417,42 +433,42 @@ impl<'a> Arena<'a> {
 }
 
 /// Each controller registers itself at a moment of its own, and with an address of its own.
-fn is_own_registration(record: &Record) -> bool {
-    matches!(record, Record::RegisterController(it) if it.controller_id == CONTROLLER)
+fn is_self_registration(record: &Record) -> bool {
+    matches!(record, Record::RegisterController(registration) if registration.controller_id == CONTROLLER)
 }
 
-fn is_unknown_server_error(answer: &Node) -> bool {
-    answer.field("error_code").and_then(Node::text) == Some("-1")
+fn is_unknown_server_error(response: &Node) -> bool {
+    response.field("error_code").and_then(Node::text) == Some("-1")
 }
 
 /// Five brokers, four of them unfenced, a delegation token, and a throttled user.
-fn beginning() -> Vec<Draw> {
+fn setup_requests() -> Vec<Draw> {
     vec![
-        |ask| draw::brokers::register_well(ask, BrokerId(1)),
-        |ask| draw::brokers::register_well(ask, BrokerId(2)),
-        |ask| draw::brokers::register_well(ask, BrokerId(3)),
-        |ask| draw::brokers::register_well(ask, BrokerId(4)),
-        |ask| draw::brokers::register_well(ask, BrokerId(5)),
-        |ask| draw::brokers::beat_well(ask, BrokerId(1)),
-        |ask| draw::brokers::beat_well(ask, BrokerId(2)),
-        |ask| draw::brokers::beat_well(ask, BrokerId(3)),
-        |ask| draw::brokers::beat_well(ask, BrokerId(4)),
+        |generator| draw::brokers::valid_registration(generator, BrokerId(1)),
+        |generator| draw::brokers::valid_registration(generator, BrokerId(2)),
+        |generator| draw::brokers::valid_registration(generator, BrokerId(3)),
+        |generator| draw::brokers::valid_registration(generator, BrokerId(4)),
+        |generator| draw::brokers::valid_registration(generator, BrokerId(5)),
+        |generator| draw::brokers::valid_heartbeat(generator, BrokerId(1)),
+        |generator| draw::brokers::valid_heartbeat(generator, BrokerId(2)),
+        |generator| draw::brokers::valid_heartbeat(generator, BrokerId(3)),
+        |generator| draw::brokers::valid_heartbeat(generator, BrokerId(4)),
         draw::security::create_first_token,
         draw::quotas::throttle,
     ]
 }
 
 /// What is in the log when the controller leads and has registered itself.
-async fn until_registered(side: &mut Side<'_>) -> Result<Vec<Record>> {
+async fn wait_for_registration(side: &mut Side<'_>) -> Result<Vec<Record>> {
     let mut records = Vec::new();
-    for _ in 0..REGISTRATION_LOOKS_MAX {
+    for _ in 0..REGISTRATION_POLLS_MAX {
         records.extend(side.read_log().await?);
         let version = side.image.features().metadata_version();
-        let registers = version >= Some(CONTROLLERS_REGISTER);
+        let registers = version >= Some(CONTROLLER_REGISTRATION_VERSION);
         if version.is_some() && (!registers || side.image.controllers().next().is_some()) {
             return Ok(records);
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bail!("the controller does not register itself")
 }

@@ -12,20 +12,20 @@ use yakt::image::Image;
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
 
-use super::encoded_request::{Question, Reply};
-use crate::client::{Client, ok};
-use crate::subject::{Cluster, Site, Subject, quorum_state};
+use super::encoded_request::{EncodedRequest, Reply};
+use crate::client::{Client, check_error_code};
+use crate::subject::{Cluster, Environment, Subject, quorum_state};
 
 /// Most bytes of the log in one answer.
 const FETCH_BYTES_MAX: i32 = 16 * 1024 * 1024;
 /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH: there was an election.
-const OTHER_EPOCH: [i16; 3] = [6, 74, 75];
+const LEADER_CHANGE_ERRORS: [i16; 3] = [6, 74, 75];
 /// Attempts to find out the leader's epoch, and the time between two of them.
-const ELECTIONS_MAX: usize = 200;
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const FETCH_ATTEMPTS_MAX: usize = 200;
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How far from the leader's epoch the draws go.
-const EPOCHS_NAMED: &[i32] = &[-1, 0, 1, 1_000];
+const EPOCH_DELTAS: &[i32] = &[-1, 0, 1, 1_000];
 
 /// A controller and everything that is known of it.
 pub(crate) struct Side<'a> {
@@ -47,12 +47,12 @@ pub(crate) struct Outcome {
 impl<'a> Side<'a> {
     /// Formats and starts it.
     pub(crate) async fn start(
-        site: &'a Site,
+        env: &'a Environment,
         subject: Subject,
         format: &str,
-        extra: &str,
+        extra_properties: &str,
     ) -> Result<Self> {
-        let cluster = Cluster::start_standalone(site, subject, format, extra).await?;
+        let cluster = Cluster::start_standalone(env, subject, format, extra_properties).await?;
         let address = &cluster.nodes[0].address;
         Ok(Self {
             client: Client::connect(address).await?,
@@ -74,7 +74,7 @@ impl<'a> Side<'a> {
     }
 
     /// Texts that only this subject has, and what they are.
-    pub(crate) fn own_texts(&self) -> Vec<(String, String)> {
+    pub(crate) fn cluster_specific_values(&self) -> Vec<(String, String)> {
         let port = self.address().rsplit(':').next().unwrap_or_default();
         let directory = format!("{}-0", self.cluster.id);
         vec![(port.to_owned(), "its port".to_owned()), (directory, "its directory".to_owned())]
@@ -82,9 +82,11 @@ impl<'a> Side<'a> {
 
     /// The epochs that requests name, and those of the other subject that they stand for: YAKt's begin with the
     /// time, so that no other number is taken for one.
-    pub(crate) fn epochs_as(&self, other: &Self) -> impl Iterator<Item = (String, String)> {
-        let (own, others) = (self.leader_epoch, other.leader_epoch);
-        EPOCHS_NAMED.iter().map(move |off| ((own + off).to_string(), (others + off).to_string()))
+    pub(crate) fn epoch_mapping(&self, other: &Self) -> impl Iterator<Item = (String, String)> {
+        let (epoch, other_epoch) = (self.leader_epoch, other.leader_epoch);
+        EPOCH_DELTAS
+            .iter()
+            .map(move |delta| ((epoch + delta).to_string(), (other_epoch + delta).to_string()))
     }
 
     /// The oldest and newest version of an API that it serves.
@@ -93,15 +95,15 @@ impl<'a> Side<'a> {
     }
 
     /// Asks, and reads what that wrote into the log.
-    pub(crate) async fn ask(&mut self, question: &Question) -> Result<Outcome> {
-        let reply = question.ask(&mut self.client).await?;
-        let records = self.go_on_after(&reply).await;
-        let records = records.with_context(|| format!("{} after {}", self.name, question.text))?;
+    pub(crate) async fn send(&mut self, encoded: &EncodedRequest) -> Result<Outcome> {
+        let reply = encoded.send(&mut self.client).await?;
+        let records = self.reconnect_and_read_log(&reply).await;
+        let records = records.with_context(|| format!("{} after {}", self.name, encoded.tree))?;
         Ok(Outcome { reply, records })
     }
 
-    async fn go_on_after(&mut self, reply: &Reply) -> Result<Vec<Record>> {
-        if !matches!(reply, Reply::Answer(_)) {
+    async fn reconnect_and_read_log(&mut self, reply: &Reply) -> Result<Vec<Record>> {
+        if !matches!(reply, Reply::Response(_)) {
             self.client = Client::connect(self.address()).await?;
         }
         self.read_log().await
@@ -127,15 +129,15 @@ impl<'a> Side<'a> {
     }
 
     async fn fetch(&mut self) -> Result<Vec<Batch>> {
-        for _ in 0..ELECTIONS_MAX {
+        for _ in 0..FETCH_ATTEMPTS_MAX {
             let partition = self.fetch_in_epoch().await?;
-            if OTHER_EPOCH.contains(&partition.error_code) {
-                tokio::time::sleep(ASK_AGAIN).await;
+            if LEADER_CHANGE_ERRORS.contains(&partition.error_code) {
+                tokio::time::sleep(RETRY_DELAY).await;
                 let state = quorum_state(self.address()).await;
-                self.leader_epoch = state.map_or(self.leader_epoch, |it| it.leader_epoch);
+                self.leader_epoch = state.map_or(self.leader_epoch, |state| state.leader_epoch);
                 continue;
             }
-            ok(partition.error_code)?;
+            check_error_code(partition.error_code)?;
             let start = partition.snapshot_id.end_offset;
             ensure!(start < 0, "the log begins at {start}");
             let records = partition.records.unwrap_or_default();
@@ -154,15 +156,16 @@ impl<'a> Side<'a> {
             .with_topic(TopicName(METADATA_TOPIC.into()))
             .with_topic_id(METADATA_TOPIC_ID)
             .with_partitions(vec![partition]);
-        let nobody = ReplicaState::default().with_replica_id(BrokerId(-1)).with_replica_epoch(-1);
+        let replica_state =
+            ReplicaState::default().with_replica_id(BrokerId(-1)).with_replica_epoch(-1);
         let request = FetchRequest::default()
-            .with_replica_state(nobody)
+            .with_replica_state(replica_state)
             .with_max_bytes(FETCH_BYTES_MAX)
             .with_topics(vec![topic]);
-        let answer = self.observer.call(&request).await?;
-        ok(answer.error_code)?;
-        let topic = answer.responses.into_iter().next();
-        let partition = topic.and_then(|it| it.partitions.into_iter().next());
+        let response = self.observer.call(&request).await?;
+        check_error_code(response.error_code)?;
+        let topic = response.responses.into_iter().next();
+        let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
         partition.context("an empty response to Fetch")
     }
 }

@@ -14,8 +14,8 @@ use super::tree::Node;
 /// How Kafka's dump begins what it says of a record.
 const PAYLOAD: &str = "payload: ";
 /// Looks for the snapshot that Kafka makes on a thread of its own, and the time between two.
-const LOOKS_MAX: usize = 20;
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLLS_MAX: usize = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Fields of uuids that are not called `…Id`.
 const UUID_LISTS: &[&str] = &["id", "log_dirs", "directories", "cordoned_log_dirs"];
 
@@ -24,9 +24,9 @@ pub(crate) fn newest(directory: &Path) -> Result<Option<(i64, PathBuf)>> {
     let mut newest = None;
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if let Some((offset, _)) =
-            name.strip_suffix(".checkpoint").and_then(|it| it.split_once('-'))
+            name.strip_suffix(".checkpoint").and_then(|stem| stem.split_once('-'))
         {
             newest = newest.max(Some((offset.parse()?, path.clone())));
         }
@@ -35,20 +35,20 @@ pub(crate) fn newest(directory: &Path) -> Result<Option<(i64, PathBuf)>> {
 }
 
 /// Waits a moment for a snapshot of Kafka's that holds all up to this offset.
-pub(crate) async fn newest_since(directory: &Path, offset: i64) -> Result<Option<PathBuf>> {
-    for _ in 0..LOOKS_MAX {
+pub(crate) async fn wait_for_snapshot(directory: &Path, offset: i64) -> Result<Option<PathBuf>> {
+    for _ in 0..POLLS_MAX {
         if let Some((end, path)) = newest(directory)?
             && end >= offset
         {
             return Ok(Some(path));
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(None)
 }
 
 /// Stops YAKt, and gives back the file of its snapshot.
-pub(crate) async fn of_yakt(yakt: &mut Side<'_>) -> Result<PathBuf> {
+pub(crate) async fn export_from_yakt(yakt: &mut Side<'_>) -> Result<PathBuf> {
     yakt.cluster.nodes[0].terminate()?;
     yakt.cluster.nodes[0].wait().await;
     let directory = yakt.cluster.nodes[0].metadata_log();
@@ -93,7 +93,7 @@ fn fields(json: &serde_json::Value) -> Vec<(String, Node)> {
 fn node(field: &str, json: &serde_json::Value) -> Node {
     match json {
         serde_json::Value::Array(items) => {
-            Node::List(items.iter().map(|it| node(field, it)).collect())
+            Node::List(items.iter().map(|item| node(field, item)).collect())
         }
         serde_json::Value::Object(_) => Node::Struct(String::new(), fields(json)),
         serde_json::Value::String(text) => match uuid(field, text) {
@@ -115,11 +115,11 @@ fn uuid(field: &str, text: &str) -> Option<Uuid> {
 
 fn snake_case(name: &str) -> String {
     let mut snake = String::new();
-    for it in name.chars() {
-        if it.is_ascii_uppercase() {
+    for ch in name.chars() {
+        if ch.is_ascii_uppercase() {
             snake.push('_');
         }
-        snake.push(it.to_ascii_lowercase());
+        snake.push(ch.to_ascii_lowercase());
     }
     snake
 }

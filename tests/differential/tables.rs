@@ -6,14 +6,14 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/differential/READ
 const END: &str = "<!-- end -->";
 
 /// Writes these tables, or makes sure that they stand there.
-pub(crate) fn put(tables: &[(&str, &str)], write: bool) -> Result<()> {
+pub(crate) fn write_or_check(tables: &[(&str, &str)], write: bool) -> Result<()> {
     let before = std::fs::read_to_string(FILE).context(FILE)?;
     let mut after = before.clone();
     for (name, table) in tables {
-        let begin = format!("<!-- rows: {name} -->\n");
-        let parts = after.split_once(&begin).and_then(|(head, rest)| {
+        let marker = format!("<!-- rows: {name} -->\n");
+        let parts = after.split_once(&marker).and_then(|(head, rest)| {
             let (_, tail) = rest.split_once(END)?;
-            Some(format!("{head}{begin}{table}{END}{tail}"))
+            Some(format!("{head}{marker}{table}{END}{tail}"))
         });
         after = parts.with_context(|| format!("{FILE} has no place for {name}"))?;
     }

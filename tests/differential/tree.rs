@@ -11,7 +11,7 @@ use yakt::records::Record;
 /// The `Debug` output for redacted bytes.
 const HIDDEN: &str = "(hidden)";
 /// Of a longer list only the beginning is shown.
-const ITEMS_SHOWN_MAX: usize = 50;
+const DISPLAYED_ITEMS_MAX: usize = 50;
 
 /// A value of whatever type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,22 +24,24 @@ pub(crate) enum Node {
 
 impl Node {
     /// The tree of a value.
-    pub(crate) fn of(value: &impl fmt::Debug) -> Result<Self> {
+    pub(crate) fn from_debug(value: &impl fmt::Debug) -> Result<Self> {
         let text = format!("{value:?}");
         let mut parser = Parser { rest: &text };
-        let node = parser.value();
+        let node = parser.parse_value();
         node.with_context(|| format!("in {text}"))
     }
 
     /// The tree of a record, with what `Debug` hides.
-    pub(crate) fn of_record(record: &Record) -> Result<Self> {
-        let mut node = Self::of(record)?;
-        if let (Record::UserScramCredential(it), Self::Struct(_, fields)) = (record, &mut node) {
+    pub(crate) fn from_record(record: &Record) -> Result<Self> {
+        let mut node = Self::from_debug(record)?;
+        if let (Record::UserScramCredential(credential), Self::Struct(_, fields)) =
+            (record, &mut node)
+        {
             for (name, value) in fields {
                 *value = match name.as_str() {
-                    "salt" => Self::of(&it.salt)?,
-                    "stored_key" => Self::of(&it.stored_key)?,
-                    "server_key" => Self::of(&it.server_key)?,
+                    "salt" => Self::from_debug(&credential.salt)?,
+                    "stored_key" => Self::from_debug(&credential.stored_key)?,
+                    "server_key" => Self::from_debug(&credential.server_key)?,
                     _ => continue,
                 };
             }
@@ -60,7 +62,7 @@ impl Node {
         let Self::Struct(_, fields) = self else {
             return None;
         };
-        fields.iter().find(|(it, _)| it == name).map(|(_, it)| it)
+        fields.iter().find(|(part, _)| part == name).map(|(_, part)| part)
     }
 
     /// The text of a leaf, without its quotes.
@@ -78,10 +80,12 @@ impl Node {
     fn walk_in(&mut self, owner: &str, field: &str, visit: &mut impl FnMut(&str, &str, &mut Self)) {
         match self {
             Self::Leaf(_) => {}
-            Self::List(items) => items.iter_mut().for_each(|it| it.walk_in(owner, field, visit)),
+            Self::List(items) => {
+                items.iter_mut().for_each(|item| item.walk_in(owner, field, visit))
+            }
             Self::Struct(name, fields) => {
-                for (field, it) in fields {
-                    it.walk_in(name, field, visit);
+                for (field, value) in fields {
+                    value.walk_in(name, field, visit);
                 }
             }
         }
@@ -94,23 +98,23 @@ impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Leaf(text) if text.len() > 300 => {
-                let end = (0..=60).rev().find(|at| text.is_char_boundary(*at));
+                let end = (0..=60).rev().find(|index| text.is_char_boundary(*index));
                 write!(f, "{}…({} bytes)", &text[..end.unwrap_or(0)], text.len())
             }
             Self::Leaf(text) => f.write_str(text),
             Self::List(items) => {
                 f.write_str("[")?;
-                let shown = items.iter().take(ITEMS_SHOWN_MAX);
-                write_all(f, shown, |f, it| write!(f, "{it}"))?;
-                if items.len() > ITEMS_SHOWN_MAX {
+                let displayed = items.iter().take(DISPLAYED_ITEMS_MAX);
+                write_all(f, displayed, |f, item| write!(f, "{item}"))?;
+                if items.len() > DISPLAYED_ITEMS_MAX {
                     write!(f, ", …({} in all)", items.len())?;
                 }
                 f.write_str("]")
             }
             Self::Struct(name, fields) => {
                 write!(f, "{name} {{")?;
-                let told = fields.iter().filter(|(_, it)| !it.says_nothing());
-                write_all(f, told, |f, (name, it)| write!(f, "{name}: {it}"))?;
+                let non_empty = fields.iter().filter(|(_, value)| !value.is_empty_value());
+                write_all(f, non_empty, |f, (name, value)| write!(f, "{name}: {value}"))?;
                 f.write_str("}")
             }
         }
@@ -118,7 +122,7 @@ impl fmt::Display for Node {
 }
 
 impl Node {
-    fn says_nothing(&self) -> bool {
+    fn is_empty_value(&self) -> bool {
         *self == Self::null() || *self == Self::List(Vec::new())
     }
 }
@@ -128,8 +132,8 @@ fn write_all<T>(
     items: impl IntoIterator<Item = T>,
     write: impl Fn(&mut fmt::Formatter<'_>, T) -> fmt::Result,
 ) -> fmt::Result {
-    for (at, item) in items.into_iter().enumerate() {
-        if at > 0 {
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
             f.write_str(", ")?;
         }
         write(f, item)?;
@@ -142,47 +146,51 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn value(&mut self) -> Result<Node> {
+    fn parse_value(&mut self) -> Result<Node> {
         self.rest = self.rest.trim_start();
         if self.rest.starts_with('"') || self.rest.starts_with("b\"") {
-            return self.quoted();
+            return self.parse_quoted();
         }
         if self.eat(HIDDEN) {
             return Ok(Node::leaf(HIDDEN));
         }
         if self.eat("[") {
-            return Ok(Node::List(self.items("]", Self::value)?));
+            return Ok(Node::List(self.parse_items("]", Self::parse_value)?));
         }
         if self.eat("{") {
             // A map; its entries are not needed here.
-            self.items("}", |parser| {
-                parser.value()?;
+            self.parse_items("}", |parser| {
+                parser.parse_value()?;
                 ensure!(parser.eat(":"), "no colon at {}", parser.rest);
-                parser.value()
+                parser.parse_value()
             })?;
             return Ok(Node::null());
         }
-        let word = self.word()?;
+        let word = self.parse_word()?;
         self.rest = self.rest.trim_start();
         if self.eat("{") {
-            let fields = self.items("}", |parser| {
-                let name = parser.word()?.to_owned();
+            let fields = self.parse_items("}", |parser| {
+                let name = parser.parse_word()?.to_owned();
                 ensure!(parser.eat(":"), "no colon at {}", parser.rest);
-                Ok((name, parser.value()?))
+                Ok((name, parser.parse_value()?))
             })?;
             return Ok(Node::Struct(word.to_owned(), fields));
         }
         if self.eat("(") {
-            let mut inside = self.items(")", Self::value)?;
-            return match (inside.pop(), inside.is_empty()) {
-                (Some(only), true) => Ok(only),
-                (last, _) => Ok(Node::List(inside.into_iter().chain(last).collect())),
+            let mut items = self.parse_items(")", Self::parse_value)?;
+            return match (items.pop(), items.is_empty()) {
+                (Some(item), true) => Ok(item),
+                (last, _) => Ok(Node::List(items.into_iter().chain(last).collect())),
             };
         }
         Ok(if word == "None" { Node::null() } else { Node::leaf(word) })
     }
 
-    fn items<T>(&mut self, end: &str, read: impl Fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+    fn parse_items<T>(
+        &mut self,
+        end: &str,
+        read: impl Fn(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let mut items = Vec::new();
         loop {
             if self.eat(end) {
@@ -198,30 +206,30 @@ impl<'a> Parser<'a> {
 
     fn eat(&mut self, token: &str) -> bool {
         let rest = self.rest.trim_start();
-        let found = rest.strip_prefix(token);
-        self.rest = found.unwrap_or(rest);
-        found.is_some()
+        let remainder = rest.strip_prefix(token);
+        self.rest = remainder.unwrap_or(rest);
+        remainder.is_some()
     }
 
-    fn word(&mut self) -> Result<&'a str> {
+    fn parse_word(&mut self) -> Result<&'a str> {
         let rest = self.rest.trim_start();
-        let end = rest.find(|it: char| !(it.is_alphanumeric() || "_-.+".contains(it)));
+        let end = rest.find(|ch: char| !(ch.is_alphanumeric() || "_-.+".contains(ch)));
         let (word, rest) = rest.split_at(end.unwrap_or(rest.len()));
         ensure!(!word.is_empty(), "no word at {rest}");
         self.rest = rest;
         Ok(word)
     }
 
-    fn quoted(&mut self) -> Result<Node> {
+    fn parse_quoted(&mut self) -> Result<Node> {
         let start = self.rest.find('"').context("no quote")? + 1;
         let mut escaped = false;
-        for (at, it) in self.rest[start..].char_indices() {
-            if it == '"' && !escaped {
-                let (text, rest) = self.rest.split_at(start + at + 1);
+        for (index, ch) in self.rest[start..].char_indices() {
+            if ch == '"' && !escaped {
+                let (text, rest) = self.rest.split_at(start + index + 1);
                 self.rest = rest;
                 return Ok(Node::leaf(text));
             }
-            escaped = it == '\\' && !escaped;
+            escaped = ch == '\\' && !escaped;
         }
         bail!("no end of the text at {}", self.rest)
     }

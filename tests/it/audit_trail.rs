@@ -11,23 +11,23 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, TopicName};
 use serde_json::json;
 
-use crate::cli::{directory, printed, yakt};
+use crate::cli::{directory, stdout_of, yakt};
 use crate::ports;
 use crate::process::{CLUSTER, Node, YAKT};
 use crate::requests::{self, TOPIC};
 
 /// A node on fixed ports with the brokers 101, 102 and 103, and the address of its HTTP listener.
 pub(super) fn start(root: &Path, rack: &str) -> (Node, String) {
-    let [kafka, http] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::take()));
+    let [kafka, http] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::allocate()));
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{kafka}\n\
          controller.quorum.bootstrap.servers={kafka}\nyakt.http.listeners=http://{http}\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n"
     );
-    let node = Node::of(Path::new(YAKT), root, "info", &lines);
+    let node = Node::spawn(Path::new(YAKT), root, "info", &lines);
     node.wait_until_ready();
     for id in 101..=103 {
-        let fields = json!({"brokerId": id, "brokerHost": "127.0.0.1", "brokerPort": ports::take(), "rackId": format!("{id}{rack}")});
+        let fields = json!({"brokerId": id, "brokerHost": "127.0.0.1", "brokerPort": ports::allocate(), "rackId": format!("{id}{rack}")});
         let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
         let response = node.http("POST", "/register_broker", &body);
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
@@ -40,14 +40,14 @@ pub(super) fn run(root: &Path, args: &[&str]) -> Output {
 }
 
 fn set_retention(node: &Node, ms: &str) {
-    let response = node.ask(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
+    let response = node.request(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
     assert_eq!(response.responses[0].error_code, 0);
 }
 
 /// The lines of `yakt tail` without time and author.
 fn changes(output: Output) -> Vec<String> {
     let text = |line: &str| line.split_once("): ").map_or(line, |(_, text)| text).to_owned();
-    printed(output).lines().map(text).collect()
+    stdout_of(output).lines().map(text).collect()
 }
 
 fn stderr(output: &Output) -> String {
@@ -59,7 +59,7 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
     let directory = directory();
     let root = directory.path();
     let (node, http) = start(root, "");
-    assert_eq!(node.ask(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
+    assert_eq!(node.request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
     let first =
         node.json("/v1/topics/orders")["partitions"][0]["replicas"][0].as_i64().unwrap() as i32;
     let second = if first == 101 { 102 } else { 101 };
@@ -85,22 +85,30 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
         .with_name(TopicName("orders".into()))
         .with_partitions(vec![partition]);
     let response =
-        node.ask(&AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 0);
+        node.request(&AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 0);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     let expected = [
         "orders: retention.ms = 7 (was 5)".to_owned(),
         format!("orders-0: reassigning, replicas {first},{second} (was {first})"),
     ];
-    let check = |at: &str| {
-        let tail = |args: &[&str]| run(root, &[&["tail", at, "--until", "now"], args].concat());
-        assert_eq!(changes(tail(&["--since", &since, "--topic", "orders"]))[..2], expected, "{at}");
-        assert_eq!(changes(tail(&["--by", "people", "-q", "= 7"])), expected[..1], "{at}");
-        let of_cluster = printed(tail(&["--by", "cluster"]));
-        assert!(
-            of_cluster.contains("became the active") && !of_cluster.contains("retention"),
-            "{of_cluster}"
+    let check = |address: &str| {
+        let tail =
+            |args: &[&str]| run(root, &[&["tail", address, "--until", "now"], args].concat());
+        assert_eq!(
+            changes(tail(&["--since", &since, "--topic", "orders"]))[..2],
+            expected,
+            "{address}"
         );
-        assert!(stderr(&tail(&["--action", "topic.deleted"])).contains("Unknown action"), "{at}");
+        assert_eq!(changes(tail(&["--by", "people", "-q", "= 7"])), expected[..1], "{address}");
+        let cluster_changes = stdout_of(tail(&["--by", "cluster"]));
+        assert!(
+            cluster_changes.contains("became the active") && !cluster_changes.contains("retention"),
+            "{cluster_changes}"
+        );
+        assert!(
+            stderr(&tail(&["--action", "topic.deleted"])).contains("Unknown action"),
+            "{address}"
+        );
         let unix_time = tail(&["--since", "1700000000", "--action", "topic.create"]);
         assert!(stderr(&unix_time).contains("is read as the Unix time"), "{unix_time:?}");
         assert_eq!(changes(unix_time).len(), 1);
@@ -108,21 +116,24 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
             stderr(&tail(&["--since", "2020-01-01 06:14"]))
                 .contains("is read as 2020-01-01T06:14:00Z")
         );
-        assert_eq!(printed(run(root, &["tail", at, "--until", "-1h"])), "");
+        assert_eq!(stdout_of(run(root, &["tail", address, "--until", "-1h"])), "");
 
-        let diff = run(root, &["diff", at, "--since", &since]);
+        let diff = run(root, &["diff", address, "--since", &since]);
         let text = String::from_utf8_lossy(&diff.stdout);
         assert!(
-            diff.status.code() == Some(1) && text.lines().any(|it| it == expected[0]),
+            diff.status.code() == Some(1) && text.lines().any(|line| line == expected[0]),
             "{diff:?}"
         );
-        assert_eq!(printed(run(root, &["diff", at, "--since", "2h", "--until", "1h"])), "");
+        assert_eq!(stdout_of(run(root, &["diff", address, "--since", "2h", "--until", "1h"])), "");
     };
     check(&http);
     let log = node.stop();
     check("data");
-    let by = "by IncrementalAlterConfigs of User:ANONYMOUS (broker)";
-    assert!(log.contains(&format!("{by}: {}", expected[0])) && log.contains(&expected[1]), "{log}");
+    let author = "by IncrementalAlterConfigs of User:ANONYMOUS (broker)";
+    assert!(
+        log.contains(&format!("{author}: {}", expected[0])) && log.contains(&expected[1]),
+        "{log}"
+    );
 }
 
 #[test]
@@ -130,7 +141,7 @@ fn every_command_takes_every_form_of_address() {
     let directory = directory();
     let root = directory.path();
     let (node, http) = start(root, "");
-    assert_eq!(node.ask(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
+    assert_eq!(node.request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
     // The log that the controller listener provides begins here.
     assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
     let kafka = node.kafka();
@@ -144,11 +155,11 @@ fn every_command_takes_every_form_of_address() {
         format!("http://{kafka}"),
         format!("CONTROLLER://{kafka}"),
         format!("3000@{kafka}"),
-        format!("127.0.0.1:{},{http}", ports::take()),
+        format!("127.0.0.1:{},{http}", ports::allocate()),
         "node.properties".to_owned(),
         "broker.properties".to_owned(),
     ];
-    for at in &addresses {
+    for address in &addresses {
         for (args, expected) in [
             (&["status"][..], CLUSTER),
             (&["dump"], "orders"),
@@ -158,14 +169,14 @@ fn every_command_takes_every_form_of_address() {
             (&["tail", "--since", "-1h", "--until", "now"], "User:ANONYMOUS (broker"),
             (&["diff", "--since", "-1h"], "created orders"),
         ] {
-            let output = run(root, &[args, &[at]].concat());
+            let output = run(root, &[args, &[address]].concat());
             let is_printed = String::from_utf8_lossy(&output.stdout).contains(expected);
-            assert!(is_printed && output.stderr.is_empty(), "{args:?} {at}: {output:?}");
+            assert!(is_printed && output.stderr.is_empty(), "{args:?} {address}: {output:?}");
         }
     }
 
     // No other file stands for a node with default settings.
-    fs::write(root.join("saved.jsonl"), printed(run(root, &["dump", kafka]))).unwrap();
+    fs::write(root.join("saved.jsonl"), stdout_of(run(root, &["dump", kafka]))).unwrap();
     fs::write(root.join("notes.txt"), "topics: orders\n").unwrap();
     for (args, cause) in [
         (&["diff", "saved.jsonl", kafka][..], "saved.jsonl is JSON"),
@@ -184,11 +195,11 @@ fn every_command_takes_every_form_of_address() {
 }
 
 #[test]
-fn without_http_tail_says_what_it_leaves_out() {
+fn tail_without_http_warns_about_omissions() {
     let directory = directory();
     let root = directory.path();
     // The node does not name an HTTP port that the system has chosen.
-    let kafka = format!("127.0.0.1:{}", ports::take());
+    let kafka = format!("127.0.0.1:{}", ports::allocate());
     let node = Node::start(
         root,
         "info",
@@ -207,5 +218,5 @@ fn without_http_tail_says_what_it_leaves_out() {
         warnings.contains("without their authors") && warnings.contains("no changes before offset"),
         "{output:?}"
     );
-    assert!(printed(output).ends_with("Z  created new\n"));
+    assert!(stdout_of(output).ends_with("Z  created new\n"));
 }

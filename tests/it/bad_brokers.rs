@@ -2,7 +2,7 @@
 //! response, logs one line with the sender and the cause if an operator should investigate, and affects no other
 //! client.
 //!
-//! For rows that name no test, `each_is_answered_as_in_kafka_and_reported_once` sends the request to a running node
+//! For rows that name no test, `bad_requests_get_kafka_errors_and_log_once` sends the request to a running node
 //! three times, while another broker keeps sending heartbeats.
 //!
 //! | bad input | answer | in the log | shown by |
@@ -16,17 +16,17 @@
 //! | heartbeat of a broker that is not registered | STALE_BROKER_EPOCH | the id | |
 //! | stale leader epoch | FENCED_LEADER_EPOCH, and the leader | nothing: brokers recover by themselves | |
 //! | future leader epoch | UNKNOWN_LEADER_EPOCH | nothing | |
-//! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `a_broker_that_knows_more_gets_nothing` |
-//! | … by a replica that an operator has admitted | where to truncate, once it starts | | `an_admitted_broker_learns_where_to_truncate_when_it_starts` |
+//! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `diverged_broker_gets_no_records` |
+//! | … by a replica that an operator has admitted | where to truncate, once it starts | | `admitted_broker_truncates_only_at_startup` |
 //! | others that register meanwhile | INVALID_REGISTRATION | the diverged broker | `registrations_are_refused_while_a_broker_has_diverged` |
-//! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `a_replica_is_where_its_broker_says` |
+//! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `replica_is_assigned_to_reported_directory` |
 //! | unknown directory, reported as failed | none | nothing | |
-//! | envelope with a broken inner frame, an unknown API, no principal | UNSUPPORTED_VERSION, PRINCIPAL_DESERIALIZATION_FAILURE | the forwarding broker | `envelopes_that_cannot_be_opened_say_why` |
-//! | observer that never reads | its connection waits, then is closed | | `a_client_that_does_not_read_is_paused_and_does_not_affect_others`, `a_client_that_never_reads_its_responses_is_closed`, `compat/cases/crowd` |
+//! | envelope with a broken inner frame, an unknown API, no principal | UNSUPPORTED_VERSION, PRINCIPAL_DESERIALIZATION_FAILURE | the forwarding broker | `invalid_envelopes_return_error_codes` |
+//! | observer that never reads | its connection waits, then is closed | | `non_reading_client_does_not_block_others`, `client_that_never_reads_is_closed`, `compat/cases/crowd` |
 //! | ten thousand fetches at once | each gets its own | | `compat/cases/crowd` |
-//! | leader that has just won | fetches are held, nothing that may be lost is served | the leader | `a_leader_before_its_barrier_says_nothing_real`, `a_fetch_held_at_the_barrier_goes_on_behind_it`, `a_leader_that_cannot_resync_answers_waiting_requests` |
-//! | isolated leader | brokers' connections are closed, writes refused | out of contact | `a_leader_without_its_quorum_closes`, `a_leader_that_is_cut_off_closes_only_connections_of_brokers`, `a_leader_without_its_quorum_is_not_in_charge`, `a_leader_out_of_contact_answers_all_requests_at_once`, `compat/cases/brokers-three` |
-//! | election in progress | NOT_LEADER_OR_FOLLOWER, NOT_CONTROLLER, held for a moment; Metadata waits a second for a leader | who leads | `errors_about_leadership_are_held_unless_they_are_news`, `a_held_error_becomes_news_when_a_leader_is_elected`, `metadata_waits_for_a_leader` |
+//! | leader that has just won | fetches are held, nothing that may be lost is served | the leader | `leader_before_barrier_returns_empty_responses`, `delayed_fetch_resumes_after_leader_barrier`, `resync_timeout_fails_waiting_requests` |
+//! | isolated leader | brokers' connections are closed, writes refused | out of contact | `leader_without_quorum_closes_connections`, `isolated_leader_closes_only_broker_connections`, `leader_without_majority_rejects_writes`, `lost_quorum_contact_fails_requests_immediately`, `compat/cases/brokers-three` |
+//! | election in progress | NOT_LEADER_OR_FOLLOWER, NOT_CONTROLLER, held for a moment; Metadata waits a second for a leader | who leads | `leadership_errors_are_delayed_except_fenced_epoch`, `delayed_error_completes_on_leader_election`, `metadata_waits_for_a_leader` |
 
 use std::path::Path;
 
@@ -47,75 +47,76 @@ use super::requests::{self, directory_of};
 
 const NODE: i32 = 3000;
 /// A broker whose registration is rejected.
-const STRANGER: i32 = 7;
+const REJECTED_BROKER: i32 = 7;
 /// Lives through all of it.
-const BYSTANDER: i32 = 1;
+const HEALTHY_BROKER: i32 = 1;
 /// How often each is sent.
-const TIMES: usize = 3;
+const REPETITIONS: usize = 3;
 
 /// A running node with a broker.
-struct Scene {
+struct Fixture {
     node: Node,
     /// The broker's.
     epoch: i64,
     leader_epoch: i32,
 }
 
-impl Scene {
-    fn begin(directory: &Path) -> Self {
+impl Fixture {
+    fn start(directory: &Path) -> Self {
         // A slow machine causes unrelated warnings about slow votes and controller pauses.
         let log_level =
             "info,openraft=error,yakt::quorum=error,yakt::controller::quorum_controller=error";
         let node = Node::start(directory, log_level, "");
-        let registered = node.ask(&registration(BYSTANDER), 4);
+        let registered = node.request(&registration(HEALTHY_BROKER), 4);
         assert_eq!(registered.error_code, 0);
-        let stale = node.ask(&fetch(0, 0), 17);
-        let scene = Self {
+        let stale = node.request(&fetch(0, 0), 17);
+        let fixture = Self {
             node,
             epoch: registered.broker_epoch,
             leader_epoch: stale.responses[0].partitions[0].current_leader.leader_epoch,
         };
-        scene.all_is_well();
-        scene
+        fixture.assert_healthy();
+        fixture
     }
 
     fn heartbeat(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(BYSTANDER))
+            .with_broker_id(BrokerId(HEALTHY_BROKER))
             .with_broker_epoch(self.epoch)
             .with_current_metadata_offset(i64::MAX / 2)
     }
 
     /// The broker still works, and a correct request succeeds where the wrong one was refused.
-    fn all_is_well(&self) {
-        let answer = self.node.ask(&self.heartbeat(), 1);
-        assert_eq!((answer.error_code, answer.is_fenced), (0, false));
+    fn assert_healthy(&self) {
+        let response = self.node.request(&self.heartbeat(), 1);
+        assert_eq!((response.error_code, response.is_fenced), (0, false));
         assert_eq!(self.fetch(|_| {}), 0);
-        let nobody = UnregisterBrokerRequest::default().with_broker_id(BrokerId(STRANGER));
-        assert_eq!(self.node.pass_on(&nobody, 0, "alice").error_code, 102);
+        let unregister =
+            UnregisterBrokerRequest::default().with_broker_id(BrokerId(REJECTED_BROKER));
+        assert_eq!(self.node.forward(&unregister, 0, "alice").error_code, 102);
     }
 
-    fn register(&self, spoil: impl FnOnce(&mut BrokerRegistrationRequest)) -> i16 {
-        let mut request = registration(STRANGER);
-        spoil(&mut request);
-        self.node.ask(&request, 4).error_code
+    fn register(&self, corrupt: impl FnOnce(&mut BrokerRegistrationRequest)) -> i16 {
+        let mut request = registration(REJECTED_BROKER);
+        corrupt(&mut request);
+        self.node.request(&request, 4).error_code
     }
 
-    fn fetch(&self, spoil: impl FnOnce(&mut FetchRequest)) -> i16 {
+    fn fetch(&self, corrupt: impl FnOnce(&mut FetchRequest)) -> i16 {
         let mut request = fetch(self.leader_epoch, 0);
-        spoil(&mut request);
-        code_of(&self.node.ask(&request, 17))
+        corrupt(&mut request);
+        error_code(&self.node.request(&request, 17))
     }
 
     fn envelope(&self, request: Bytes) -> i16 {
-        self.node.pass_on_bytes(request, "alice").error_code
+        self.node.forward_bytes(request, "alice").error_code
     }
 }
 
 /// The error of the whole, or of its partition.
-fn code_of(answer: &FetchResponse) -> i16 {
-    let partition = answer.responses.first().map(|it| &it.partitions[0]);
-    partition.map_or(answer.error_code, |it| it.error_code)
+fn error_code(response: &FetchResponse) -> i16 {
+    let partition = response.responses.first().map(|topic| &topic.partitions[0]);
+    partition.map_or(response.error_code, |partition| partition.error_code)
 }
 
 pub(super) fn registration(id: i32) -> BrokerRegistrationRequest {
@@ -130,7 +131,7 @@ fn fetch(epoch: i32, offset: i64) -> FetchRequest {
     let topic =
         FetchTopic::default().with_topic_id(METADATA_TOPIC_ID).with_partitions(vec![partition]);
     let mut request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-    request.replica_state.replica_id = BrokerId(STRANGER);
+    request.replica_state.replica_id = BrokerId(REJECTED_BROKER);
     request
 }
 
@@ -139,33 +140,33 @@ fn partition(request: &mut FetchRequest) -> &mut FetchPartition {
 }
 
 /// A bad request and what becomes of it.
-struct Bad {
-    what: &'static str,
-    send: fn(&Scene) -> i16,
+struct BadRequest {
+    name: &'static str,
+    send: fn(&Fixture) -> i16,
     code: i16,
     /// Words of the one line in the log; none: there is no line.
-    told: &'static [&'static str],
+    log_fragments: &'static [&'static str],
 }
 
-const fn bad(
-    what: &'static str,
-    send: fn(&Scene) -> i16,
+const fn bad_request(
+    name: &'static str,
+    send: fn(&Fixture) -> i16,
     code: i16,
-    told: &'static [&'static str],
-) -> Bad {
-    Bad { what, send, code, told }
+    log_fragments: &'static [&'static str],
+) -> BadRequest {
+    BadRequest { name, send, code, log_fragments }
 }
 
-const STRANGERS: &str = "BrokerRegistration of broker 7 at 127.0.0.1 is refused";
+const REGISTRATION_REFUSED: &str = "BrokerRegistration of broker 7 at 127.0.0.1 is refused";
 
-const BAD: &[Bad] = &[
-    bad(
+const BAD_REQUESTS: &[BadRequest] = &[
+    bad_request(
         "registration in another cluster",
         |it| it.register(|it| it.cluster_id = StrBytes::from_static_str("another")),
         104,
-        &[STRANGERS, "InconsistentClusterId", CLUSTER, "another"],
+        &[REGISTRATION_REFUSED, "InconsistentClusterId", CLUSTER, "another"],
     ),
-    bad(
+    bad_request(
         "fetch of another cluster",
         |it| it.fetch(|it| it.cluster_id = Some("another".into())),
         104,
@@ -176,12 +177,12 @@ const BAD: &[Bad] = &[
             "another",
         ],
     ),
-    bad(
+    bad_request(
         "snapshot of another cluster",
-        |it| {
-            let another = Some("another".into());
-            let request = FetchSnapshotRequest::default().with_cluster_id(another);
-            it.node.ask(&request, 1).error_code
+        |fixture| {
+            let other_cluster = Some("another".into());
+            let request = FetchSnapshotRequest::default().with_cluster_id(other_cluster);
+            fixture.node.request(&request, 1).error_code
         },
         104,
         &[
@@ -190,13 +191,13 @@ const BAD: &[Bad] = &[
             "another",
         ],
     ),
-    bad(
+    bad_request(
         "id of a live broker",
-        |it| it.register(|it| it.broker_id = BrokerId(BYSTANDER)),
+        |it| it.register(|it| it.broker_id = BrokerId(HEALTHY_BROKER)),
         101,
         &["BrokerRegistration of broker 1 at 127.0.0.1 is refused", "DuplicateBrokerRegistration"],
     ),
-    bad(
+    bad_request(
         "id of a controller",
         |it| it.register(|it| it.broker_id = BrokerId(NODE)),
         119,
@@ -205,7 +206,7 @@ const BAD: &[Bad] = &[
             "belongs to controller 3000",
         ],
     ),
-    bad(
+    bad_request(
         "replica with the id of a controller",
         |it| it.fetch(|it| it.replica_state.replica_id = BrokerId(NODE)),
         101,
@@ -214,24 +215,24 @@ const BAD: &[Bad] = &[
             "Broker id 3000 belongs to controller",
         ],
     ),
-    bad(
+    bad_request(
         "directory of another broker",
-        |it| it.register(|it| it.log_dirs = vec![directory_of(BYSTANDER)]),
+        |it| it.register(|it| it.log_dirs = vec![directory_of(HEALTHY_BROKER)]),
         119,
-        &[STRANGERS, "Broker 1 is already registered with directory"],
+        &[REGISTRATION_REFUSED, "Broker 1 is already registered with directory"],
     ),
-    bad(
+    bad_request(
         "feature range without the finalized level",
         |it| it.register(|it| it.features[0].max_supported_version = 29),
         35,
-        &[STRANGERS, "UnsupportedVersion", "metadata.version", "29"],
+        &[REGISTRATION_REFUSED, "UnsupportedVersion", "metadata.version", "29"],
     ),
-    bad(
+    bad_request(
         "feature that is finalized, and not named",
-        |it| {
-            it.register(|it| {
-                it.broker_id = BrokerId(STRANGER + 1);
-                it.features.retain(|it| &*it.name != "group.version");
+        |fixture| {
+            fixture.register(|request| {
+                request.broker_id = BrokerId(REJECTED_BROKER + 1);
+                request.features.retain(|feature| &*feature.name != "group.version");
             })
         },
         35,
@@ -241,142 +242,148 @@ const BAD: &[Bad] = &[
             "group.version",
         ],
     ),
-    bad(
+    bad_request(
         "stale epoch: heartbeat",
-        |it| {
-            let stale = it.heartbeat().with_broker_epoch(it.epoch - 1);
-            it.node.ask(&stale, 1).error_code
+        |fixture| {
+            let stale = fixture.heartbeat().with_broker_epoch(fixture.epoch - 1);
+            fixture.node.request(&stale, 1).error_code
         },
         77,
         &["BrokerHeartbeat of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
-    bad(
+    bad_request(
         "stale epoch: ISR",
-        |it| {
+        |fixture| {
             let request = AlterPartitionRequest::default()
-                .with_broker_id(BrokerId(BYSTANDER))
-                .with_broker_epoch(it.epoch - 1)
+                .with_broker_id(BrokerId(HEALTHY_BROKER))
+                .with_broker_epoch(fixture.epoch - 1)
                 .with_topics(vec![TopicData::default()]);
-            it.node.ask(&request, 3).error_code
+            fixture.node.request(&request, 3).error_code
         },
         77,
         &["AlterPartition of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
-    bad(
+    bad_request(
         "stale epoch: producer ids",
-        |it| {
+        |fixture| {
             let request = AllocateProducerIdsRequest::default()
-                .with_broker_id(BrokerId(BYSTANDER))
-                .with_broker_epoch(it.epoch - 1);
-            it.node.ask(&request, 0).error_code
+                .with_broker_id(BrokerId(HEALTHY_BROKER))
+                .with_broker_epoch(fixture.epoch - 1);
+            fixture.node.request(&request, 0).error_code
         },
         77,
         &["AllocateProducerIds of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
-    bad(
+    bad_request(
         "stale epoch: directories",
-        |it| {
+        |fixture| {
             let request = AssignReplicasToDirsRequest::default()
-                .with_broker_id(BrokerId(BYSTANDER))
-                .with_broker_epoch(it.epoch - 1);
-            it.node.ask(&request, 0).error_code
+                .with_broker_id(BrokerId(HEALTHY_BROKER))
+                .with_broker_epoch(fixture.epoch - 1);
+            fixture.node.request(&request, 0).error_code
         },
         77,
         &["AssignReplicasToDirs of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
-    bad(
+    bad_request(
         "heartbeat of nobody",
-        |it| {
-            let stranger = it.heartbeat().with_broker_id(BrokerId(STRANGER));
-            it.node.ask(&stranger, 1).error_code
+        |fixture| {
+            let request = fixture.heartbeat().with_broker_id(BrokerId(REJECTED_BROKER));
+            fixture.node.request(&request, 1).error_code
         },
         77,
         &["BrokerHeartbeat of broker 7 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
-    bad("stale leader epoch", |it| it.fetch(|it| partition(it).current_leader_epoch = 0), 74, &[]),
-    bad(
+    bad_request(
+        "stale leader epoch",
+        |it| it.fetch(|it| partition(it).current_leader_epoch = 0),
+        74,
+        &[],
+    ),
+    bad_request(
         "leader epoch to come",
         |it| it.fetch(|it| partition(it).current_leader_epoch += 1),
         75,
         &[],
     ),
-    bad(
+    bad_request(
         "future fetch offset",
-        |it| {
-            let mut request = fetch(it.leader_epoch, 1_000_000);
-            request.replica_state.replica_id = BrokerId(STRANGER + 1); // which has not fetched before
-            let answer = it.node.ask(&request, 17);
-            let partition = &answer.responses[0].partitions[0];
+        |fixture| {
+            let mut request = fetch(fixture.leader_epoch, 1_000_000);
+            request.replica_state.replica_id = BrokerId(REJECTED_BROKER + 1); // which has not fetched before
+            let response = fixture.node.request(&request, 17);
+            let partition = &response.responses[0].partitions[0];
             assert_eq!((partition.diverging_epoch.epoch, partition.high_watermark), (-1, -1));
-            code_of(&answer)
+            error_code(&response)
         },
         0,
         &["Broker 8 is ahead of the controllers", "offset 1000000"],
     ),
-    bad(
+    bad_request(
         "negative fetch offset",
         |it| it.fetch(|it| partition(it).fetch_offset = -1),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
-    bad(
+    bad_request(
         "another topic's fetch",
         |it| it.fetch(|it| it.topics[0].topic_id = Uuid::from_u128(5)),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
-    bad(
+    bad_request(
         "snapshot that is not there",
-        |it| {
-            let wanted = PartitionSnapshot::default().with_current_leader_epoch(it.leader_epoch);
+        |fixture| {
+            let partition =
+                PartitionSnapshot::default().with_current_leader_epoch(fixture.leader_epoch);
             let topic = TopicSnapshot::default()
                 .with_name(TopicName(METADATA_TOPIC.into()))
-                .with_partitions(vec![wanted]);
+                .with_partitions(vec![partition]);
             let request = FetchSnapshotRequest::default().with_topics(vec![topic]);
-            it.node.ask(&request, 1).topics[0].partitions[0].error_code
+            fixture.node.request(&request, 1).topics[0].partitions[0].error_code
         },
         98,
         &[],
     ),
-    bad(
+    bad_request(
         "unknown directory that failed",
-        |it| {
-            let heartbeat = it.heartbeat();
+        |fixture| {
+            let heartbeat = fixture.heartbeat();
             let failed = heartbeat.with_offline_log_dirs(vec![Uuid::from_u128(777)]);
-            it.node.ask(&failed, 1).error_code
+            fixture.node.request(&failed, 1).error_code
         },
         0,
         &[],
     ),
-    bad(
+    bad_request(
         "envelope with an unknown API inside",
-        |it| it.envelope(Bytes::from_static(&[3, 0xe7, 0, 0, 0, 0, 0, 1, 0xff, 0xff])),
+        |fixture| fixture.envelope(Bytes::from_static(&[3, 0xe7, 0, 0, 0, 0, 0, 1, 0xff, 0xff])),
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "its API is unknown"],
     ),
-    bad(
+    bad_request(
         "envelope with half a request",
-        |it| {
-            let whole = framed(&UnregisterBrokerRequest::default(), 0);
-            it.envelope(whole.slice(..whole.len() - 2))
+        |fixture| {
+            let frame = framed(&UnregisterBrokerRequest::default(), 0);
+            fixture.envelope(frame.slice(..frame.len() - 2))
         },
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "UnregisterBroker"],
     ),
-    bad(
+    bad_request(
         "envelope without a request",
-        |it| it.envelope(Bytes::new()),
+        |fixture| fixture.envelope(Bytes::new()),
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "header"],
     ),
-    bad(
+    bad_request(
         "envelope without a principal",
-        |it| {
+        |fixture| {
             let request = framed(&UnregisterBrokerRequest::default(), 0);
             let envelope = EnvelopeRequest::default()
                 .with_request_data(request)
                 .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
-            it.node.ask(&envelope, 0).error_code
+            fixture.node.request(&envelope, 0).error_code
         },
         97,
         &[
@@ -384,48 +391,50 @@ const BAD: &[Bad] = &[
             "PrincipalDeserializationFailure",
         ],
     ),
-    bad(
+    bad_request(
         "envelope around a request that no broker passes on",
-        |it| it.envelope(framed(&fetch(0, 0), 17)),
+        |fixture| fixture.envelope(framed(&fetch(0, 0), 17)),
         42,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "Fetch is not forwarded"],
     ),
 ];
 
 #[test]
-fn each_is_answered_as_in_kafka_and_reported_once() {
+fn bad_requests_get_kafka_errors_and_log_once() {
     let directory = tempfile::tempdir().unwrap();
-    let scene = Scene::begin(directory.path());
-    for Bad { what, send, code, .. } in BAD {
-        for _ in 0..TIMES {
-            assert_eq!(send(&scene), *code, "{what}");
+    let fixture = Fixture::start(directory.path());
+    for BadRequest { name, send, code, .. } in BAD_REQUESTS {
+        for _ in 0..REPETITIONS {
+            assert_eq!(send(&fixture), *code, "{name}");
         }
-        scene.all_is_well();
+        fixture.assert_healthy();
     }
-    let log = scene.node.stop();
-    let mut said = log.lines().filter(|line| line.contains(" WARN ") || line.contains("ERROR"));
-    let first = said.next().unwrap_or_default();
+    let log = fixture.node.stop();
+    let mut warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains("ERROR"));
+    let first = warnings.next().unwrap_or_default();
     assert!(
         first.contains("UnregisterBroker of broker 7"),
         "what all_is_well asks in vain: {first}"
     );
-    for Bad { what, told, .. } in BAD.iter().filter(|it| !it.told.is_empty()) {
-        let line = said.next().unwrap_or_else(|| panic!("{what}: nothing is said"));
-        for word in *told {
-            assert!(line.contains(word), "{what}: {word} is not in {line}");
+    for BadRequest { name, log_fragments, .. } in
+        BAD_REQUESTS.iter().filter(|case| !case.log_fragments.is_empty())
+    {
+        let line = warnings.next().unwrap_or_else(|| panic!("{name}: nothing is said"));
+        for fragment in *log_fragments {
+            assert!(line.contains(fragment), "{name}: {fragment} is not in {line}");
         }
     }
-    assert_eq!(said.next(), None, "each is told once");
+    assert_eq!(warnings.next(), None, "each is told once");
 }
 
 /// A table that names tests is worth as much as the names.
 #[test]
-fn the_table_names_what_there_is() {
+fn doc_table_names_existing_tests() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let here = std::fs::read_to_string(root.join(file!())).unwrap();
-    let rows = here.lines().filter(|line| line.starts_with("//! |"));
+    let source = std::fs::read_to_string(root.join(file!())).unwrap();
+    let rows = source.lines().filter(|line| line.starts_with("//! |"));
     let names = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
-    let code = code_below(&root.join("src")) + &code_below(&root.join("tests"));
+    let code = read_sources(&root.join("src")) + &read_sources(&root.join("tests"));
     let mut count = 0;
     for name in names {
         let is_case = name.starts_with("compat/") && root.join(name).is_dir();
@@ -436,11 +445,11 @@ fn the_table_names_what_there_is() {
 }
 
 /// All Rust files below a folder, one behind the other.
-fn code_below(folder: &Path) -> String {
+fn read_sources(folder: &Path) -> String {
     let entries = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
     let texts = entries.map(|entry| match entry.path() {
-        path if path.is_dir() => code_below(&path),
-        path if path.extension().is_some_and(|it| it == "rs") => {
+        path if path.is_dir() => read_sources(&path),
+        path if path.extension().is_some_and(|extension| extension == "rs") => {
             std::fs::read_to_string(path).unwrap()
         }
         _ => String::new(),

@@ -19,17 +19,17 @@ pub(super) fn directory() -> tempfile::TempDir {
 
 /// Runs to the end; must fail with status 1 and this sentence alone on standard error.
 #[track_caller]
-pub(super) fn refused(directory: &Path, args: &[&str], expected: &str) {
+pub(super) fn assert_refused(directory: &Path, args: &[&str], expected: &str) {
     let output = yakt(directory, args).output().expect("yakt runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let said = String::from_utf8(output.stderr).expect("text");
+    let stderr = String::from_utf8(output.stderr).expect("text");
     let path = format!("{}/", directory.display());
-    assert_eq!(said.replace(&path, "").trim_end(), format!("yakt: {expected}"));
-    assert_eq!(said.lines().count(), 1, "{said}");
+    assert_eq!(stderr.replace(&path, "").trim_end(), format!("yakt: {expected}"));
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
 }
 
 #[track_caller]
-pub(super) fn printed(output: Output) -> String {
+pub(super) fn stdout_of(output: Output) -> String {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
@@ -42,10 +42,10 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn start(directory: &Path, args: &[&str]) -> Self {
-        Self::of(yakt(directory, args))
+        Self::from_command(yakt(directory, args))
     }
 
-    pub(super) fn of(mut command: Command) -> Self {
+    pub(super) fn from_command(mut command: Command) -> Self {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut node = Self { process: command.spawn().expect("yakt starts"), banner: Vec::new() };
         let lines = BufReader::new(node.process.stdout.take().expect("piped")).lines();
@@ -55,27 +55,28 @@ impl Node {
                 return node;
             }
         }
-        let mut said = String::new();
-        node.process.stderr.as_mut().expect("piped").read_to_string(&mut said).expect("text");
-        panic!("it did not come up: {said}");
+        let mut stderr = String::new();
+        node.process.stderr.as_mut().expect("piped").read_to_string(&mut stderr).expect("text");
+        panic!("it did not come up: {stderr}");
     }
 
     /// The text after this word of the banner.
-    pub(super) fn told(&self, word: &str) -> &str {
-        let line = self.banner.iter().find_map(|line| line.trim().strip_prefix(word));
-        line.unwrap_or_else(|| panic!("no {word} in {:?}", self.banner)).trim()
+    pub(super) fn banner_value(&self, prefix: &str) -> &str {
+        let line = self.banner.iter().find_map(|line| line.trim().strip_prefix(prefix));
+        line.unwrap_or_else(|| panic!("no {prefix} in {:?}", self.banner)).trim()
     }
 
     /// Waits until the node is a caught-up member of a live quorum.
     #[expect(clippy::disallowed_methods, reason = "another process tells us only when asked")]
     pub(super) fn wait_until_ready(&self) {
         for _ in 0..1_200 {
-            let mut stream = TcpStream::connect(self.told("HTTP")).expect("the listener is up");
+            let mut stream =
+                TcpStream::connect(self.banner_value("HTTP")).expect("the listener is up");
             let request = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
             stream.write_all(request).expect("sent");
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).expect("answered");
-            if answer.starts_with("HTTP/1.1 200") {
+            let mut response = String::new();
+            stream.read_to_string(&mut response).expect("answered");
+            if response.starts_with("HTTP/1.1 200") {
                 return;
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -99,10 +100,10 @@ impl Drop for Node {
 }
 
 /// A properties file for one node on ports that the system chooses.
-pub(super) fn properties(directory: &Path, more: &str) {
+pub(super) fn properties(directory: &Path, extra_config: &str) {
     let text = format!(
         "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\n\
-         yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{more}\n"
+         yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{extra_config}\n"
     );
     std::fs::write(directory.join("node.properties"), text).expect("written");
 }
@@ -111,47 +112,54 @@ pub(super) fn properties(directory: &Path, more: &str) {
 fn first_start_prepares_a_broker() {
     let directory = directory();
     let root = directory.path().canonicalize().unwrap();
-    let own = root.join("broker.properties");
-    std::fs::write(&own, "node.id=7").unwrap();
+    let existing_file = root.join("broker.properties");
+    std::fs::write(&existing_file, "node.id=7").unwrap();
     let args = "run --override listeners=CONTROLLER://127.0.0.1:0 \
                 --override yakt.http.listeners=http://127.0.0.1:0";
     let node = Node::start(&root, &args.split(' ').collect::<Vec<_>>());
-    assert_eq!(node.told("Console"), format!("http://{}/", node.told("HTTP")));
+    assert_eq!(node.banner_value("Console"), format!("http://{}/", node.banner_value("HTTP")));
     let file = root.join("yakt-broker/broker.properties");
-    assert!(node.told("kafka-storage.sh format").contains(&format!(" -c {} ", file.display())));
-    let servers = format!("\ncontroller.quorum.bootstrap.servers={}\n", node.told("Kafka"));
+    assert!(
+        node.banner_value("kafka-storage.sh format").contains(&format!(" -c {} ", file.display()))
+    );
+    let servers = format!("\ncontroller.quorum.bootstrap.servers={}\n", node.banner_value("Kafka"));
     assert!(std::fs::read_to_string(file).unwrap().contains(&servers));
-    assert_eq!(std::fs::read_to_string(own).unwrap(), "node.id=7");
+    assert_eq!(std::fs::read_to_string(existing_file).unwrap(), "node.id=7");
 }
 
 #[test]
-fn a_node_starts_tells_where_it_is_and_stops() {
+fn node_starts_prints_addresses_and_stops() {
     let directory = directory();
     properties(directory.path(), "");
     let node = Node::start(directory.path(), &["run", "node.properties"]);
-    let kafka = node.told("Kafka").to_owned();
+    let kafka = node.banner_value("Kafka").to_owned();
     assert!(kafka.starts_with("127.0.0.1:") && !kafka.ends_with(":0"), "{kafka}");
-    assert!(node.told("A first broker needs").contains(&format!("bootstrap.servers={kafka}")));
-    let cluster = node.told("YAKt node 1 of cluster").replace(" is up.", "");
+    assert!(
+        node.banner_value("A first broker needs").contains(&format!("bootstrap.servers={kafka}"))
+    );
+    let cluster = node.banner_value("YAKt node 1 of cluster").replace(" is up.", "");
     assert_eq!(cluster.len(), 22);
     assert!(!directory.path().join("yakt-broker").exists());
 
     let second = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
-    let said = String::from_utf8_lossy(&second.stderr);
-    assert!(said.starts_with("yakt: data is in use by ") && said.lines().count() == 1, "{said}");
+    let stderr = String::from_utf8_lossy(&second.stderr);
+    assert!(
+        stderr.starts_with("yakt: data is in use by ") && stderr.lines().count() == 1,
+        "{stderr}"
+    );
     assert_eq!(second.status.code(), Some(1));
     assert_eq!(node.stop("TERM"), Some(0));
 
-    let again =
+    let restarted =
         Node::start(directory.path(), &["run", "node.properties", "--cluster-id", &cluster]);
-    assert!(again.banner[0].contains(&cluster), "{:?}", again.banner);
-    assert_eq!(again.stop("INT"), Some(0));
-    refused(
+    assert!(restarted.banner[0].contains(&cluster), "{:?}", restarted.banner);
+    assert_eq!(restarted.stop("INT"), Some(0));
+    assert_refused(
         directory.path(),
         &["run", "node.properties", "--cluster-id", "other"],
         &format!("data belongs to cluster {cluster}, but the cluster id given is other"),
     );
-    refused(
+    assert_refused(
         directory.path(),
         &["run", "node.properties", "--override", "node.id=2"],
         "data belongs to node 1, but node.id is 2",
@@ -159,30 +167,30 @@ fn a_node_starts_tells_where_it_is_and_stops() {
 }
 
 #[test]
-fn a_taken_port_is_one_sentence() {
+fn port_in_use_gives_one_line_error() {
     let directory = directory();
     properties(directory.path(), "");
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = taken.local_addr().expect("bound");
-    for (key, place, quorum) in [
+    let occupied = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = occupied.local_addr().expect("bound");
+    for (key, listener, quorum) in [
         ("listeners", format!("CONTROLLER://{address}"), address.to_string()),
         ("yakt.http.listeners", format!("http://{address}"), String::new()),
     ] {
-        refused(
+        assert_refused(
             directory.path(),
             &[
                 "run",
                 "node.properties",
-                &format!("--override={key}={place}"),
+                &format!("--override={key}={listener}"),
                 &format!("--override=controller.quorum.bootstrap.servers={quorum}"),
             ],
-            &format!("cannot listen on {place}: another process listens there"),
+            &format!("cannot listen on {listener}: another process listens there"),
         );
     }
 }
 
 #[test]
-fn an_unread_stderr_does_not_block_the_node() {
+fn unread_stderr_does_not_block_node() {
     const REQUESTS: usize = 1_000;
     /// ApiVersions of version 0, without a client id.
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
@@ -190,57 +198,59 @@ fn an_unread_stderr_does_not_block_the_node() {
     properties(directory.path(), "");
     let mut command = yakt(directory.path(), &["run", "node.properties"]);
     command.env("RUST_LOG", "yakt::wire=debug");
-    let mut node = Node::of(command);
+    let mut node = Node::from_command(command);
     for _ in 0..REQUESTS {
         // Its end is a line in the log: all of them are more than a pipe holds.
-        let mut stream = TcpStream::connect(node.told("Kafka")).expect("the listener is up");
+        let mut stream =
+            TcpStream::connect(node.banner_value("Kafka")).expect("the listener is up");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set");
         stream.write_all(&REQUEST).expect("sent");
-        let mut answer = [0; 8];
-        stream.read_exact(&mut answer).expect("answered, though nobody reads the log");
-        assert_eq!(answer[4..], [0, 0, 0, 7]);
+        let mut response = [0; 8];
+        stream.read_exact(&mut response).expect("answered, though nobody reads the log");
+        assert_eq!(response[4..], [0, 0, 0, 7]);
     }
     let mut log = node.process.stderr.take().expect("piped");
-    let reading = std::thread::spawn(move || {
-        let mut said = String::new();
-        log.read_to_string(&mut said).map(|_| said)
+    let reader = std::thread::spawn(move || {
+        let mut log_text = String::new();
+        log.read_to_string(&mut log_text).map(|_| log_text)
     });
     assert_eq!(node.stop("TERM"), Some(0));
-    let said = reading.join().expect("no panic").expect("text");
-    assert!(said.len() > 1 << 16, "a pipe holds {} bytes", said.len());
-    let lines = said.lines().filter(|line| line.contains("connection closed"));
+    let log_text = reader.join().expect("no panic").expect("text");
+    assert!(log_text.len() > 1 << 16, "a pipe holds {} bytes", log_text.len());
+    let lines = log_text.lines().filter(|line| line.contains("connection closed"));
     assert_eq!(lines.count(), REQUESTS, "what waited is still written");
 }
 
 #[test]
-fn what_is_wrong_stops_the_start() {
+fn invalid_configuration_prevents_startup() {
     let directory = directory();
     properties(directory.path(), "");
-    let run = |more: &str| {
-        let wrong = format!("--override={more}");
-        yakt(directory.path(), &["run", "node.properties", &wrong]).output().expect("yakt runs")
+    let run = |extra_config: &str| {
+        let bad_arg = format!("--override={extra_config}");
+        yakt(directory.path(), &["run", "node.properties", &bad_arg]).output().expect("yakt runs")
     };
     assert_eq!(run("yakt.http.writes=perhaps").status.code(), Some(1));
-    refused(
+    assert_refused(
         directory.path(),
         &["run", "node.properties", "--override", "num.partitions=none"],
         "num.partitions=none: it must be a whole number from 1 to 2147483647",
     );
-    refused(
+    assert_refused(
         directory.path(),
         &["run", "missing.properties"],
         "cannot read missing.properties: No such file or directory (os error 2)",
     );
     assert!(!directory.path().join("data").exists(), "nothing is made before all is checked");
-    for wrong in [&["run", "--bogus"][..], &["format"], &["export", "-c", "a", "-o", "b"], &["fly"]]
+    for bad_args in
+        [&["run", "--bogus"][..], &["format"], &["export", "-c", "a", "-o", "b"], &["fly"]]
     {
-        let output = yakt(directory.path(), wrong).output().expect("yakt runs");
-        assert_eq!(output.status.code(), Some(1), "{wrong:?}");
+        let output = yakt(directory.path(), bad_args).output().expect("yakt runs");
+        assert_eq!(output.status.code(), Some(1), "{bad_args:?}");
     }
 }
 
 #[test]
-fn the_environment_sets_keys() {
+fn environment_sets_config_keys() {
     let directory = directory();
     properties(directory.path(), "");
     let mut command = yakt(directory.path(), &["run", "node.properties"]);
@@ -249,15 +259,15 @@ fn the_environment_sets_keys() {
         .env("YAKT_PORT", "tcp://x")
         .output()
         .expect("yakt runs");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
-        said.trim_end(),
+        stderr.trim_end(),
         "yakt: num.partitions=0: it must be a whole number from 1 to 2147483647"
     );
 }
 
 #[test]
-fn the_environment_names_the_cluster() {
+fn environment_sets_cluster_id() {
     let directory = directory();
     properties(directory.path(), "");
     let run = |cluster_id: &str, args: &[&str]| {
@@ -265,26 +275,26 @@ fn the_environment_names_the_cluster() {
         command.env("CLUSTER_ID", cluster_id);
         command
     };
-    let node = Node::of(run("from-the-environment", &[]));
-    assert_eq!(node.told("YAKt node 1 of cluster"), "from-the-environment is up.");
+    let node = Node::from_command(run("from-the-environment", &[]));
+    assert_eq!(node.banner_value("YAKt node 1 of cluster"), "from-the-environment is up.");
     assert_eq!(node.stop("TERM"), Some(0));
-    for (cluster_id, args, given) in
+    for (cluster_id, args, expected_id) in
         [("other", &[][..], "other"), ("from-the-environment", &["--cluster-id=own"], "own")]
     {
         let output = run(cluster_id, args).output().expect("yakt runs");
         assert_eq!(
             String::from_utf8_lossy(&output.stderr).trim_end(),
             format!(
-                "yakt: data belongs to cluster from-the-environment, but the cluster id given is {given}"
+                "yakt: data belongs to cluster from-the-environment, but the cluster id given is {expected_id}"
             )
         );
     }
 }
 
 #[test]
-fn help_names_the_commands_and_the_keys() {
+fn help_lists_commands_and_keys() {
     let directory = directory();
-    let help = |args: &[&str]| printed(yakt(directory.path(), args).output().expect("yakt runs"));
+    let help = |args: &[&str]| stdout_of(yakt(directory.path(), args).output().expect("yakt runs"));
     for command in ["run", "format", "random-uuid", "info", "export", "accept-loss"] {
         assert!(help(&["--help"]).contains(&format!("  {command} ")), "{command}");
     }
@@ -296,7 +306,7 @@ fn help_names_the_commands_and_the_keys() {
 
 /// If the system enables huge pages for all processes, an idle node would use more than twice the memory.
 #[test]
-fn a_node_takes_no_huge_pages() {
+fn node_disables_huge_pages() {
     let directory = directory();
     properties(directory.path(), "");
     let node = Node::start(directory.path(), &["run", "node.properties"]);
@@ -306,7 +316,7 @@ fn a_node_takes_no_huge_pages() {
 }
 
 #[test]
-fn no_directory_is_formatted_over_its_log() {
+fn directory_with_log_is_not_formatted() {
     let directory = directory();
     properties(directory.path(), "");
     let node = Node::start(directory.path(), &["run", "node.properties"]);
@@ -315,26 +325,26 @@ fn no_directory_is_formatted_over_its_log() {
     let meta = directory.path().join("data/meta.properties");
     std::fs::remove_file(&meta).expect("it is there");
     let format = ["format", "-t", "other", "-c", "node.properties", "--standalone"];
-    let said = [&["run", "node.properties"][..], &format].map(|args| {
-        let refused = yakt(directory.path(), args).output().expect("yakt runs");
-        assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-        String::from_utf8(refused.stderr).expect("text")
+    let errors = [&["run", "node.properties"][..], &format].map(|args| {
+        let output = yakt(directory.path(), args).output().expect("yakt runs");
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        String::from_utf8(output.stderr).expect("text")
     });
-    assert_eq!(said[0], said[1]);
+    assert_eq!(errors[0], errors[1]);
     assert!(!meta.exists());
 
     // What it says is enough to write the file again.
-    let (_, lines) = said[0].split_once("with the lines ").expect("it knows them");
+    let (_, lines) = errors[0].split_once("with the lines ").expect("it knows them");
     let (lines, _) = lines.split_once(" and cluster.id=").expect("they end with the cluster");
     let text = format!("{}\ncluster.id=other\n", lines.replace(", ", "\n"));
     std::fs::write(&meta, text).expect("written");
     let node = Node::start(directory.path(), &["run", "node.properties"]);
-    assert_eq!(node.told("YAKt node 1 of cluster"), "other is up.");
+    assert_eq!(node.banner_value("YAKt node 1 of cluster"), "other is up.");
     node.wait_until_ready();
 }
 
 #[test]
-fn the_only_controller_goes_on_without_its_vote_when_it_is_asked_to() {
+fn accept_loss_restarts_controller_without_quorum_state() {
     let directory = directory();
     properties(directory.path(), "");
     let start = || {
@@ -344,23 +354,23 @@ fn the_only_controller_goes_on_without_its_vote_when_it_is_asked_to() {
     };
     start();
     std::fs::remove_file(directory.path().join("data/quorum-state")).expect("it is there");
-    let refused = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(said.trim_end().ends_with("yakt accept-loss."), "{said}");
+    let output = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.trim_end().ends_with("yakt accept-loss."), "{stderr}");
     let accept = yakt(directory.path(), &["accept-loss", "-c", "node.properties"]).output();
-    let told = printed(accept.expect("yakt runs"));
-    assert!(told.starts_with("Node 1 continues with its log"), "{told}");
+    let stdout = stdout_of(accept.expect("yakt runs"));
+    assert!(stdout.starts_with("Node 1 continues with its log"), "{stdout}");
     start();
 }
 
 #[test]
-fn the_store_of_a_stopped_node_is_exported() {
+fn stopped_node_exports_log_and_snapshot() {
     let directory = directory();
     properties(directory.path(), "");
     let export = |kind| {
         yakt(directory.path(), &["export", kind, "-c", "node.properties", "-o", "out"]).output()
     };
-    refused(
+    assert_refused(
         directory.path(),
         &["export", "--log", "-c", "node.properties", "-o", "out"],
         "data is not formatted for node 1",
@@ -368,16 +378,16 @@ fn the_store_of_a_stopped_node_is_exported() {
     let node = Node::start(directory.path(), &["run", "node.properties"]);
     node.wait_until_ready();
     assert_eq!(node.stop("TERM"), Some(0));
-    let log = printed(export("--log").expect("yakt runs"));
+    let log = stdout_of(export("--log").expect("yakt runs"));
     assert_eq!(log, "out/00000000000000000000.log\n");
-    let snapshot = printed(export("--snapshot").expect("yakt runs"));
+    let snapshot = stdout_of(export("--snapshot").expect("yakt runs"));
     assert!(snapshot.starts_with("out/0000") && snapshot.ends_with(".checkpoint\n"), "{snapshot}");
     assert_eq!(export("--log").expect("yakt runs").status.code(), Some(1), "the file is there");
 
     // A log that is lost is not replaced by an empty one: the node must notice.
     let store = directory.path().join("data/raft");
     std::fs::remove_dir_all(&store).expect("it is there");
-    let refused = export("--snapshot").expect("yakt runs");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("data holds no log"));
+    let output = export("--snapshot").expect("yakt runs");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("data holds no log"));
     assert!(!store.exists());
 }

@@ -36,7 +36,7 @@ fn login(user: &str) -> String {
 
 /// A controller on which the test is a super user, and the address of its listener for [`USERS`].
 fn start(directory: &Path) -> (Node, String) {
-    let [voter, address] = [(); 2].map(|()| format!("127.0.0.1:{}", crate::ports::take()));
+    let [voter, address] = [(); 2].map(|()| format!("127.0.0.1:{}", crate::ports::allocate()));
     let passwords = USERS.map(|(user, _)| format!(" user_{user}=\"test\"")).concat();
     let keys = format!(
         "listeners=CONTROLLER://{voter},ADMIN://{address}\ncontroller.quorum.voters=3000@{voter}\n\
@@ -57,7 +57,7 @@ fn start(directory: &Path) -> (Node, String) {
         std::fs::write(directory.join(user), file).unwrap();
         for operation in operations {
             let request = requests::create_acl(CLUSTER, &format!("User:{user}"), *operation, ALLOW);
-            assert_eq!(node.ask(&request, 3).results[0].error_code, 0);
+            assert_eq!(node.request(&request, 3).results[0].error_code, 0);
         }
     }
     (node, address)
@@ -89,18 +89,18 @@ fn missing_operation(directory: &Path, address: &str, user: &str, command: &str)
 fn commands_need_the_permissions_of_kafkas_requests() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, address) = start(directory.path());
-    let to_look = [Some("Describe"), None, None, None, None];
-    let to_change = [Some("Alter"), Some("Alter"), Some("AlterConfigs"), None, None];
+    let for_reads = [Some("Describe"), None, None, None, None];
+    let for_writes = [Some("Alter"), Some("Alter"), Some("AlterConfigs"), None, None];
     for (command, expected) in [
-        ("moves", to_look),
-        ("policy", to_look),
-        ("can-stop 3000", to_look),
-        ("decommission 1 --yes", to_change),
-        ("demote 1 --yes", to_change),
-        ("replication-factor 3 --topic a --yes", to_change),
-        ("policy --protect a", to_change),
-        ("rebalance --yes", to_change),
-        ("moves --throttle 1000000", to_change),
+        ("moves", for_reads),
+        ("policy", for_reads),
+        ("can-stop 3000", for_reads),
+        ("decommission 1 --yes", for_writes),
+        ("demote 1 --yes", for_writes),
+        ("replication-factor 3 --topic a --yes", for_writes),
+        ("policy --protect a", for_writes),
+        ("rebalance --yes", for_writes),
+        ("moves --throttle 1000000", for_writes),
     ] {
         let missing =
             USERS.map(|(user, _)| missing_operation(directory.path(), &address, user, command));

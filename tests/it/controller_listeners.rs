@@ -29,7 +29,7 @@ fn is_served(stream: &mut TcpStream) -> bool {
 #[test]
 fn client_of_the_second_listener_gets_its_port() {
     let directory = tempfile::tempdir().unwrap();
-    let (first, second) = (ports::take(), ports::take());
+    let (first, second) = (ports::allocate(), ports::allocate());
     let keys = format!(
         "controller.quorum.voters=3000@localhost:{first}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
          listeners=CONTROLLER://127.0.0.1:{first},ADMIN://127.0.0.1:{second}"
@@ -46,12 +46,12 @@ fn client_of_the_second_listener_gets_its_port() {
 }
 
 /// Sets a dynamic limit of 5. Returns which of 10 new connections are served once it applies.
-fn served_with(key: &str) -> [bool; 10] {
+fn served_connections(key: &str) -> [bool; 10] {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(directory.path(), "info", "");
     for (key, value) in [(key, "5"), ("num.io.threads", "9")] {
         let request = requests::set_config(BROKER_RESOURCE, "3000", key, value);
-        assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+        assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
     }
     node.wait_for_log("has no effect on this controller: num.io.threads\n");
     let mut streams = [(); 10].map(|()| {
@@ -64,19 +64,22 @@ fn served_with(key: &str) -> [bool; 10] {
 
 #[test]
 fn dynamic_limit_for_an_address_refuses_new_connections() {
-    assert_eq!(served_with("max.connections.per.ip"), std::array::from_fn(|nth| nth < 5));
+    assert_eq!(
+        served_connections("max.connections.per.ip"),
+        std::array::from_fn(|index| index < 5)
+    );
 }
 
 #[test]
 fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
-    assert_eq!(served_with("max.connections"), std::array::from_fn(|nth| nth >= 5));
+    assert_eq!(served_connections("max.connections"), std::array::from_fn(|index| index >= 5));
 }
 
 #[test]
 fn first_request_of_a_new_cluster_has_an_address_in_the_audit_trail() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(directory.path(), "info", "");
-    node.ask(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
+    node.request(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
     let entries = node.json("/v1/audit?principal=User:ANONYMOUS").to_string();
     assert!(entries.contains("alice") && !entries.contains("\"host\":null"), "{entries}");
 }
@@ -88,15 +91,16 @@ fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
         ["AAAAAAAAAAAAAAAAAAABAQ", "AAAAAAAAAAAAAAAAAAABAg", "AAAAAAAAAAAAAAAAAAABAw"];
     const REPLACEMENT: &str = "AAAAAAAAAAAAAAAAAAABBA";
     let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", ports::take()));
-    let voters: [_; 3] =
-        std::array::from_fn(|nth| format!("{nth}@{}:{}", addresses[nth], DIRECTORY_IDS[nth]));
-    let nodes: [_; 3] = std::array::from_fn(|nth| {
-        let directory = directories[nth].path();
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", ports::allocate()));
+    let voters: [_; 3] = std::array::from_fn(|index| {
+        format!("{index}@{}:{}", addresses[index], DIRECTORY_IDS[index])
+    });
+    let nodes: [_; 3] = std::array::from_fn(|index| {
+        let directory = directories[index].path();
         let keys = format!(
-            "process.roles=controller\nnode.id={nth}\nlisteners=CONTROLLER://{}\ncontroller.listener.names=CONTROLLER\n\
+            "process.roles=controller\nnode.id={index}\nlisteners=CONTROLLER://{}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers={}\nlog.dirs=data\n",
-            addresses[nth],
+            addresses[index],
             addresses.join(",")
         );
         std::fs::write(directory.join("node.properties"), &keys).unwrap();
@@ -109,7 +113,7 @@ fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
             std::fs::read_to_string(&file).unwrap().replace(DIRECTORY_IDS[0], REPLACEMENT),
         )
         .unwrap();
-        Node::of(Path::new(YAKT), directory, "info", &keys)
+        Node::spawn(Path::new(YAKT), directory, "info", &keys)
     });
     nodes[1].wait_for("/v1/quorum", REPLACEMENT);
     nodes.iter().for_each(Node::wait_until_ready);

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::audit_trail::{run, start};
-use crate::cli::{directory, printed};
+use crate::cli::{directory, stdout_of};
 use crate::requests::{self, ALLOW, TOPIC};
 
 /// Clears the screen, reverses the text, and begins a line of its own.
@@ -48,7 +48,7 @@ const GENERIC_ARGUMENTS: &[&str] = &[
 
 /// The commands in the script for bash, which has hidden ones as well.
 fn commands(root: &Path) -> Vec<String> {
-    let script = printed(run(root, &["completions", "bash"]));
+    let script = stdout_of(run(root, &["completions", "bash"]));
     let names =
         script.lines().filter_map(|line| line.trim().strip_prefix("yakt,")?.strip_suffix(')'));
     names.filter(|name| *name != "help").map(str::to_owned).collect()
@@ -59,19 +59,19 @@ fn no_command_prints_control_characters_of_users() {
     let directory = directory();
     let root = directory.path();
     let (node, _) = start(root, HOSTILE);
-    assert_eq!(node.ask(&requests::create_topic("orders", 6, 2), 7).topics[0].error_code, 0);
-    printed(run(root, &["backup", node.kafka(), "-o", "backups"]));
+    assert_eq!(node.request(&requests::create_topic("orders", 6, 2), 7).topics[0].error_code, 0);
+    stdout_of(run(root, &["backup", node.kafka(), "-o", "backups"]));
     let acl = requests::create_acl((GROUP, HOSTILE), &format!("User:{HOSTILE}"), READ, ALLOW);
-    assert_eq!(node.ask(&acl, 3).results[0].error_code, 0);
-    node.ask(&requests::set_quota(Some(HOSTILE), "producer_byte_rate", 5.0), 1);
-    node.ask(&requests::set_config(TOPIC, "orders", "retention.ms", "5"), 1);
+    assert_eq!(node.request(&acl, 3).results[0].error_code, 0);
+    node.request(&requests::set_quota(Some(HOSTILE), "producer_byte_rate", 5.0), 1);
+    node.request(&requests::set_config(TOPIC, "orders", "retention.ms", "5"), 1);
     let backup = fs::read_dir(root.join("backups"))
         .unwrap()
-        .map(|it| it.unwrap().path())
-        .find(|it| it.is_dir());
-    let files = fs::read_dir(backup.unwrap()).unwrap().map(|it| it.unwrap().path());
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.is_dir());
+    let files = fs::read_dir(backup.unwrap()).unwrap().map(|entry| entry.unwrap().path());
     let snapshot =
-        { files }.find(|it| it.extension().is_some_and(|it| it == "checkpoint")).unwrap();
+        { files }.find(|path| path.extension().is_some_and(|path| path == "checkpoint")).unwrap();
 
     let address = node.kafka().to_owned();
     // Returns whether the command accepts these arguments.
@@ -97,12 +97,12 @@ fn no_command_prints_control_characters_of_users() {
     let commands = commands(root);
     assert!(commands.len() > 25, "{commands:?}");
     for command in commands {
-        let is_own =
+        let is_for_command =
             |line: &&&str| line.trim_start_matches('!').starts_with(&format!("{command} "));
-        let own: Vec<_> = ARGUMENTS.iter().filter(is_own).collect();
-        own.iter().for_each(|line| assert!(check(line), "{line}"));
-        let is_run =
-            !own.is_empty() || GENERIC_ARGUMENTS.iter().any(|it| check(&format!("{command} {it}")));
+        let command_lines: Vec<_> = ARGUMENTS.iter().filter(is_for_command).collect();
+        command_lines.iter().for_each(|line| assert!(check(line), "{line}"));
+        let is_run = !command_lines.is_empty()
+            || GENERIC_ARGUMENTS.iter().any(|args| check(&format!("{command} {args}")));
         assert!(is_run, "add arguments for yakt {command} to ARGUMENTS");
     }
     let log = node.stop();

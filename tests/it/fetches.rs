@@ -41,7 +41,7 @@ fn frames() -> Vec<Frame> {
         let short = |name: &str| i16::try_from(json[name].as_i64().unwrap()).unwrap();
         let bytes = |name: &str| {
             let hex = json[name].as_str().unwrap();
-            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+            let byte = |index| u8::from_str_radix(&hex[index..index + 2], 16).unwrap();
             Bytes::from_iter((0..hex.len()).step_by(2).map(byte))
         };
         let (api, version) = (short("api_key"), short("api_version"));
@@ -93,7 +93,7 @@ fn published(epoch: i32, end: i64) -> PublishedState {
     published
 }
 
-fn asked(version: i16) -> FetchContext<'static> {
+fn fetch_context(version: i16) -> FetchContext<'static> {
     FetchContext {
         version,
         listener: "CONTROLLER",
@@ -108,15 +108,15 @@ fn asked(version: i16) -> FetchContext<'static> {
 }
 
 #[test]
-fn recorded_fetches_are_answered_as_kafka_did() {
+fn recorded_fetches_match_kafka() {
     let mut compared = 0;
     for frame in frames().into_iter().filter(|frame| frame.api == ApiKey::Fetch as i16) {
         let request: FetchRequest = decode(frame.request.clone(), frame.version);
-        let kafkas = without_cut_tail(decode(frame.response.clone(), frame.version));
-        let partition = kafkas.responses.first().map(|topic| topic.partitions[0].clone());
+        let expected = without_cut_tail(decode(frame.response.clone(), frame.version));
+        let partition = expected.responses.first().map(|topic| topic.partitions[0].clone());
         let partition = partition.unwrap_or_default();
         let state = state_of(&partition);
-        let ours = match fetch::decide(&request, &state, &asked(frame.version)) {
+        let actual = match fetch::decide(&request, &state, &fetch_context(frame.version)) {
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
             | FetchDecision::Hold(response, _) => response,
@@ -126,9 +126,14 @@ fn recorded_fetches_are_answered_as_kafka_did() {
             }
             other => panic!("{}: {other:?}", frame.name),
         };
-        let ours = as_kafka_saw_it(ours, &partition);
-        assert_eq!(ours, kafkas, "{}", frame.name);
-        assert_eq!(encode(&ours, frame.version), encode(&kafkas, frame.version), "{}", frame.name);
+        let actual = with_kafka_offsets(actual, &partition);
+        assert_eq!(actual, expected, "{}", frame.name);
+        assert_eq!(
+            encode(&actual, frame.version),
+            encode(&expected, frame.version),
+            "{}",
+            frame.name
+        );
         compared += 1;
     }
     assert_eq!(compared, 56);
@@ -138,8 +143,8 @@ fn recorded_fetches_are_answered_as_kafka_did() {
 fn without_cut_tail(mut response: FetchResponse) -> FetchResponse {
     if let Some(topic) = response.responses.first_mut() {
         let records = topic.partitions[0].records.take().unwrap();
-        let whole = Batch::split(records, CutTail::Ignore).unwrap();
-        topic.partitions[0].records = Some(metadata_log::join(&whole));
+        let batches = Batch::split(records, CutTail::Ignore).unwrap();
+        topic.partitions[0].records = Some(metadata_log::join(&batches));
     }
     response
 }
@@ -163,52 +168,53 @@ fn state_of(partition: &PartitionData) -> PublishedState {
 }
 
 /// Kafka serves uncommitted records, and its log may begin before its oldest snapshot.
-fn as_kafka_saw_it(mut ours: FetchResponse, kafkas: &PartitionData) -> FetchResponse {
-    if let Some(topic) = ours.responses.first_mut() {
+fn with_kafka_offsets(mut actual: FetchResponse, expected: &PartitionData) -> FetchResponse {
+    if let Some(topic) = actual.responses.first_mut() {
         let partition = &mut topic.partitions[0];
-        partition.log_start_offset = kafkas.log_start_offset;
-        if kafkas.high_watermark < partition.high_watermark {
-            partition.high_watermark = kafkas.high_watermark;
+        partition.log_start_offset = expected.log_start_offset;
+        if expected.high_watermark < partition.high_watermark {
+            partition.high_watermark = expected.high_watermark;
         }
     }
-    ours
+    actual
 }
 
 #[test]
-fn recorded_snapshot_fetches_are_answered_as_kafka_did_or_meant() {
+fn recorded_snapshot_fetches_match_kafka() {
     let mut errors = Vec::new();
     for frame in frames().into_iter().filter(|frame| frame.api == ApiKey::FetchSnapshot as i16) {
         let request: FetchSnapshotRequest = decode(frame.request.clone(), frame.version);
-        let kafkas: FetchSnapshotResponse = decode(frame.response.clone(), frame.version);
-        let sent = kafkas.topics.first().map(|topic| topic.partitions[0].clone());
-        let epoch = sent.as_ref().map_or(3, |partition| partition.current_leader.leader_epoch);
+        let expected: FetchSnapshotResponse = decode(frame.response.clone(), frame.version);
+        let recorded = expected.topics.first().map(|topic| topic.partitions[0].clone());
+        let epoch = recorded.as_ref().map_or(3, |partition| partition.current_leader.leader_epoch);
         let mut state = published(epoch, i64::MAX);
         // Not all of them were asked while the recorded log was written.
         state.log = MetadataLog::without_records(1, [EpochStart { epoch, offset: 0 }]);
-        let content = sent.as_ref().map_or(Bytes::new(), |sent| sent.unaligned_records.clone());
-        let wanted = &request.topics[0].partitions[0].snapshot_id;
-        let id = SnapshotId { epoch: wanted.epoch, end_offset: wanted.end_offset };
+        let content =
+            recorded.as_ref().map_or(Bytes::new(), |recorded| recorded.unaligned_records.clone());
+        let requested_id = &request.topics[0].partitions[0].snapshot_id;
+        let id = SnapshotId { epoch: requested_id.epoch, end_offset: requested_id.end_offset };
         if !frame.name.contains("unknown") {
             state.snapshots = Arc::new(vec![Arc::new(snapshot_file(id, &content))]);
         }
-        match fetch_snapshot::decide(&request, &state, &asked(frame.version)) {
+        match fetch_snapshot::decide(&request, &state, &fetch_context(frame.version)) {
             fetch_snapshot::FetchSnapshotDecision::Piece {
                 response,
                 snapshot,
                 position,
                 bytes_max,
             } => {
-                let piece = snapshot.read_at(position, bytes_max).unwrap();
-                let ours = fetch_snapshot::with_piece(response, piece);
-                assert_eq!(encode(&ours, frame.version), frame.response, "{}", frame.name);
+                let chunk = snapshot.read_at(position, bytes_max).unwrap();
+                let actual = fetch_snapshot::with_piece(response, chunk);
+                assert_eq!(encode(&actual, frame.version), frame.response, "{}", frame.name);
             }
-            fetch_snapshot::FetchSnapshotDecision::Answer(ours) if kafkas.error_code > 0 => {
-                assert_eq!(encode(&ours, frame.version), frame.response, "{}", frame.name);
+            fetch_snapshot::FetchSnapshotDecision::Answer(actual) if expected.error_code > 0 => {
+                assert_eq!(encode(&actual, frame.version), frame.response, "{}", frame.name);
             }
             // Kafka cannot write these: its client gets -1 for all of them.
-            fetch_snapshot::FetchSnapshotDecision::Answer(ours) => {
-                assert_eq!(kafkas.error_code, -1, "{}", frame.name);
-                errors.push(ours.topics[0].partitions[0].error_code);
+            fetch_snapshot::FetchSnapshotDecision::Answer(actual) => {
+                assert_eq!(expected.error_code, -1, "{}", frame.name);
+                errors.push(actual.topics[0].partitions[0].error_code);
             }
             other => panic!("{}: {other:?}", frame.name),
         }

@@ -6,11 +6,11 @@ mod over_http;
 
 use std::path::Path;
 
-use super::cli::{Node, directory, printed, refused, yakt};
+use super::cli::{Node, assert_refused, directory, stdout_of, yakt};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 /// A controller that can be alone, on ports that the system chooses.
-const ALONE: &str = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\n\
+const STANDALONE: &str = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\n\
                      controller.listener.names=CONTROLLER\nyakt.http.listeners=http://127.0.0.1:0\n";
 /// One of three controllers, on ports where nothing listens.
 const ONE_OF_THREE: &str = "process.roles=controller\nnode.id=1\n\
@@ -24,7 +24,7 @@ fn write(directory: &Path, name: &str, text: impl AsRef<[u8]>) {
 /// One of three controllers with this slip in its file is refused by both commands that could form a cluster, and
 /// nothing is made.
 #[track_caller]
-fn no_cluster(from: &str, to: &str, expected: &str) {
+fn assert_config_rejected(from: &str, to: &str, expected: &str) {
     assert!(ONE_OF_THREE.contains(from), "{from}");
     let directory = directory();
     write(directory.path(), "controller.properties", ONE_OF_THREE.replace(from, to));
@@ -32,14 +32,14 @@ fn no_cluster(from: &str, to: &str, expected: &str) {
         &["run", "controller.properties", "--cluster-id", CLUSTER][..],
         &["format", "-t", CLUSTER, "controller.properties"],
     ] {
-        refused(directory.path(), args, expected);
+        assert_refused(directory.path(), args, expected);
     }
     assert_eq!(std::fs::read_dir(directory.path()).expect("it is there").count(), 1);
 }
 
 #[test]
-fn no_voters_each_its_own_cluster() {
-    no_cluster(
+fn missing_voters_are_rejected() {
+    assert_config_rejected(
         "voters=",
         "voter=",
         "controller.properties describes a controller without controller.quorum.voters or \
@@ -49,8 +49,8 @@ fn no_voters_each_its_own_cluster() {
 }
 
 #[test]
-fn voters_lost_behind_a_blank() {
-    no_cluster(
+fn space_after_line_continuation_is_rejected() {
+    assert_config_rejected(
         ",2@127.0.0.1:29093,3",
         ",\\ \n  2@127.0.0.1:29093,\\ \n  3",
         "controller.quorum.voters=1@127.0.0.1:19093,: it has an empty entry; if more was to follow in the next \
@@ -59,31 +59,33 @@ fn voters_lost_behind_a_blank() {
 }
 
 #[test]
-fn file_without_a_controller() {
+fn non_controller_file_is_rejected() {
     let directory = directory();
-    let no = "is not the configuration of a controller: it";
+    let prefix = "is not the configuration of a controller: it";
     for (name, text, expected) in [
         ("empty.properties", "", "empty.properties has no keys".to_owned()),
         (
             "log4j.properties",
             "log4j.rootLogger=INFO, stdout\n",
-            format!("log4j.properties {no} has no key of a controller; log4j.rootLogger is none"),
+            format!(
+                "log4j.properties {prefix} has no key of a controller; log4j.rootLogger is none"
+            ),
         ),
         (
             "controller.json",
             "{\"process.roles\": \"controller\", \"node.id\": \"7\"}\n",
-            format!("controller.json {no} must have lines like node.id=1, not JSON"),
+            format!("controller.json {prefix} must have lines like node.id=1, not JSON"),
         ),
     ] {
         write(directory.path(), name, text);
-        refused(directory.path(), &["run", name], &expected);
+        assert_refused(directory.path(), &["run", name], &expected);
     }
     assert!(!directory.path().join("yakt-data").exists(), "nothing is made");
 }
 
 #[test]
-fn no_listeners_loopback() {
-    no_cluster(
+fn missing_listeners_are_rejected() {
+    assert_config_rejected(
         "listeners=CONTROLLER:",
         "listener=CONTROLLER:",
         "controller.properties describes a controller without listeners; it has listener, which is no key: \
@@ -92,8 +94,8 @@ fn no_listeners_loopback() {
 }
 
 #[test]
-fn no_node_id() {
-    no_cluster(
+fn missing_node_id_is_rejected() {
+    assert_config_rejected(
         "node.id",
         "Node.Id",
         "controller.properties describes a controller without node.id; it has Node.Id, which is no key: node.id is",
@@ -101,7 +103,7 @@ fn no_node_id() {
 }
 
 #[test]
-fn bitnami_environment() {
+fn bitnami_environment_is_accepted() {
     let directory = directory();
     let mut command = yakt(directory.path(), &[]);
     command.envs([
@@ -114,26 +116,26 @@ fn bitnami_environment() {
         ("KAFKA_PORT", "tcp://10.0.0.1:9093"),
         ("YAKT_PORT", "tcp://10.0.0.1:5012"),
     ]);
-    let node = Node::of(command);
-    assert_eq!(node.told("YAKt node 1 of cluster"), "abcdefghijklmnopqrstuv is up.");
+    let node = Node::from_command(command);
+    assert_eq!(node.banner_value("YAKt node 1 of cluster"), "abcdefghijklmnopqrstuv is up.");
 }
 
 #[test]
-fn log_dir_with_a_comma() {
+fn log_dir_is_split_at_commas() {
     let directory = directory();
-    write(directory.path(), "controller.properties", format!("{ALONE}log.dir=one,two\n"));
+    write(directory.path(), "controller.properties", format!("{STANDALONE}log.dir=one,two\n"));
     let node = Node::start(directory.path(), &["run", "controller.properties"]);
-    assert_eq!(node.told("Data"), "one");
+    assert_eq!(node.banner_value("Data"), "one");
     assert!(directory.path().join("two/meta.properties").exists());
     assert!(!directory.path().join("one,two").exists());
 }
 
 #[test]
-fn wrong_key_named() {
+fn error_names_the_invalid_key() {
     let directory = directory();
-    let slip = "advertised.listeners=PLAINTEXT://127.0.0.1:19092";
-    write(directory.path(), "controller.properties", format!("{ALONE}{slip}\n"));
-    refused(
+    let bad_line = "advertised.listeners=PLAINTEXT://127.0.0.1:19092";
+    write(directory.path(), "controller.properties", format!("{STANDALONE}{bad_line}\n"));
+    assert_refused(
         directory.path(),
         &["run", "controller.properties"],
         "advertised.listeners=PLAINTEXT: a controller may only have listeners that controller.listener.names names",
@@ -141,7 +143,7 @@ fn wrong_key_named() {
 }
 
 #[test]
-fn combined_file() {
+fn combined_mode_file_must_be_split() {
     let directory = directory();
     let path = directory.path();
     let combined = "process.roles=broker,controller\nnode.id=1\n\
@@ -149,18 +151,19 @@ fn combined_file() {
         listeners=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:19093\ncontroller.listener.names=CONTROLLER\n\
         advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:19093\nlog.dirs=logs\n";
     write(path, "server.properties", combined);
-    let said = "process.roles=broker,controller: YAKt is only the controller. `yakt split \
+    let expected = "process.roles=broker,controller: YAKt is only the controller. `yakt split \
      server.properties` writes one file for it and one for the broker, which needs another node.id";
-    refused(path, &["run", "server.properties"], said);
-    let told = printed(yakt(path, &["split", "server.properties"]).output().expect("yakt runs"));
-    assert!(told.contains("yakt run server-controller.properties"), "{told}");
+    assert_refused(path, &["run", "server.properties"], expected);
+    let stdout =
+        stdout_of(yakt(path, &["split", "server.properties"]).output().expect("yakt runs"));
+    assert!(stdout.contains("yakt run server-controller.properties"), "{stdout}");
     let format = ["format", "-t", CLUSTER, "-s", "server-controller.properties"];
-    let told = printed(yakt(path, &format).output().expect("yakt runs"));
-    assert!(told.contains("voter directory logs-controller "), "{told}");
+    let stdout = stdout_of(yakt(path, &format).output().expect("yakt runs"));
+    assert!(stdout.contains("voter directory logs-controller "), "{stdout}");
     let read = |name: &str| std::fs::read_to_string(path.join(name)).expect("it is there");
     let broker = read("server-broker.properties");
     assert!(broker.contains("process.roles=broker\nnode.id=101\n"), "{broker}");
-    refused(
+    assert_refused(
         path,
         &["split", "server.properties"],
         "server-controller.properties already exists; move it away first",
@@ -169,14 +172,14 @@ fn combined_file() {
 }
 
 #[test]
-fn cluster_id_with_a_line_end() {
+fn cluster_id_ignores_trailing_newline() {
     let directory = directory();
-    write(directory.path(), "controller.properties", ALONE);
+    write(directory.path(), "controller.properties", STANDALONE);
     let start = |id: &str| {
         let mut command = yakt(directory.path(), &["run", "controller.properties"]);
         command.env("CLUSTER_ID", id);
-        let node = Node::of(command);
-        assert_eq!(node.told("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
+        let node = Node::from_command(command);
+        assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
         assert_eq!(node.stop("TERM"), Some(0));
     };
     start(&format!("{CLUSTER}\r\n"));
@@ -188,22 +191,22 @@ fn cluster_id_with_a_line_end() {
     for id in [CLUSTER, &format!("{CLUSTER}\n")] {
         let mut command = yakt(directory.path(), &["run", "controller.properties"]);
         command.env("CLUSTER_ID", id);
-        assert_eq!(Node::of(command).stop("TERM"), Some(0));
+        assert_eq!(Node::from_command(command).stop("TERM"), Some(0));
     }
 }
 
 #[test]
-fn utf16_from_powershell() {
+fn utf16_properties_file_is_accepted() {
     let directory = directory();
-    let text = format!("\u{feff}# für die Küche\r\n{}", ALONE.replace('\n', "\r\n"));
+    let text = format!("\u{feff}# für die Küche\r\n{}", STANDALONE.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     write(directory.path(), "controller.properties", utf_16);
     let node = Node::start(directory.path(), &["run", "controller.properties"]);
-    assert!(node.told("YAKt node 1 of cluster").ends_with("is up."));
+    assert!(node.banner_value("YAKt node 1 of cluster").ends_with("is up."));
 }
 
 #[test]
-fn words_that_miss_the_cause() {
+fn config_errors_name_the_cause() {
     for (from, to, expected) in [
         (
             "=controller",
@@ -229,34 +232,34 @@ fn words_that_miss_the_cause() {
             "controller.quorum.voters: 1 and 2 have the same address, 127.0.0.1:19093",
         ),
     ] {
-        no_cluster(from, to, expected);
+        assert_config_rejected(from, to, expected);
     }
 }
 
 #[test]
-fn run_with_c() {
+fn config_file_is_option_or_argument() {
     let directory = directory();
-    write(directory.path(), "controller.properties", ALONE);
+    write(directory.path(), "controller.properties", STANDALONE);
     let run = |args: &[&str]| yakt(directory.path(), args).output().expect("yakt runs");
     let formatted = run(&["format", "controller.properties", "-t", CLUSTER, "--standalone"]);
-    assert!(printed(formatted).contains("yakt-data"));
-    assert!(printed(run(&["info", "controller.properties"])).contains(CLUSTER));
+    assert!(stdout_of(formatted).contains("yakt-data"));
+    assert!(stdout_of(run(&["info", "controller.properties"])).contains(CLUSTER));
     for option in ["-c", "--config"] {
         let node = Node::start(directory.path(), &["run", option, "controller.properties"]);
-        assert_eq!(node.told("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
+        assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
         assert_eq!(node.stop("TERM"), Some(0));
     }
-    let alone = run(&["controller.properties"]);
-    let said = String::from_utf8_lossy(&alone.stderr);
+    let output = run(&["controller.properties"]);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
-        said.ends_with("To start a node from a file: yakt run controller.properties\n"),
-        "{said}"
+        stderr.ends_with("To start a node from a file: yakt run controller.properties\n"),
+        "{stderr}"
     );
 }
 
 #[test]
 fn mistyped_log_dirs_are_refused_with_the_cause() {
-    for (typed, why) in [
+    for (input, reason) in [
         ("\"/var/lib/yakt\"", "quotes are part of the name; leave them out"),
         ("~/kafka-data", "no shell replaces ~ and $ here; write the whole path"),
         ("$HOME/kafka", "no shell replaces ~ and $ here; write the whole path"),
@@ -272,14 +275,18 @@ fn mistyped_log_dirs_are_refused_with_the_cause() {
         ),
     ] {
         // Letters beyond ASCII come as Java reads them, a byte each.
-        let read: String = typed.bytes().map(char::from).collect();
-        no_cluster("dirs=data", &format!("dirs={typed}"), &format!("log.dirs={read}: {why}"));
+        let decoded: String = input.bytes().map(char::from).collect();
+        assert_config_rejected(
+            "dirs=data",
+            &format!("dirs={input}"),
+            &format!("log.dirs={decoded}: {reason}"),
+        );
     }
 }
 
 #[test]
-fn file_of_an_unfinished_zookeeper_migration() {
-    no_cluster(
+fn unfinished_zookeeper_migration_is_rejected() {
+    assert_config_rejected(
         "process.roles=",
         "zookeeper.metadata.migration.enable=true\nprocess.roles=",
         "zookeeper.metadata.migration.enable=true: YAKt does not migrate from ZooKeeper. Finalize that \

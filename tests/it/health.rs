@@ -10,15 +10,19 @@ use crate::process::{Node, YAKT, three_voters};
 use crate::requests;
 
 /// Waits until every interface of this node shows these problems and no others. The web console shows `/v1/health`.
-pub(crate) fn all_interfaces_report(node: &Node, problems: &[&str]) {
+pub(crate) fn assert_problems_reported(node: &Node, problems: &[&str]) {
     for name in problems {
         node.wait_for("/v1/health", &format!(r#""name":"{name}""#));
         node.wait_for("/readyz", &format!(r#""{name}""#));
     }
     let names = |health: &Value| -> Vec<String> {
         let problems = health["problems"].as_array().unwrap().iter();
-        let is_whole = |it: &&Value| it["count"] == 1 && it["hint"].as_str().is_some();
-        problems.filter(is_whole).map(|it| it["name"].as_str().unwrap().to_owned()).collect()
+        let is_complete =
+            |problem: &&Value| problem["count"] == 1 && problem["hint"].as_str().is_some();
+        problems
+            .filter(is_complete)
+            .map(|problem| problem["name"].as_str().unwrap().to_owned())
+            .collect()
     };
     let health = node.json("/v1/health");
     assert_eq!(names(&health), problems);
@@ -30,8 +34,9 @@ pub(crate) fn all_interfaces_report(node: &Node, problems: &[&str]) {
         raised.filter_map(|line| line.strip_prefix("yakt_problems{name=\"")?.split('"').next());
     assert_eq!(raised.collect::<Vec<_>>(), problems);
 
-    let status = |more: &[&str]| {
-        let output = yakt(Path::new("/"), &["status", node.kafka()]).args(more).output().unwrap();
+    let status = |extra_args: &[&str]| {
+        let output =
+            yakt(Path::new("/"), &["status", node.kafka()]).args(extra_args).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
@@ -44,22 +49,22 @@ pub(crate) fn all_interfaces_report(node: &Node, problems: &[&str]) {
 }
 
 #[test]
-fn a_dead_controller_is_a_problem_on_the_leader_and_on_the_follower() {
+fn all_nodes_report_offline_controller() {
     let roots = [directory(), directory(), directory()];
     let start = |(root, lines): (&tempfile::TempDir, String)| {
-        Node::of(Path::new(YAKT), root.path(), "info", &lines)
+        Node::spawn(Path::new(YAKT), root.path(), "info", &lines)
     };
     let mut nodes: Vec<_> = roots.iter().zip(three_voters().0).map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
     nodes.remove(0).kill();
-    nodes.iter().for_each(|node| all_interfaces_report(node, &["offline_controllers"]));
+    nodes.iter().for_each(|node| assert_problems_reported(node, &["offline_controllers"]));
 }
 
 #[test]
-fn the_only_broker_being_refused_is_a_problem() {
+fn refused_broker_is_reported_as_problem() {
     let root = directory();
     let node = Node::start(root.path(), "info", "");
     let registration = requests::registration(1, "another-cluster", Uuid::from_u128(7));
-    assert_ne!(node.ask(&registration, 4).error_code, 0);
-    all_interfaces_report(&node, &["refused_brokers"]);
+    assert_ne!(node.request(&registration, 4).error_code, 0);
+    assert_problems_reported(&node, &["refused_brokers"]);
 }

@@ -20,94 +20,94 @@ const BYTES_MAX: usize = 16 * 1024;
 fn check(name: &str) {
     let target = TARGETS.iter().find(|target| target.name == name);
     let target = target.unwrap_or_else(|| panic!("no target is called {name}"));
-    let feed = |bytes: &[u8], how: &str| {
+    let run_input = |bytes: &[u8], label: &str| {
         if catch_unwind(AssertUnwindSafe(|| target.feed(bytes))).is_err() {
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            panic!("{name}: harm was done by {how}: {hex}");
+            panic!("{name}: harm was done by {label}: {hex}");
         }
     };
     let seeds = corpus::of(name);
     assert!(!seeds.is_empty(), "nothing is known for {name}");
-    for (place, seed) in seeds.iter().enumerate() {
-        feed(seed, &format!("seed {place}"));
+    for (index, seed) in seeds.iter().enumerate() {
+        run_input(seed, &format!("seed {index}"));
     }
     let mut mutator = Mutator::seeded(1, BYTES_MAX);
     for round in 0..MUTATIONS {
-        feed(&mutator.mutate(&seeds), &format!("mutation {round}"));
+        run_input(&mutator.mutate(&seeds), &format!("mutation {round}"));
     }
 }
 
 #[test]
-fn requests() {
+fn fuzz_requests() {
     check("requests");
 }
 
 #[test]
-fn batches() {
+fn fuzz_batches() {
     check("batches");
 }
 
 #[test]
-fn records() {
+fn fuzz_records() {
     check("records");
 }
 
 #[test]
-fn snapshots() {
+fn fuzz_snapshots() {
     check("snapshots");
 }
 
 #[test]
-fn peers() {
+fn fuzz_peer_messages() {
     check("peers");
 }
 
 #[test]
-fn properties() {
+fn fuzz_properties() {
     check("properties");
 }
 
 #[test]
-fn http() {
+fn fuzz_http_requests() {
     check("http");
 }
 
 #[test]
-fn certificates() {
+fn fuzz_certificates() {
     check("certificates");
 }
 
 #[test]
-fn certificate_chains() {
+fn fuzz_certificate_chains() {
     check("certificate_chains");
 }
 
 #[test]
-fn names() {
+fn fuzz_principal_names() {
     check("names");
 }
 
 #[test]
-fn rules() {
+fn fuzz_policy_rules() {
     check("rules");
 }
 
 #[test]
-fn logins() {
+fn fuzz_sasl_server() {
     check("logins");
 }
 
 #[test]
-fn peer_logins() {
+fn fuzz_sasl_client() {
     check("peer_logins");
 }
 
 #[test]
-fn jaas() {
+fn fuzz_jaas_config() {
     check("jaas");
 }
 
 #[test]
-fn apaches_directories() {
+fn fuzz_kafka_directories() {
     check("apaches_directories");
 }

@@ -14,18 +14,18 @@ use serde_json::Value;
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
 #[test]
-fn the_notices_are_of_what_is_linked() {
+fn license_notices_match_linked_crates() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let apache = fs::read_to_string(root.join("LICENSE")).unwrap();
     let mut under_apache = vec!["YAKt".to_owned(), "the Rust standard library".to_owned()];
     let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for package in linked(root) {
-        let of = |key: &str| package[key].as_str().unwrap_or_default();
-        let license = of("license");
-        let name = format!("{} ({license}) {}", of("name"), of("repository"));
+    for package in linked_crates(root) {
+        let field = |key: &str| package[key].as_str().unwrap_or_default();
+        let license = field("license");
+        let name = format!("{} ({license}) {}", field("name"), field("repository"));
         let is_apache = license.contains("Apache-2.0") && !license.contains(" AND ");
         let mut texts = Vec::new();
-        find_texts(Path::new(of("manifest_path")).parent().unwrap(), is_apache, &mut texts);
+        find_texts(Path::new(field("manifest_path")).parent().unwrap(), is_apache, &mut texts);
         if license == "0BSD" {
             texts.push("Zero-Clause BSD: it asks for no notice.".to_owned());
         }
@@ -56,7 +56,7 @@ fn the_notices_are_of_what_is_linked() {
 }
 
 /// The crates in the binary, as cargo describes them; macros only help to build it.
-fn linked(root: &Path) -> Vec<Value> {
+fn linked_crates(root: &Path) -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version=1", "--locked", "--filter-platform", TARGET])
         .current_dir(root)
@@ -66,25 +66,25 @@ fn linked(root: &Path) -> Vec<Value> {
     let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
     let by_id = |list: &Value| -> BTreeMap<String, Value> {
         let list = list.as_array().unwrap().iter();
-        list.map(|it| (it["id"].as_str().unwrap().to_owned(), it.clone())).collect()
+        list.map(|item| (item["id"].as_str().unwrap().to_owned(), item.clone())).collect()
     };
     let (packages, nodes) = (by_id(&metadata["packages"]), by_id(&metadata["resolve"]["nodes"]));
-    let mut next = vec![metadata["resolve"]["root"].as_str().unwrap()];
-    let mut found = BTreeSet::new();
-    while let Some(id) = next.pop() {
+    let mut pending = vec![metadata["resolve"]["root"].as_str().unwrap()];
+    let mut linked_ids = BTreeSet::new();
+    while let Some(id) = pending.pop() {
         let mut targets = packages[id]["targets"].as_array().unwrap().iter();
-        if targets.any(|target| target["kind"][0] == "proc-macro") || !found.insert(id) {
+        if targets.any(|target| target["kind"][0] == "proc-macro") || !linked_ids.insert(id) {
             continue;
         }
         for dependency in nodes[id]["deps"].as_array().unwrap() {
             let mut kinds = dependency["dep_kinds"].as_array().unwrap().iter();
             if kinds.any(|kind| kind["kind"].is_null()) {
-                next.push(dependency["pkg"].as_str().unwrap());
+                pending.push(dependency["pkg"].as_str().unwrap());
             }
         }
     }
     // What has no source lies in this tree.
-    let packages = found.into_iter().map(|id| packages[id].clone());
+    let packages = linked_ids.into_iter().map(|id| packages[id].clone());
     packages.filter(|package| !package["source"].is_null()).collect()
 }
 
@@ -96,9 +96,9 @@ fn find_texts(directory: &Path, is_apache: bool, texts: &mut Vec<String>) {
     for path in entries.collect::<BTreeSet<_>>() {
         let name = path.file_name().unwrap().to_string_lossy().to_lowercase();
         if path.is_dir() {
-            let mut below = Vec::new();
-            find_texts(&path, false, &mut below);
-            texts.extend(below);
+            let mut nested = Vec::new();
+            find_texts(&path, false, &mut nested);
+            texts.extend(nested);
         } else if is_notice(&name)
             && !name.contains("apache")
             && (!is_apache || name.starts_with("notice"))

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kafka_protocol::messages::DescribeAclsRequest;
 
-use super::cli::{self, directory, printed, yakt};
+use super::cli::{self, directory, stdout_of, yakt};
 use super::ports;
 use super::process::{CLUSTER, Node, YAKT};
 
@@ -20,30 +20,30 @@ struct Quorum {
 
 impl Quorum {
     fn new() -> Self {
-        let ports = [ports::take(), ports::take(), ports::take()];
+        let ports = [ports::allocate(), ports::allocate(), ports::allocate()];
         Self { directory: directory(), ports, nodes: Vec::new() }
     }
 
-    fn lines(&self, id: usize, more: &str) -> String {
-        let [one, two, three] = self.ports;
-        let voters = format!("1@127.0.0.1:{one},2@127.0.0.1:{two},3@127.0.0.1:{three}");
-        let own =
+    fn lines(&self, id: usize, extra_config: &str) -> String {
+        let [port_1, port_2, port_3] = self.ports;
+        let voters = format!("1@127.0.0.1:{port_1},2@127.0.0.1:{port_2},3@127.0.0.1:{port_3}");
+        let node_lines =
             format!("node.id={id}\nlisteners=CONTROLLER://127.0.0.1:{}\n", self.ports[id - 1]);
-        format!("{AUTHORIZER}{own}controller.quorum.voters={voters}\n{more}\n")
+        format!("{AUTHORIZER}{node_lines}controller.quorum.voters={voters}\n{extra_config}\n")
     }
 
-    fn place(&self, id: usize) -> std::path::PathBuf {
+    fn node_dir(&self, id: usize) -> std::path::PathBuf {
         self.directory.path().join(id.to_string())
     }
 
-    fn start(&self, id: usize, more: &str) -> Node {
-        let place = self.place(id);
-        std::fs::create_dir_all(&place).unwrap();
-        Node::of(Path::new(YAKT), &place, "info", &self.lines(id, more))
+    fn start(&self, id: usize, extra_config: &str) -> Node {
+        let node_dir = self.node_dir(id);
+        std::fs::create_dir_all(&node_dir).unwrap();
+        Node::spawn(Path::new(YAKT), &node_dir, "info", &self.lines(id, extra_config))
     }
 
-    fn start_all(&mut self, more: &str) {
-        self.nodes = (1..=3).map(|id| self.start(id, more)).collect();
+    fn start_all(&mut self, extra_config: &str) {
+        self.nodes = (1..=3).map(|id| self.start(id, extra_config)).collect();
         self.nodes.iter().for_each(Node::wait_until_ready);
     }
 }
@@ -51,12 +51,12 @@ impl Quorum {
 /// Apache's controllers elect no leader with this configuration. YAKt's did when it treated every client as a super
 /// user, and must continue to.
 #[test]
-fn controllers_without_authentication_elect_a_leader_and_give_no_rights_to_others() {
+fn unauthenticated_quorum_elects_leader_and_denies_clients() {
     let mut quorum = Quorum::new();
     quorum.start_all("super.users=User:admin");
     for node in &quorum.nodes {
-        let answer = node.ask(&DescribeAclsRequest::default().with_pattern_type_filter(1), 3);
-        assert_eq!(answer.error_code, 31, "as to User:ANONYMOUS by Apache's controllers");
+        let response = node.request(&DescribeAclsRequest::default().with_pattern_type_filter(1), 3);
+        assert_eq!(response.error_code, 31, "as to User:ANONYMOUS by Apache's controllers");
     }
     let logs = quorum.nodes.into_iter().map(Node::stop).collect::<String>();
     assert!(logs.contains("Set super.users=User:admin;User:ANONYMOUS"), "{logs}");
@@ -64,9 +64,9 @@ fn controllers_without_authentication_elect_a_leader_and_give_no_rights_to_other
 
 /// As `docs/authentication.md` says it: the user's password is another one by now, and one node after the other gets it.
 #[test]
-fn controllers_get_another_password_one_by_one() {
+fn controller_password_is_rotated_by_rolling_restart() {
     let mut quorum = Quorum::new();
-    let with = |password: &str| {
+    let config_with = |password: &str| {
         format!(
             "super.users=User:ctl\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
              sasl.mechanism.controller.protocol=SCRAM-SHA-512\n\
@@ -76,25 +76,26 @@ fn controllers_get_another_password_one_by_one() {
         )
     };
     for id in 1..=3 {
-        let place = quorum.place(id);
-        std::fs::create_dir(&place).unwrap();
+        let node_dir = quorum.node_dir(id);
+        std::fs::create_dir(&node_dir).unwrap();
         // As `kafka-storage format`, it asks for no logins.
         let lines = quorum.lines(id, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT");
-        std::fs::write(place.join("format.properties"), format!("{lines}log.dirs=data\n")).unwrap();
+        std::fs::write(node_dir.join("format.properties"), format!("{lines}log.dirs=data\n"))
+            .unwrap();
         let scram = "SCRAM-SHA-512=[name=ctl,password=new]";
         let args = ["format", "-t", CLUSTER, "-c", "format.properties", "--add-scram", scram];
-        printed(yakt(&place, &args).output().unwrap());
+        stdout_of(yakt(&node_dir, &args).output().unwrap());
     }
-    quorum.start_all(&with("old"));
+    quorum.start_all(&config_with("old"));
     for id in 1..=3 {
         quorum.nodes.remove(0).stop();
-        let node = quorum.start(id, &with("new secondary_password=old"));
+        let node = quorum.start(id, &config_with("new secondary_password=old"));
         node.wait_until_ready();
         quorum.nodes.push(node);
     }
     for id in 1..=3 {
         quorum.nodes.remove(0).stop();
-        let node = quorum.start(id, &with("new"));
+        let node = quorum.start(id, &config_with("new"));
         node.wait_until_ready();
         quorum.nodes.push(node);
     }
@@ -102,10 +103,10 @@ fn controllers_get_another_password_one_by_one() {
 
 /// Apache's controllers cannot log in to each other with SCRAM before they have a leader. A single one needs no login.
 #[test]
-fn a_migration_to_several_of_apaches_controllers_warns_of_scram() {
+fn migration_to_kafka_quorum_warns_about_scram() {
     let directory = directory();
     let warns = |mechanism: &str, module: &str, controllers: &str| {
-        let port = ports::take();
+        let port = ports::allocate();
         let key = mechanism.to_lowercase();
         let file = format!(
             "process.roles=controller\nnode.id=1\nlog.dirs=data\ncontroller.listener.names=CONTROLLER\n\
@@ -116,52 +117,52 @@ fn a_migration_to_several_of_apaches_controllers_warns_of_scram() {
              required username=ctl password=secret user_ctl=secret;\n"
         );
         std::fs::write(directory.path().join("c.properties"), file).unwrap();
-        let ids: Vec<_> = controllers.split(',').map(|it| &it[..1]).collect();
-        let hand_back = ["hand-back", "c.properties", "--to", &ids.join(",")];
+        let ids: Vec<_> = controllers.split(',').map(|controller| &controller[..1]).collect();
+        let migrate_to_kafka = ["hand-back", "c.properties", "--to", &ids.join(",")];
         let export = ["export", "-c", "c.properties", "--controllers", controllers, "-o", "out"];
-        [&hand_back[..], &export].map(|args| {
+        [&migrate_to_kafka[..], &export].map(|args| {
             let output = yakt(directory.path(), args).output().unwrap();
             String::from_utf8_lossy(&output.stderr).contains("KAFKA-15513")
         })
     };
-    let three = "4@a:9093,5@b:9093,6@c:9093";
-    assert_eq!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", three), [true; 2]);
+    let three_voters = "4@a:9093,5@b:9093,6@c:9093";
+    assert_eq!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", three_voters), [true; 2]);
     assert_eq!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", "4@a:9093"), [false; 2]);
-    assert_eq!(warns("PLAIN", "plain.PlainLoginModule", three), [false; 2]);
+    assert_eq!(warns("PLAIN", "plain.PlainLoginModule", three_voters), [false; 2]);
 }
 
 /// As in Apache's documentation.
 #[test]
-fn logins_may_be_in_the_jaas_file_that_kafka_opts_names() {
+fn jaas_file_from_kafka_opts_is_used() {
     let directory = directory();
-    let here = directory.path();
+    let root = directory.path();
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let sections = format!(
         "KafkaServer {{\n  {module}\n  username=\"super\"\n  password=\"s1\"\n  user_super=\"s1\"\n  user_app=\"a1\";\n}};\n\
          KafkaClient {{ {module} username=super password=s1; }};\n"
     );
-    std::fs::write(here.join("jaas.conf"), sections).unwrap();
+    std::fs::write(root.join("jaas.conf"), sections).unwrap();
     let node = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\nlog.dirs=data\n\
                 yakt.http.listeners=http://127.0.0.1:0\n\
                 listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
                 sasl.mechanism.controller.protocol=PLAIN\nsuper.users=User:super\n\
                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
-    std::fs::write(here.join("node.properties"), node).unwrap();
+    std::fs::write(root.join("node.properties"), node).unwrap();
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
-    std::fs::write(here.join("client.properties"), client).unwrap();
+    std::fs::write(root.join("client.properties"), client).unwrap();
     let with_file = |args: &[&str]| {
-        let mut command = yakt(here, args);
+        let mut command = yakt(root, args);
         command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf");
         command
     };
-    let node = cli::Node::of(with_file(&["run", "node.properties"]));
+    let node = cli::Node::from_command(with_file(&["run", "node.properties"]));
     node.wait_until_ready();
-    let kafka = node.told("Kafka");
+    let kafka = node.banner_value("Kafka");
     for login in ["client.properties", "node.properties"] {
-        let asked = with_file(&["status", kafka, "--command-config", login]).output();
-        let status = printed(asked.unwrap());
+        let output = with_file(&["status", kafka, "--command-config", login]).output();
+        let status = stdout_of(output.unwrap());
         assert!(status.contains("1 of 1 voters are up to date"), "{status}");
     }
-    let doctor = printed(with_file(&["doctor", "node.properties"]).output().unwrap());
+    let doctor = stdout_of(with_file(&["doctor", "node.properties"]).output().unwrap());
     assert!(!doctor.contains("WRONG"), "{doctor}");
 }

@@ -50,6 +50,6 @@ use yakt::format::initial_feature_levels::InitialFeatureLevels;
 use yakt::records::Record;
 
 /// What formatting chooses for a new cluster at metadata.version 30.
-fn seeds() -> Vec<Record> {
+fn bootstrap_records() -> Vec<Record> {
     InitialFeatureLevels::choose(None, &["metadata.version=30".to_owned()], 1).unwrap().records()
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::cli::{directory, printed, yakt};
+use crate::cli::{directory, stdout_of, yakt};
 use crate::process::{Node, YAKT, three_voters};
 use crate::requests;
 
@@ -35,7 +35,7 @@ fn populate(node: &Node) {
         post("/create_partition", "PartitionRecord", fields);
     }
     let request = requests::set_config(requests::TOPIC, "orders", "min.insync.replicas", "2");
-    assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
 }
 
 fn leaders(node: &Node) -> Vec<i64> {
@@ -44,20 +44,20 @@ fn leaders(node: &Node) -> Vec<i64> {
         .as_array()
         .unwrap()
         .iter()
-        .map(|it| it["leader"].as_i64().unwrap())
+        .map(|partition| partition["leader"].as_i64().unwrap())
         .collect()
 }
 
 /// The exit status and the output of a command. The address follows the first two words.
 fn run(root: &Path, node: &Node, line: &str) -> (i32, String) {
-    let words: Vec<_> = line.split(' ').collect();
-    let output = yakt(root, &words[..2]).arg(node.kafka()).args(&words[2..]).output().unwrap();
+    let args: Vec<_> = line.split(' ').collect();
+    let output = yakt(root, &args[..2]).arg(node.kafka()).args(&args[2..]).output().unwrap();
     let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
     (output.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
 
 #[test]
-fn the_commands_check_demote_and_cancel() {
+fn commands_check_demote_and_cancel() {
     let root = directory();
     let node = Node::start(root.path(), "info", "");
     populate(&node);
@@ -82,8 +82,9 @@ fn the_commands_check_demote_and_cancel() {
     let plan = "Broker 101 leads 1 partition; 1 leader would move.\nNothing was changed. With --yes, this begins.\n";
     assert_eq!(run("demote 101"), (0, plan.to_owned()));
     assert_eq!(node.json("/v1/health")["problems"], json!([]));
-    let done = "Yes: broker 101 can be stopped.\nBroker 101 is demoted, and leads 0 partitions.\n";
-    assert_eq!(run("demote 101 --if-can-stop --wait"), (0, done.to_owned()));
+    let expected =
+        "Yes: broker 101 can be stopped.\nBroker 101 is demoted, and leads 0 partitions.\n";
+    assert_eq!(run("demote 101 --if-can-stop --wait"), (0, expected.to_owned()));
     assert_eq!(leaders(&node), [102, 102, 103]);
     assert_eq!((run("demote 101 --if-can-stop").0, run("demote 102 --if-can-stop").0), (2, 2));
     let status = yakt(root.path(), &["status", node.kafka()]).output().unwrap();
@@ -92,21 +93,22 @@ fn the_commands_check_demote_and_cancel() {
     let entry = &node.json("/v1/audit?action=broker.demote")["entries"][0];
     assert_eq!(entry["changes"][0]["text"], "demoted broker 101", "{entry}");
     for key in ["yakt.demoted.101", "yakt.demoted.102"] {
-        let response = node.ask(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
+        let response =
+            node.request(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
         assert!(response.responses[0].error_message.as_ref().unwrap().contains("use yakt demote"));
     }
-    let mut hand_back = yakt(root.path(), &["hand-back", node.kafka(), "--to", "4001"]);
-    let stderr = String::from_utf8(hand_back.output().unwrap().stderr).unwrap();
+    let mut migrate_to_kafka = yakt(root.path(), &["hand-back", node.kafka(), "--to", "4001"]);
+    let stderr = String::from_utf8(migrate_to_kafka.output().unwrap().stderr).unwrap();
     assert!(stderr.contains("the migration ends all demotions"), "{stderr}");
 
-    let done = "Broker 101 is not demoted, and leads 1 partition.\n";
-    assert_eq!(run("demote 101 --cancel --wait 1m"), (0, done.to_owned()));
+    let expected = "Broker 101 is not demoted, and leads 1 partition.\n";
+    assert_eq!(run("demote 101 --cancel --wait 1m"), (0, expected.to_owned()));
     assert_eq!(leaders(&node), [101, 102, 103]);
     assert_eq!(run("demote 101 --cancel").0, 0, "it can be repeated");
 }
 
 #[test]
-fn one_of_many_concurrent_requests_gets_a_yes() {
+fn only_one_concurrent_demotion_succeeds() {
     let root = directory();
     let node = Node::start(root.path(), "info", "");
     populate(&node);
@@ -121,9 +123,10 @@ fn one_of_many_concurrent_requests_gets_a_yes() {
     assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([]));
     let mut statuses: Vec<u16> = std::thread::scope(|scope| {
         let node = &node;
-        let path = |nth| format!("/v1/brokers/{}/demote?if_can_stop=true", 101 + nth % 3);
-        let clients: Vec<_> =
-            (0..24).map(|nth| scope.spawn(move || call(node, "POST", &path(nth), "").0)).collect();
+        let path = |index| format!("/v1/brokers/{}/demote?if_can_stop=true", 101 + index % 3);
+        let clients: Vec<_> = (0..24)
+            .map(|index| scope.spawn(move || call(node, "POST", &path(index), "").0))
+            .collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
     statuses.sort_unstable();
@@ -137,9 +140,10 @@ fn leader_index(node: &Node) -> usize {
 }
 
 #[test]
-fn a_demotion_survives_a_failover_and_two_voters_of_three_must_stay() {
+fn demotion_survives_failover_and_can_stop_protects_majority() {
     let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
-    let start = |nth: usize| Node::of(Path::new(YAKT), roots[nth].path(), "info", &lines[nth]);
+    let start =
+        |index: usize| Node::spawn(Path::new(YAKT), roots[index].path(), "info", &lines[index]);
     let mut nodes: Vec<_> = (0..3).map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
     let leader = leader_index(&nodes[0]);
@@ -151,25 +155,25 @@ fn a_demotion_survives_a_failover_and_two_voters_of_three_must_stay() {
 
     nodes.remove(leader).kill();
     nodes[0].wait_for("/v1/brokers/101/demote", "\"leaders\":0");
-    assert_eq!(nodes[0].ask(&requests::create_topic("new", 6, 3), 7).topics[0].error_code, 0);
+    assert_eq!(nodes[0].request(&requests::create_topic("new", 6, 3), 7).topics[0].error_code, 0);
     assert_eq!(nodes[0].json("/v1/brokers/101/demote")["brokers"][0]["leaders"], 0);
     let report = nodes[0].json(&format!("/v1/controllers/{follower_id}/can-stop"));
     assert_eq!(
         (&report["can_stop"], &report["controllers"]),
         (&json!(false), &json!([follower_id]))
     );
-    let _returned = start(leader);
+    let _restarted = start(leader);
     assert_eq!(run(root, &nodes[0], &format!("can-stop {follower_id} --wait 1m")).0, 0);
     assert_eq!(run(root, &nodes[0], "demote 101 --cancel --wait 1m").0, 0);
     assert_eq!(leaders(&nodes[0]), [101, 102, 103]);
 }
 
 #[test]
-fn a_recovery_keeps_a_demotion_and_a_restore_does_not_repeat_it() {
+fn demotion_is_recovered_but_not_restored() {
     let root = directory();
     let node = Node::start(root.path(), "info", "");
     populate(&node);
-    let command = |args: &[&str]| printed(yakt(root.path(), args).output().unwrap());
+    let command = |args: &[&str]| stdout_of(yakt(root.path(), args).output().unwrap());
     command(&["demote", "101", node.kafka(), "--yes", "--wait"]);
     command(&["backup", node.kafka(), "-o", "kept"]);
     command(&["demote", "101", node.kafka(), "--cancel", "--wait"]);
@@ -188,13 +192,18 @@ fn a_recovery_keeps_a_demotion_and_a_restore_does_not_repeat_it() {
 
 /// `YAKT_RELEASED` names a release without demotions; the default is the current build.
 #[test]
-fn a_quorum_in_the_middle_of_an_upgrade_keeps_a_demotion() {
+fn demotion_survives_rolling_upgrade() {
     let released = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
     let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
-    let start = |program: Option<&Path>, nth: usize| {
-        Node::of(program.unwrap_or_else(|| Path::new(YAKT)), roots[nth].path(), "info", &lines[nth])
+    let start = |program: Option<&Path>, index: usize| {
+        Node::spawn(
+            program.unwrap_or_else(|| Path::new(YAKT)),
+            roots[index].path(),
+            "info",
+            &lines[index],
+        )
     };
-    let mut nodes: Vec<_> = (0..3).map(|nth| start(released.as_deref(), nth)).collect();
+    let mut nodes: Vec<_> = (0..3).map(|index| start(released.as_deref(), index)).collect();
     nodes.iter().for_each(Node::wait_until_ready);
     populate(&nodes[0]);
     let root = roots[0].path();
@@ -202,12 +211,12 @@ fn a_quorum_in_the_middle_of_an_upgrade_keeps_a_demotion() {
         let (status, error) = run(root, &nodes[0], "demote 101 --yes");
         assert!(status == 1 && error.contains("older release"), "{error}");
     }
-    let restart = |nodes: &mut Vec<Node>, program: Option<&Path>, nth: usize| {
-        nodes.remove(nth).stop();
-        nodes.insert(nth, start(program, nth));
+    let restart = |nodes: &mut Vec<Node>, program: Option<&Path>, index: usize| {
+        nodes.remove(index).stop();
+        nodes.insert(index, start(program, index));
         nodes.iter().for_each(Node::wait_until_ready);
     };
-    (0..2).for_each(|nth| restart(&mut nodes, None, nth));
+    (0..2).for_each(|index| restart(&mut nodes, None, index));
     if leader_index(&nodes[0]) == 2 {
         restart(&mut nodes, released.as_deref(), 2);
     }

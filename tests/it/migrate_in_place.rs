@@ -7,14 +7,14 @@ use std::path::Path;
 use std::process::Stdio;
 
 use crate::backup::create_topic;
-use crate::cli::{directory, printed, refused, yakt};
+use crate::cli::{assert_refused, directory, stdout_of, yakt};
 use crate::process::{CLUSTER, Node, YAKT};
 
 const SEGMENT: &str = "data/__cluster_metadata-0/00000000000000000000.log";
 
 /// The directory of Kafka's controller 3000 after Strimzi's start script has deleted `quorum-state`. Returns the
-/// lines of its file; `others` are further voters.
-fn kafka_controller(root: &Path, others: &str) -> String {
+/// lines of its file; `other_voters` are further voters.
+fn kafka_controller(root: &Path, other_voters: &str) -> String {
     let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/log");
     fs::create_dir_all(root.join("data/__cluster_metadata-0")).unwrap();
     fs::copy(recorded.join("00000000000000000000.log"), root.join(SEGMENT)).unwrap();
@@ -24,7 +24,7 @@ fn kafka_controller(root: &Path, others: &str) -> String {
     let address = TcpListener::bind("127.0.36.1:0").unwrap().local_addr().unwrap();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
-         controller.quorum.voters=3000@{address}{others}\n"
+         controller.quorum.voters=3000@{address}{other_voters}\n"
     );
     fs::write(root.join("node.properties"), format!("log.dirs=data\n{lines}")).unwrap();
     lines
@@ -35,7 +35,7 @@ fn migrate(to: &str) -> [&str; 6] {
 }
 
 #[test]
-fn a_single_controller_migrates_there_and_back_with_its_topics() {
+fn single_controller_migrates_both_ways_with_topics() {
     let root = directory();
     let root = root.path();
     let lines = kafka_controller(root, "");
@@ -44,10 +44,10 @@ fn a_single_controller_migrates_there_and_back_with_its_topics() {
     assert!(findings.contains("holds the log of an Apache Kafka controller"), "{findings}");
     assert!(!doctor.status.success());
 
-    let run = |to| printed(yakt(root, &migrate(to)).output().unwrap());
+    let run = |to| stdout_of(yakt(root, &migrate(to)).output().unwrap());
     assert!(run("yakt").contains("is migrated to YAKt. Its old files are in"));
     assert!(run("yakt").contains("is migrated to YAKt already"));
-    let node = Node::of(Path::new(YAKT), root, "warn", &lines);
+    let node = Node::spawn(Path::new(YAKT), root, "warn", &lines);
     node.wait_until_ready();
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":77}}"#;
     assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
@@ -60,30 +60,30 @@ fn a_single_controller_migrates_there_and_back_with_its_topics() {
     assert!(run("kafka").contains("is migrated to Apache Kafka. Its old files are in"));
     assert!(!root.join("data/raft").exists());
     assert!(run("yakt").contains("is migrated to YAKt. Its old files are in"));
-    let node = Node::of(Path::new(YAKT), root, "warn", &lines);
+    let node = Node::spawn(Path::new(YAKT), root, "warn", &lines);
     node.wait_for("/v1/topics", "under-yakt");
     assert_eq!(fs::read_dir(root.join("data/replaced")).unwrap().count(), 3);
 }
 
 #[test]
-fn nothing_is_sealed_while_a_voter_is_silent() {
+fn migration_waits_for_unreachable_voter() {
     let root = directory();
     let root = root.path();
-    let silent = TcpListener::bind("127.0.36.2:0").unwrap().local_addr().unwrap();
-    kafka_controller(root, &format!(",3001@{silent}"));
+    let unreachable = TcpListener::bind("127.0.36.2:0").unwrap().local_addr().unwrap();
+    kafka_controller(root, &format!(",3001@{unreachable}"));
     let mut process = yakt(root, &migrate("yakt")).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
-    let waiting = lines.find(|line| line.starts_with("Waiting"));
+    let waiting_line = lines.find(|line| line.starts_with("Waiting"));
     process.kill().unwrap();
     process.wait().unwrap();
-    assert!(waiting.unwrap().starts_with("Waiting: controller 3001 does not answer"));
-    assert!(printed(yakt(root, &migrate("kafka")).output().unwrap()).contains("already"));
+    assert!(waiting_line.unwrap().starts_with("Waiting: controller 3001 does not answer"));
+    assert!(stdout_of(yakt(root, &migrate("kafka")).output().unwrap()).contains("already"));
     assert!(!root.join("data/migration").exists());
     assert_eq!(fs::read_dir(root.join("data/__cluster_metadata-0")).unwrap().count(), 1);
 
     fs::create_dir(root.join("data/migration")).unwrap();
     fs::write(root.join("data/migration/to-yakt"), "").unwrap();
-    let sealed = "data is in a migration to YAKt that cannot be undone: finish it with yakt migrate-in-place --to yakt";
-    refused(root, &migrate("kafka"), sealed);
-    refused(root, &["run", "node.properties"], sealed);
+    let expected = "data is in a migration to YAKt that cannot be undone: finish it with yakt migrate-in-place --to yakt";
+    assert_refused(root, &migrate("kafka"), expected);
+    assert_refused(root, &["run", "node.properties"], expected);
 }

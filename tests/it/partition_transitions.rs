@@ -17,97 +17,107 @@ use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
 #[test]
-fn brokers_come_and_go_as_they_did_in_kafka() {
-    let mut story = Story::default();
+fn broker_state_changes_match_kafka() {
+    let mut replay = Replay::default();
     for batch in batches("00000000000000000000.log") {
-        story.read(&batch);
+        replay.read(&batch);
     }
-    let compared = Compared {
+    let compared = MatchCounts {
         fenced: 21,
         unfenced: 19,
         stopping: 4,
         directories: 3,
         restarted: 21,
-        struck_off: 4,
+        unregistered: 4,
     };
-    assert_eq!(story.compared, compared);
+    assert_eq!(replay.compared, compared);
 }
 
 /// How many decisions of each kind had Kafka's records.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Compared {
+struct MatchCounts {
     fenced: usize,
     unfenced: usize,
     stopping: usize,
     directories: usize,
     restarted: usize,
-    struck_off: usize,
+    unregistered: usize,
 }
 
 #[derive(Default)]
-struct Story {
+struct Replay {
     image: Image,
-    compared: Compared,
+    compared: MatchCounts,
 }
 
-impl Story {
+impl Replay {
     fn read(&mut self, batch: &Batch) {
         if batch.is_control() {
             self.image.apply_batch(batch, &[]).unwrap();
             return;
         }
         let records = batch.decode().unwrap();
-        let mut at = 0;
-        while at < records.len() {
-            let rest = &records[at..];
-            let before = at.checked_sub(1).map(|at| &records[at]);
-            let length = self.opened_by(rest).or_else(|| self.closed_in(rest, before)).unwrap_or(1);
-            for (offset, record) in (batch.base_offset() + at as i64..).zip(&rest[..length]) {
+        let mut index = 0;
+        while index < records.len() {
+            let rest = &records[index..];
+            let previous = index.checked_sub(1).map(|index| &records[index]);
+            let length = self
+                .match_by_first_record(rest)
+                .or_else(|| self.match_by_last_record(rest, previous))
+                .unwrap_or(1);
+            for (offset, record) in (batch.base_offset() + index as i64..).zip(&rest[..length]) {
                 self.image.apply(record, Stamp { offset, time: batch.time() }).unwrap();
             }
-            at += length;
+            index += length;
         }
     }
 
     /// The length of a decision whose first record makes it official.
-    fn opened_by(&mut self, records: &[Record]) -> Option<usize> {
+    fn match_by_first_record(&mut self, records: &[Record]) -> Option<usize> {
         let Record::BrokerRegistrationChange(change) = &records[0] else {
             return None;
         };
         let broker = self.image.broker(change.broker_id).unwrap();
         let plan = match change {
-            it if it.fenced == -1 => BrokerChangePlan::unfence(broker),
-            it if it.in_controlled_shutdown == 1 => BrokerChangePlan::shut_down(broker),
+            record if record.fenced == -1 => BrokerChangePlan::unfence(broker),
+            record if record.in_controlled_shutdown == 1 => BrokerChangePlan::shut_down(broker),
             _ => return None,
         };
-        let ours = self.decide(&plan);
-        assert_eq!(lines(&ours), lines(&records[..ours.len()]), "{change:?}");
+        let actual = self.decide(&plan);
+        assert_eq!(lines(&actual), lines(&records[..actual.len()]), "{change:?}");
         match change.fenced {
             -1 => self.compared.unfenced += 1,
             _ => self.compared.stopping += 1,
         }
-        Some(ours.len())
+        Some(actual.len())
     }
 
     /// The length of a decision whose last record makes it official, if it begins right here.
-    fn closed_in(&mut self, records: &[Record], before: Option<&Record>) -> Option<usize> {
-        let last = records.iter().position(|it| !matches!(it, Record::PartitionChange(_)))?;
+    fn match_by_last_record(
+        &mut self,
+        records: &[Record],
+        previous: Option<&Record>,
+    ) -> Option<usize> {
+        let last =
+            records.iter().position(|record| !matches!(record, Record::PartitionChange(_)))?;
         let plans = self.plans(&records[last]);
-        let theirs = comparable(&records[..=last]);
-        let matching = plans.iter().any(|plan| comparable(&self.decide(plan)) == theirs);
+        let expected = comparable(&records[..=last]);
+        let matching = plans.iter().any(|plan| comparable(&self.decide(plan)) == expected);
         let counter = match &records[last] {
-            Record::BrokerRegistrationChange(it) if it.fenced == 1 => &mut self.compared.fenced,
-            Record::BrokerRegistrationChange(it) if !it.log_dirs.is_empty() => {
+            Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
+                &mut self.compared.fenced
+            }
+            Record::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => {
                 &mut self.compared.directories
             }
             Record::RegisterBroker(_) => &mut self.compared.restarted,
-            Record::UnregisterBroker(_) => &mut self.compared.struck_off,
+            Record::UnregisterBroker(_) => &mut self.compared.unregistered,
             _ => return None,
         };
         // The first changes may be another decision's. But what is ours is ours to the first: the
         // official record would match alone, too, once its changes are applied.
-        let alone = last == 0 && matches!(before, Some(Record::PartitionChange(_)));
-        if matching && !alone {
+        let is_tail = last == 0 && matches!(previous, Some(Record::PartitionChange(_)));
+        if matching && !is_tail {
             *counter += 1;
             return Some(last + 1);
         }
@@ -116,24 +126,26 @@ impl Story {
     }
 
     /// What may have led to this record. A request said whether a broker stopped cleanly before.
-    fn plans(&self, official: &Record) -> Vec<BrokerChangePlan> {
-        match official {
+    fn plans(&self, broker_record: &Record) -> Vec<BrokerChangePlan> {
+        match broker_record {
             Record::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
                 broker_id,
                 fenced: 1,
                 ..
             }) => vec![BrokerChangePlan::fence(self.image.broker(*broker_id).unwrap())],
-            Record::BrokerRegistrationChange(it) if !it.log_dirs.is_empty() => {
-                let broker = self.image.broker(it.broker_id).unwrap();
+            Record::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => {
+                let broker = self.image.broker(change.broker_id).unwrap();
                 let mut failed = broker.log_dirs.clone();
-                failed.retain(|id| !it.log_dirs.contains(id));
+                failed.retain(|id| !change.log_dirs.contains(id));
                 BrokerChangePlan::directories_offline(broker, &failed).into_iter().collect()
             }
-            Record::RegisterBroker(it) => self.with_ctx(|ctx| {
-                [true, false].map(|clean| BrokerChangePlan::restart(ctx, it.clone(), clean)).into()
+            Record::RegisterBroker(record) => self.with_ctx(|ctx| {
+                [true, false]
+                    .map(|clean| BrokerChangePlan::restart(ctx, record.clone(), clean))
+                    .into()
             }),
-            Record::UnregisterBroker(it) => {
-                vec![BrokerChangePlan::unregister(self.image.broker(it.broker_id).unwrap())]
+            Record::UnregisterBroker(record) => {
+                vec![BrokerChangePlan::unregister(self.image.broker(record.broker_id).unwrap())]
             }
             _ => Vec::new(),
         }
@@ -144,7 +156,7 @@ impl Story {
     }
 
     fn with_ctx<T>(&self, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
-        let (live, random) = (LeaderSoftState::default(), RandomSource::seeded(1));
+        let (soft_state, random) = (LeaderSoftState::default(), RandomSource::seeded(1));
         let settings = Settings { node_id: BrokerId(3000), ..Settings::default() };
         let (quorum, caller) = (QuorumView::default(), Caller::internal());
         let view = ReadContext {
@@ -157,7 +169,7 @@ impl Story {
         };
         decide(&DecisionContext {
             view,
-            soft_state: &live,
+            soft_state: &soft_state,
             now: 0,
             ticks: Ticks(0),
             random: &random,

@@ -11,7 +11,7 @@ use yakt::rules::Caller;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 
-use crate::cli::{directory, printed, yakt};
+use crate::cli::{directory, stdout_of, yakt};
 use crate::process::{CLUSTER, Node, YAKT, three_voters};
 use crate::requests::{self, ALLOW, TOPIC};
 
@@ -38,32 +38,32 @@ fn register_brokers(node: &Node) {
     }
 }
 
-fn start(root: &Path, more: &str) -> Node {
-    let node = Node::start(root, "info", more);
+fn start(root: &Path, extra_config: &str) -> Node {
+    let node = Node::start(root, "info", extra_config);
     register_brokers(&node);
     node
 }
 
 fn create(node: &Node, name: &str, partitions: i32, replicas: i16) -> i16 {
-    node.ask(&requests::create_topic(name, partitions, replicas), 7).topics[0].error_code
+    node.request(&requests::create_topic(name, partitions, replicas), 7).topics[0].error_code
 }
 
 fn delete(node: &Node, name: &str) -> i16 {
-    node.ask(&requests::delete_topic(name), 6).responses[0].error_code
+    node.request(&requests::delete_topic(name), 6).responses[0].error_code
 }
 
 fn run(root: &Path, node: &Node, command: &str, args: &[&str]) -> String {
-    printed(yakt(root, &[command, node.kafka()]).args(args).output().unwrap())
+    stdout_of(yakt(root, &[command, node.kafka()]).args(args).output().unwrap())
 }
 
 #[test]
-fn the_command_shows_a_change_applies_it_in_one_batch_and_the_audit_trail_has_it() {
+fn policy_change_is_previewed_applied_and_audited() {
     let root = directory();
     let node = start(root.path(), "");
     let policy = |args: &[&str]| run(root.path(), &node, "policy", args);
     assert_eq!((create(&node, "old", 1, 1), create(&node, "prod.a", 1, 2)), (0, 0));
-    let end = || node.json("/v1/audit")["entries"].as_array().unwrap().len();
-    let before = end();
+    let entry_count = || node.json("/v1/audit")["entries"].as_array().unwrap().len();
+    let before = entry_count();
 
     std::fs::write(root.path().join("bad"), format!("{RULES}all.partition=3\n")).unwrap();
     let output =
@@ -87,10 +87,10 @@ fn the_command_shows_a_change_applies_it_in_one_batch_and_the_audit_trail_has_it
         over_http,
         serde_json::from_str::<Value>(&policy(&["--file", "rules", "--json"])).unwrap()
     );
-    assert_eq!(end(), before, "nothing was written");
+    assert_eq!(entry_count(), before, "nothing was written");
 
     policy(&["--file", "rules", "--yes"]);
-    assert_eq!(end(), before + 1);
+    assert_eq!(entry_count(), before + 1);
     let entry = &node.json("/v1/audit?action=config&order=desc")["entries"][0];
     assert_eq!(entry["changes"][0]["values"]["yakt.policy.prod.topics"], "prod[.].*", "{entry}");
     assert_eq!(
@@ -139,10 +139,10 @@ fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
         "{plan}"
     );
 
-    let is_refused = |(status, body): (u16, Value), part: &str| {
+    let assert_refused = |(status, body): (u16, Value), part: &str| {
         assert!(status == 400 && body["error"].as_str().unwrap().contains(part), "{body}");
     };
-    is_refused(
+    assert_refused(
         post(&node, "/create_topic", "TopicRecord", json!({"name": "T"})),
         "the name T must match",
     );
@@ -152,11 +152,11 @@ fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
         let fields = json!({"topicUUID": id, "partitionId": index, "replicas": replicas});
         post(&node, "/create_partition", "PartitionRecord", fields)
     };
-    is_refused(partition(0, &[101]), "replication.factor of t is 1");
+    assert_refused(partition(0, &[101]), "replication.factor of t is 1");
     assert_eq!(partition(0, &[101, 102]).0, 200);
-    is_refused(partition(1, &[101, 102]), "partitions of t is 2");
+    assert_refused(partition(1, &[101, 102]), "partitions of t is 2");
     let fields = json!({"topicUUID": id, "partitionId": 0, "removingReplicas": [102]});
-    is_refused(
+    assert_refused(
         post(&node, "/remove_replica", "PartitionRecord", fields),
         "replication.factor of t is 1",
     );
@@ -176,7 +176,7 @@ fn automatic_creation_applies_the_rules() {
         MetadataRequestTopic::default().with_name(Some(TopicName(name.into())))
     };
     let request = MetadataRequest::default().with_topics(Some(vec![topic("Bad"), topic("good")]));
-    node.ask(&request.with_allow_auto_topic_creation(true), 12);
+    node.request(&request.with_allow_auto_topic_creation(true), 12);
     node.wait_for("/v1/topics", "\"good\"");
     assert_eq!(node.json("/v1/topics")["total"], 1);
 }
@@ -188,17 +188,18 @@ fn concurrent_clients_never_exceed_the_partitions_of_the_cluster() {
     assert_eq!(call(&node, "PUT", "/v1/policy", "c.total.partitions=..100").0, 200);
     let codes: Vec<i16> = std::thread::scope(|scope| {
         let node = &node;
-        let clients: Vec<_> =
-            (0..64).map(|it| scope.spawn(move || create(node, &format!("t{it}"), 4, 1))).collect();
+        let clients: Vec<_> = (0..64)
+            .map(|index| scope.spawn(move || create(node, &format!("t{index}"), 4, 1)))
+            .collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
-    let count = |code| codes.iter().filter(|it| **it == code).count();
+    let count = |code| codes.iter().filter(|actual| **actual == code).count();
     assert_eq!((count(0), count(POLICY_VIOLATION)), (25, 39));
     assert_eq!(create(&node, "__consumer_offsets", 50, 1), 0);
 }
 
 #[test]
-fn a_warning_is_logged_with_its_principal_counted_and_listed() {
+fn policy_warning_is_logged_counted_and_listed() {
     let root = directory();
     let node = start(root.path(), "");
     assert_eq!(call(&node, "PUT", "/v1/policy", "w.replication.factor=2..\nw.mode=warn").0, 200);
@@ -206,7 +207,7 @@ fn a_warning_is_logged_with_its_principal_counted_and_listed() {
         |count| format!("yakt_policy_violations_total{{rule=\"w\",mode=\"warn\"}} {count}\n");
     assert!(node.get("/metrics").contains(&counter(0)));
     assert_eq!(
-        node.pass_on(&requests::create_topic("t", 1, 1), 7, "alice").topics[0].error_code,
+        node.forward(&requests::create_topic("t", 1, 1), 7, "alice").topics[0].error_code,
         0
     );
     assert!(node.get("/metrics").contains(&counter(1)));
@@ -219,7 +220,7 @@ fn a_warning_is_logged_with_its_principal_counted_and_listed() {
 }
 
 #[test]
-fn a_change_needs_alter_and_alter_configs_on_the_cluster() {
+fn policy_change_needs_alter_and_alter_configs() {
     const CLUSTER_RESOURCE: (i8, &str) = (4, "kafka-cluster");
     let (alter, alter_configs) = (7, 11);
     let root = directory();
@@ -254,7 +255,7 @@ fn a_change_needs_alter_and_alter_configs_on_the_cluster() {
         ("User:both", alter_configs),
     ] {
         let request = requests::create_acl(CLUSTER_RESOURCE, principal, operation, ALLOW);
-        assert_eq!(node.ask(&request, 3).results[0].error_code, 0);
+        assert_eq!(node.request(&request, 3).results[0].error_code, 0);
     }
     assert_eq!(["User:a", "User:c", "User:both"].map(is_allowed), [false, false, true]);
 }
@@ -263,7 +264,7 @@ fn a_change_needs_alter_and_alter_configs_on_the_cluster() {
 fn rules_survive_a_failover() {
     let roots = [directory(), directory(), directory()];
     let start = |(root, lines): (&tempfile::TempDir, String)| {
-        Node::of(Path::new(YAKT), root.path(), "info", &lines)
+        Node::spawn(Path::new(YAKT), root.path(), "info", &lines)
     };
     let mut nodes: Vec<_> = roots.iter().zip(three_voters().0).map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
@@ -285,7 +286,7 @@ fn rules_survive_a_failover() {
 }
 
 #[test]
-fn rules_return_from_a_backup() {
+fn rules_are_restored_from_backup() {
     let root = directory();
     let node = start(root.path(), "");
     assert_eq!(create(&node, "named", 1, 1), 0);
@@ -299,7 +300,8 @@ fn rules_return_from_a_backup() {
     run(root.path(), &node, "restore", &["--from", "kept", "--topic", "named", "--yes"]);
     run(root.path(), &node, "policy", &["--clear", "--yes"]);
     assert_eq!(
-        node.ask(&requests::set_config(TOPIC, "named", "flush.ms", "5"), 1).responses[0].error_code,
+        node.request(&requests::set_config(TOPIC, "named", "flush.ms", "5"), 1).responses[0]
+            .error_code,
         0
     );
     let plan = run(root.path(), &node, "restore", &["--from", "kept", "--configs", "--yes"]);
@@ -316,10 +318,10 @@ fn rules_return_from_a_backup() {
 
     node.stop();
     std::fs::remove_dir_all(root.path().join("data")).unwrap();
-    let recover = |more: &[&str]| {
+    let recover = |extra_args: &[&str]| {
         let mut command =
             yakt(root.path(), &["recover", "-c", "node.properties", "--from", "kept"]);
-        printed(command.args(more).output().unwrap())
+        stdout_of(command.args(extra_args).output().unwrap())
     };
     let plan = recover(&[]);
     recover(&["--confirm", plan.split_whitespace().next_back().unwrap()]);

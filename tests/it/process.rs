@@ -28,18 +28,18 @@ pub(super) struct Node {
 impl Node {
     /// Starts a quorum of one, node 3000, with its data in this directory, and these lines in its file beside
     /// what it needs.
-    pub(super) fn start(directory: &Path, log_level: &str, more: &str) -> Self {
+    pub(super) fn start(directory: &Path, log_level: &str, extra_config: &str) -> Self {
         let text = format!(
-            "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n{more}\n"
+            "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n{extra_config}\n"
         );
-        let node = Self::of(Path::new(YAKT), directory, log_level, &text);
+        let node = Self::spawn(Path::new(YAKT), directory, log_level, &text);
         node.wait_until_ready();
         node
     }
 
     /// Starts this program with these lines in its file, beside where its data and HTTP are. It is up then, but
     /// need not be of any use yet.
-    pub(super) fn of(program: &Path, directory: &Path, log_level: &str, lines: &str) -> Self {
+    pub(super) fn spawn(program: &Path, directory: &Path, log_level: &str, lines: &str) -> Self {
         let text = format!("yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{lines}");
         std::fs::write(directory.join("node.properties"), text).unwrap();
         let log = directory.join("log");
@@ -55,9 +55,10 @@ impl Node {
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let (mut kafka, mut http) = (String::new(), String::new());
         for line in lines.map_while(Result::ok) {
-            let after = |word| line.trim().strip_prefix(word).map(|it| it.trim().to_owned());
-            kafka = after("Kafka").unwrap_or(kafka);
-            http = after("HTTP").unwrap_or(http);
+            let value_after =
+                |prefix| line.trim().strip_prefix(prefix).map(|value| value.trim().to_owned());
+            kafka = value_after("Kafka").unwrap_or(kafka);
+            http = value_after("HTTP").unwrap_or(http);
             if line.contains("kafka-storage.sh format") {
                 // The first of several listeners.
                 let kafka = kafka.split([',', ' ']).next().unwrap().to_owned();
@@ -102,7 +103,7 @@ impl Node {
     }
 
     /// Sends a request of a flexible version on a connection of its own.
-    pub(super) fn ask<R: Request>(&self, request: &R, version: i16) -> R::Response {
+    pub(super) fn request<R: Request>(&self, request: &R, version: i16) -> R::Response {
         body(self.send(framed(request, version)), version)
     }
 
@@ -114,13 +115,13 @@ impl Node {
         stream.write_all(&frame).unwrap();
         let mut length = [0; 4];
         stream.read_exact(&mut length).unwrap();
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        stream.read_exact(&mut answer).unwrap();
-        answer.into()
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut response).unwrap();
+        response.into()
     }
 
     /// Sends a frame that is not answered, and waits until the node has closed the connection.
-    pub(super) fn is_closed_at(&self, frame: &[u8]) {
+    pub(super) fn assert_closes_on(&self, frame: &[u8]) {
         let mut stream = TcpStream::connect(&self.kafka).unwrap();
         stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
         stream.write_all(frame).unwrap();
@@ -128,19 +129,19 @@ impl Node {
     }
 
     /// The same as a broker does for this user.
-    pub(super) fn pass_on<R: Request>(
+    pub(super) fn forward<R: Request>(
         &self,
         request: &R,
         version: i16,
         user: &'static str,
     ) -> R::Response {
-        let answer = self.pass_on_bytes(framed(request, version), user);
-        assert_eq!(answer.error_code, 0);
-        body(answer.response_data.unwrap(), version)
+        let response = self.forward_bytes(framed(request, version), user);
+        assert_eq!(response.error_code, 0);
+        body(response.response_data.unwrap(), version)
     }
 
     /// The same with any bytes in the place of the request.
-    pub(super) fn pass_on_bytes(&self, request: Bytes, user: &'static str) -> EnvelopeResponse {
+    pub(super) fn forward_bytes(&self, request: Bytes, user: &'static str) -> EnvelopeResponse {
         let mut principal = BytesMut::new();
         principal.put_i16(0);
         DefaultPrincipalData::default()
@@ -152,14 +153,14 @@ impl Node {
             .with_request_data(request)
             .with_request_principal(Some(principal.freeze()))
             .with_client_host_address(vec![127, 0, 0, 1].into());
-        self.ask(&envelope, 0)
+        self.request(&envelope, 0)
     }
 
     /// The body of what is there, with its head.
     pub(super) fn get(&self, path: &str) -> String {
-        let answer = self.http("GET", path, "");
-        assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
-        answer
+        let response = self.http("GET", path, "");
+        assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
+        response
     }
 
     /// The JSON that is there.
@@ -175,9 +176,9 @@ impl Node {
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).unwrap();
+        String::from_utf8_lossy(&response).into_owned()
     }
 
     /// Ends it as kill -9 does.
@@ -203,13 +204,13 @@ impl Drop for Node {
 
 /// The lines of the files of the static voters 1 to 3, each with a free port, and the addresses of all.
 pub(super) fn three_voters() -> ([String; 3], [String; 3]) {
-    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", crate::ports::take()));
-    let voters = (1..).zip(&addresses).map(|(id, at)| format!("{id}@{at}"));
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", crate::ports::allocate()));
+    let voters = (1..).zip(&addresses).map(|(id, address)| format!("{id}@{address}"));
     let voters = voters.collect::<Vec<_>>().join(",");
-    let lines = std::array::from_fn(|nth| {
-        let (id, at) = (nth + 1, &addresses[nth]);
+    let lines = std::array::from_fn(|index| {
+        let (id, address) = (index + 1, &addresses[index]);
         format!(
-            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{at}\n\
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
         )
     });
@@ -230,7 +231,7 @@ pub(super) fn framed<R: Request>(request: &R, version: i16) -> Bytes {
 }
 
 /// Decodes the response body that follows such a header.
-pub(super) fn body<R: Decodable>(mut answer: Bytes, version: i16) -> R {
-    answer.advance(4 + 1);
-    R::decode(&mut answer, version).unwrap()
+pub(super) fn body<R: Decodable>(mut response: Bytes, version: i16) -> R {
+    response.advance(4 + 1);
+    R::decode(&mut response, version).unwrap()
 }

@@ -27,18 +27,18 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 
-use cluster::{Cluster, names, steady};
+use cluster::{Cluster, names, with_long_election_timeout};
 use node::{Decider, Node};
 
 /// A quorum of one, with its metadata here.
-pub(crate) fn alone(directory: &Path) -> Settings {
-    let me = BrokerId(1);
+pub(crate) fn standalone_settings(directory: &Path) -> Settings {
+    let node_id = BrokerId(1);
     Settings {
-        node_id: me,
+        node_id,
         cluster_id: "test-cluster".to_owned(),
         directory_id: Uuid::from_u128(0x1000),
         metadata_log_dir: directory.to_owned(),
-        controller_quorum_voters: vec![(me, "127.0.0.1".to_owned(), 9093)],
+        controller_quorum_voters: vec![(node_id, "127.0.0.1".to_owned(), 9093)],
         ..Settings::default()
     }
 }
@@ -49,10 +49,10 @@ fn epoch_of_clock() -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_leads_commits_and_remembers() {
+async fn single_node_leads_commits_and_recovers() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = Node::start(alone(directory.path())).await;
-    let (epoch, image) = node.leading().await;
+    let mut node = Node::start(standalone_settings(directory.path())).await;
+    let (epoch, image) = node.wait_for_leadership().await;
     // No life of a cluster before this one can have had that epoch.
     let since_2026 = epoch_of_clock();
     assert!((since_2026 - 60..=since_2026 + 1).contains(&i64::from(epoch)), "{epoch}");
@@ -70,16 +70,16 @@ async fn one_node_leads_commits_and_remembers() {
     node.quorum.stop().await.unwrap();
     drop(node);
 
-    let mut node = Node::start(alone(directory.path())).await;
-    let (second, image) = node.leading().await;
+    let mut node = Node::start(standalone_settings(directory.path())).await;
+    let (second, image) = node.wait_for_leadership().await;
     assert!(second > epoch, "{second}");
     assert_eq!(image.end_offset(), 3);
 
     // Brokers have followed other controllers meanwhile.
-    let seen = second + 100_000;
-    node.quorum.exceed_seen_epoch(seen).await;
-    let (third, _) = node.leading().await;
-    assert_eq!(third, seen + 1);
+    let seen_epoch = second + 100_000;
+    node.quorum.exceed_seen_epoch(seen_epoch).await;
+    let (third, _) = node.wait_for_leadership().await;
+    assert_eq!(third, seen_epoch + 1);
     node.quorum.exceed_seen_epoch(third).await;
     node.quorum.exceed_seen_epoch(i32::MAX).await;
     node.quorum.barrier(third);
@@ -91,10 +91,10 @@ async fn one_node_leads_commits_and_remembers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_decided_on_another_state_changes_nothing() {
+async fn stale_batch_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = Node::start(alone(directory.path())).await;
-    let (epoch, image) = node.leading().await;
+    let mut node = Node::start(standalone_settings(directory.path())).await;
+    let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image.clone());
     node.quorum.propose(decider.topic("a"));
     // This one gets lost on the way: all that was decided on it is void.
@@ -126,35 +126,35 @@ async fn a_batch_decided_on_another_state_changes_nothing() {
 
 /// Brokers get its batches; readers of the image and snapshots see all of the transaction or none of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_metadata_transaction_is_seen_when_it_has_ended() {
+async fn metadata_transaction_is_visible_after_its_end() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = Node::start(alone(directory.path())).await;
-    let (epoch, image) = node.leading().await;
+    let mut node = Node::start(standalone_settings(directory.path())).await;
+    let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image);
     node.quorum.propose(decider.topic("before"));
     let name = Some("a transaction".to_owned());
-    let within = TopicRecord { name: "within".to_owned(), topic_id: Uuid::from_u128(1) };
-    let records = [BeginTransactionRecord { name }.into(), within.into()];
+    let topic = TopicRecord { name: "within".to_owned(), topic_id: Uuid::from_u128(1) };
+    let records = [BeginTransactionRecord { name }.into(), topic.into()];
     node.quorum.propose(decider.decide(&records));
     node.outcomes(2).await;
-    let seen = |node: &Node| {
-        let now = node.published.borrow();
-        let has = |name: &str| now.image.topic_by_name(name).is_some();
-        assert_eq!(now.image.open_transaction(), None);
-        assert_eq!(now.log.end(), 3);
+    let visible_topics = |node: &Node| {
+        let published = node.published.borrow();
+        let has = |name: &str| published.image.topic_by_name(name).is_some();
+        assert_eq!(published.image.open_transaction(), None);
+        assert_eq!(published.log.end(), 3);
         (has("before"), has("within"))
     };
-    assert_eq!(seen(&node), (true, false));
+    assert_eq!(visible_topics(&node), (true, false));
     let snapshot = timeout(Duration::from_secs(2), node.quorum.take_snapshot()).await;
     assert!(snapshot.is_err(), "a snapshot within a transaction");
     node.quorum.stop().await.unwrap();
     drop(node);
 
     // The next leader knows what it has to abort or continue.
-    let mut node = Node::start(alone(directory.path())).await;
-    let (epoch, image) = node.leading().await;
+    let mut node = Node::start(standalone_settings(directory.path())).await;
+    let (epoch, image) = node.wait_for_leadership().await;
     assert_eq!(image.open_transaction(), Some("a transaction"));
-    assert_eq!(seen(&node), (true, false));
+    assert_eq!(visible_topics(&node), (true, false));
     let mut decider = Decider::new(epoch, image);
     node.quorum.propose(decider.decide(&[EndTransactionRecord {}.into()]));
     node.outcomes(1).await;
@@ -164,60 +164,60 @@ async fn a_metadata_transaction_is_seen_when_it_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_belongs_to_one_process() {
+async fn directory_is_locked_by_one_process() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(alone(directory.path())).await;
+    let node = Node::start(standalone_settings(directory.path())).await;
     let clock = Arc::new(SystemClock::new());
     let second = Quorum::start(
-        Arc::new(alone(directory.path())),
+        Arc::new(standalone_settings(directory.path())),
         ConnectionSecurity::none(),
         clock,
         Vec::new(),
     )
     .await;
-    let sentence = format!("{:#}", second.err().unwrap());
-    assert!(sentence.contains(directory.path().to_str().unwrap()), "{sentence}");
-    assert!(sentence.contains("in use"), "{sentence}");
+    let message = format!("{:#}", second.err().unwrap());
+    assert!(message.contains(directory.path().to_str().unwrap()), "{message}");
+    assert!(message.contains("in use"), "{message}");
     node.quorum.stop().await.unwrap();
 }
 
 /// Writes and syncs to its files still succeed, but the files could never be read again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_ends_when_its_directory_is_deleted() {
+async fn node_fails_when_directory_is_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     std::fs::create_dir(&data).unwrap();
-    let mut node = Node::start(alone(&data)).await;
-    node.leading().await;
+    let mut node = Node::start(standalone_settings(&data)).await;
+    node.wait_for_leadership().await;
     // A new file may appear while the directory is deleted file by file.
     std::fs::rename(&data, directory.path().join("gone")).unwrap();
-    let sentence = timeout(node::PATIENCE, node.quorum.fault().raised()).await.unwrap();
-    assert!(sentence.contains("was deleted"), "{sentence}");
+    let message = timeout(node::TIMEOUT, node.quorum.fault().raised()).await.unwrap();
+    assert!(message.contains("was deleted"), "{message}");
 }
 
 #[test]
-fn three_nodes_form_a_quorum_and_hold_the_same() {
-    form_a_quorum_and_hold_the_same(3);
+fn three_nodes_form_quorum_and_converge() {
+    assert_quorum_converges(3);
 }
 
 #[test]
-fn five_nodes_form_a_quorum_and_hold_the_same() {
-    form_a_quorum_and_hold_the_same(5);
+fn five_nodes_form_quorum_and_converge() {
+    assert_quorum_converges(5);
 }
 
-fn form_a_quorum_and_hold_the_same(size: usize) {
-    let mut cluster = Cluster::with(size, steady).start_every();
+fn assert_quorum_converges(size: usize) {
+    let mut cluster = Cluster::with_settings(size, with_long_election_timeout).start_nodes();
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 100));
-    cluster.agree_on(100);
-    for at in 0..size {
-        let (_, node) = cluster.node(at);
+    cluster.assert_converged(100);
+    for index in 0..size {
+        let (_, node) = cluster.node(index);
         let quorum = node.published.borrow().quorum.clone();
         assert_eq!(quorum.leader, Some(BrokerId(leader as i32 + 1)));
         assert_eq!(quorum.voters.len(), size);
-        assert_eq!(quorum.active, at == leader);
-        assert!(at == leader || !node.leads_with_quorum());
+        assert_eq!(quorum.active, index == leader);
+        assert!(index == leader || !node.leads_with_quorum());
     }
-    cluster.until_in_charge(leader);
+    cluster.wait_for_majority_contact(leader);
 }

@@ -12,55 +12,56 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::cli::{printed, yakt};
+use super::cli::{stdout_of, yakt};
 use super::ports;
 use super::process::{Node, YAKT};
 
 /// Brokers of long ago stay as they were left.
-const AWAY: &str = "broker.session.timeout.ms=86400000";
+const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=86400000";
 
 /// The HTTP requests that compare two states. They cover everything but secrets, including the extra state.
-const ASKED: [(&str, &str, &str, &str); 2] = [
+const STATE_REQUESTS: [(&str, &str, &str, &str); 2] = [
     ("GET", "/v1/deltas?after=-1", "", "deltas.json"),
     ("POST", "/broker_mgmt", r#"{"timestamp": 0}"#, "records.json"),
 ];
 
 #[test]
-fn what_one_node_stored_opens_whole_and_goes_on() {
-    let left = unpacked("one.tar.gz");
-    let place = left.path().join("3000");
-    says_the_same(&place);
-    let left = unpacked("one.tar.gz");
-    let place = left.path().join("3000");
+fn released_single_node_data_loads_and_runs() {
+    let archive_dir = unpack("one.tar.gz");
+    let node_dir = archive_dir.path().join("3000");
+    assert_same_export(&node_dir);
+    let archive_dir = unpack("one.tar.gz");
+    let node_dir = archive_dir.path().join("3000");
     // That release took everyone on a listener without authentication for a super user.
-    let lines = fs::read_to_string(place.join("node.properties")).unwrap()
+    let lines = fs::read_to_string(node_dir.join("node.properties")).unwrap()
         + "\nsuper.users=User:ANONYMOUS\n";
-    let node = Node::of(Path::new(YAKT), &place, "info", &lines);
+    let node = Node::spawn(Path::new(YAKT), &node_dir, "info", &lines);
     node.wait_until_ready();
-    knows_the_same(&node, &place);
-    make::topics(&node, "new", 3);
+    assert_same_responses(&node, &node_dir);
+    make::create_topics(&node, "new", 3);
     node.stop();
-    let node = Node::of(Path::new(YAKT), &place, "info", &lines);
+    let node = Node::spawn(Path::new(YAKT), &node_dir, "info", &lines);
     node.wait_until_ready();
     node.get("/v1/topics/new-2");
 }
 
 #[test]
-fn what_three_nodes_stored_opens_whole_and_goes_on() {
-    let left = unpacked("three.tar.gz");
-    (1..=3).for_each(|id| says_the_same(&left.path().join(id.to_string())));
-    let left = unpacked("three.tar.gz");
-    let told = |id: &i32| left.path().join(id.to_string()).join("told/deltas.json").exists();
-    let told = left.path().join((1..=3).find(told).unwrap().to_string());
+fn released_quorum_data_loads_and_runs() {
+    let archive_dir = unpack("three.tar.gz");
+    (1..=3).for_each(|id| assert_same_export(&archive_dir.path().join(id.to_string())));
+    let archive_dir = unpack("three.tar.gz");
+    let has_recording =
+        |id: &i32| archive_dir.path().join(id.to_string()).join("told/deltas.json").exists();
+    let recording_dir = archive_dir.path().join((1..=3).find(has_recording).unwrap().to_string());
     // Others may have the ports that they had.
-    let voters = make::voters(&[ports::take(), ports::take(), ports::take()]);
+    let voters = make::voters(&[ports::allocate(), ports::allocate(), ports::allocate()]);
     let start = |(id, lines): &(i32, String)| {
-        Node::of(Path::new(YAKT), &left.path().join(id.to_string()), "info", lines)
+        Node::spawn(Path::new(YAKT), &archive_dir.path().join(id.to_string()), "info", lines)
     };
     let nodes: Vec<_> = voters.iter().map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
-    nodes.iter().for_each(|node| knows_the_same(node, &told));
-    make::topics(&nodes[0], "new", 3);
+    nodes.iter().for_each(|node| assert_same_responses(node, &recording_dir));
+    make::create_topics(&nodes[0], "new", 3);
     nodes.into_iter().for_each(Node::kill);
     let nodes: Vec<_> = voters.iter().map(start).collect();
     for node in &nodes {
@@ -71,51 +72,59 @@ fn what_three_nodes_stored_opens_whole_and_goes_on() {
 
 /// Two of three nodes know all that was committed, and one does not know that it does.
 #[test]
-fn apaches_controllers_go_on_with_what_a_majority_has() {
-    let left = unpacked("three.tar.gz");
-    let one = left.path().join("1");
-    let hand_back = |more: &[&str]| {
+fn export_to_kafka_needs_majority_of_logs() {
+    let archive_dir = unpack("three.tar.gz");
+    let node_dir = archive_dir.path().join("1");
+    let export_to_kafka = |extra_args: &[&str]| {
         let args =
             ["export", "-c", "node.properties", "-o", "back", "--controllers", "41@a:1,42@b:1"];
-        yakt(&one, &[&args[..], more].concat()).output().unwrap()
+        yakt(&node_dir, &[&args[..], extra_args].concat()).output().unwrap()
     };
-    let refused = String::from_utf8(hand_back(&[]).stderr).unwrap();
-    assert!(refused.contains("1 of 3 controllers are no majority"), "{refused}");
-    assert!(!one.join("back").exists());
-    assert_eq!(printed(hand_back(&["--from", "../2/data"])), "back/41\nback/42\n");
+    let stderr = String::from_utf8(export_to_kafka(&[]).stderr).unwrap();
+    assert!(stderr.contains("1 of 3 controllers are no majority"), "{stderr}");
+    assert!(!node_dir.join("back").exists());
+    assert_eq!(stdout_of(export_to_kafka(&["--from", "../2/data"])), "back/41\nback/42\n");
 
     let lines = "process.roles=controller\nnode.id=900\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                  controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
                  log.dirs=again\n";
-    fs::write(one.join("again.properties"), lines).unwrap();
-    let take = ["take-over", "-c", "again.properties", "--from", "back/41", "--from", "back/42"];
-    let told = printed(yakt(&one, &[&take[..], &["--check"]].concat()).output().unwrap());
-    assert!(told.ends_with("No obstacles found.\n"), "{told}");
+    fs::write(node_dir.join("again.properties"), lines).unwrap();
+    let take_over =
+        ["take-over", "-c", "again.properties", "--from", "back/41", "--from", "back/42"];
+    let stdout =
+        stdout_of(yakt(&node_dir, &[&take_over[..], &["--check"]].concat()).output().unwrap());
+    assert!(stdout.ends_with("No obstacles found.\n"), "{stdout}");
 }
 
 /// The committed log and the state, record by record, are what the release made of them.
-fn says_the_same(place: &Path) {
-    let told = files(&place.join("told/kafka"));
-    assert!(told.len() > 1);
-    for ((then, bytes), (now, read)) in told.iter().zip(exported(Path::new(YAKT), place, "now")) {
-        assert_eq!((then, bytes.len()), (&now, read.len()));
-        assert!(*bytes == read, "{now} differs");
+fn assert_same_export(node_dir: &Path) {
+    let expected = files(&node_dir.join("told/kafka"));
+    assert!(expected.len() > 1);
+    for ((expected_name, bytes), (name, actual_bytes)) in
+        expected.iter().zip(export_files(Path::new(YAKT), node_dir, "now"))
+    {
+        assert_eq!((expected_name, bytes.len()), (&name, actual_bytes.len()));
+        assert!(*bytes == actual_bytes, "{name} differs");
     }
 }
 
 /// Checks that a running node reports everything that the release reported.
-fn knows_the_same(node: &Node, place: &Path) {
-    for (method, path, body, file) in ASKED {
-        let told = fs::read_to_string(place.join("told").join(file)).unwrap();
-        let now = json(&node.http(method, path, body));
-        still_told(&lasting(serde_json::from_str(&told).unwrap()), &lasting(now), path);
+fn assert_same_responses(node: &Node, node_dir: &Path) {
+    for (method, path, body, file) in STATE_REQUESTS {
+        let expected = fs::read_to_string(node_dir.join("told").join(file)).unwrap();
+        let actual = json(&node.http(method, path, body));
+        assert_json_subset(
+            &without_controllers(serde_json::from_str(&expected).unwrap()),
+            &without_controllers(actual),
+            path,
+        );
     }
 }
 
 /// The part of the state that a node's start does not change: controllers register again.
-fn lasting(mut told: Value) -> Value {
-    let Some(Value::Array(changes)) = told.get_mut("changes") else {
-        return told;
+fn without_controllers(mut state: Value) -> Value {
+    let Some(Value::Array(changes)) = state.get_mut("changes") else {
+        return state;
     };
     changes.retain(|change| change["kind"] != "controller");
     Value::Array(std::mem::take(changes))
@@ -126,76 +135,77 @@ fn folder() -> PathBuf {
 }
 
 fn tar(args: &[&str], directory: &Path) {
-    let done = Command::new("tar").args(args).current_dir(directory).output();
-    let done = done.expect("tests need tar");
-    assert!(done.status.success(), "{done:?}");
+    let result = Command::new("tar").args(args).current_dir(directory).output();
+    let result = result.expect("tests need tar");
+    assert!(result.status.success(), "{result:?}");
 }
 
 /// A copy of what an archive holds: for each node a folder with `data` and `told`.
-fn unpacked(archive: &str) -> TempDir {
+fn unpack(archive: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     tar(&["-xzf", folder().join(archive).to_str().unwrap()], directory.path());
     directory
 }
 
 /// Kafka's own files of a stopped node, by name.
-fn exported(program: &Path, node: &Path, output: &str) -> Vec<(String, Vec<u8>)> {
-    for what in ["--log", "--snapshot"] {
-        let done = Command::new(program)
-            .args(["export", what, "-c", "node.properties", "-o", output])
+fn export_files(program: &Path, node: &Path, output: &str) -> Vec<(String, Vec<u8>)> {
+    for option in ["--log", "--snapshot"] {
+        let result = Command::new(program)
+            .args(["export", option, "-c", "node.properties", "-o", output])
             .current_dir(node)
             .output()
             .unwrap();
-        assert!(done.status.success(), "{done:?}");
+        assert!(result.status.success(), "{result:?}");
     }
     files(&node.join(output))
 }
 
 fn files(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
-    let read = |entry: fs::DirEntry| {
+    let actual_bytes = |entry: fs::DirEntry| {
         (entry.file_name().into_string().unwrap(), fs::read(entry.path()).unwrap())
     };
-    let mut files: Vec<_> = entries.map(read).collect();
+    let mut files: Vec<_> = entries.map(actual_bytes).collect();
     files.sort();
     files
 }
 
 /// The body of an answer.
-fn json(answer: &str) -> Value {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    assert!(head.starts_with("HTTP/1.1 200"), "{answer}");
-    let whole = if head.to_lowercase().contains("transfer-encoding: chunked") {
-        let mut whole = String::new();
+fn json(response: &str) -> Value {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("HTTP/1.1 200"), "{response}");
+    let text = if head.to_lowercase().contains("transfer-encoding: chunked") {
+        let mut text = String::new();
         let mut rest = body;
         while let Some((size, chunk)) = rest.split_once("\r\n") {
             let size = usize::from_str_radix(size, 16).unwrap();
-            whole.push_str(&chunk[..size]);
+            text.push_str(&chunk[..size]);
             rest = &chunk[size + 2..];
         }
-        whole
+        text
     } else {
         body.to_owned()
     };
-    serde_json::from_str(&whole).unwrap_or_else(|error| panic!("{error}: {whole}"))
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 /// Checks that everything reported then is still reported; additions are allowed.
 #[track_caller]
-fn still_told(then: &Value, now: &Value, at: &str) {
-    match (then, now) {
-        (Value::Object(then), Value::Object(now)) => {
-            for (key, value) in then {
-                let found = now.get(key).unwrap_or_else(|| panic!("{at}: {key} is gone"));
-                still_told(value, found, &format!("{at}/{key}"));
+fn assert_json_subset(expected: &Value, actual: &Value, path: &str) {
+    match (expected, actual) {
+        (Value::Object(expected), Value::Object(actual)) => {
+            for (key, value) in expected {
+                let actual_value =
+                    actual.get(key).unwrap_or_else(|| panic!("{path}: {key} is gone"));
+                assert_json_subset(value, actual_value, &format!("{path}/{key}"));
             }
         }
-        (Value::Array(then), Value::Array(now)) => {
-            assert_eq!(then.len(), now.len(), "{at}");
-            for (index, (then, now)) in then.iter().zip(now).enumerate() {
-                still_told(then, now, &format!("{at}/{index}"));
+        (Value::Array(expected), Value::Array(actual)) => {
+            assert_eq!(expected.len(), actual.len(), "{path}");
+            for (index, (expected, actual)) in expected.iter().zip(actual).enumerate() {
+                assert_json_subset(expected, actual, &format!("{path}/{index}"));
             }
         }
-        _ => assert_eq!(then, now, "{at}"),
+        _ => assert_eq!(expected, actual, "{path}"),
     }
 }

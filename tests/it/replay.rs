@@ -11,8 +11,8 @@ use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::{ControlRecord, snapshot_head};
 
 /// Where logs and snapshots of Kafka 4.3.1 and 4.4.0 are.
-const OF_4_3: &str = ".";
-const OF_4_4: &str = "4.4";
+const RELEASE_4_3: &str = ".";
+const RELEASE_4_4: &str = "4.4";
 /// Leader epochs of the snapshots that 4.3.1 wrote, by the offset they end at.
 const SNAPSHOTS: [(i64, i32); 5] = [(265, 1), (1936, 1), (3400, 5), (4553, 8), (4962, 9)];
 
@@ -26,7 +26,7 @@ fn snapshot(release: &str, end: i64, epoch: i32) -> Vec<Batch> {
     batches(release, &format!("snapshots/{end:020}-{epoch:010}.checkpoint"))
 }
 
-fn loaded(release: &str, end: i64, epoch: i32) -> Image {
+fn load_image(release: &str, end: i64, epoch: i32) -> Image {
     let mut loader = SnapshotLoader::new(end, epoch, None).unwrap();
     let batches = snapshot(release, end, epoch);
     batches.iter().for_each(|batch| loader.batch(batch).unwrap());
@@ -43,26 +43,27 @@ fn replay(mut image: Image, release: &str, log: &str, expected: &[(i64, i32)]) {
         }
         image.apply_batch(&batch, &[]).unwrap_or_else(|error| panic!("{error} at {batch:?}"));
         if let Some((end, epoch)) = next.filter(|(end, _)| *end == image.end_offset()) {
-            same(&image, release, *end, *epoch);
+            assert_matches_snapshot(&image, release, *end, *epoch);
             next = expected.next();
         }
     }
     assert_eq!(next, None, "the log ends before it");
 }
 
-fn same(image: &Image, release: &str, end: i64, epoch: i32) {
-    let kafkas = snapshot(release, end, epoch);
-    let written: Vec<Record> = kafkas.iter().flat_map(|it| it.decode().unwrap()).collect();
-    let ours: Vec<Record> = image.records().collect();
-    let restored = loaded(release, end, epoch).records().collect();
-    for records in [&written, &ours, &restored] {
+fn assert_matches_snapshot(image: &Image, release: &str, end: i64, epoch: i32) {
+    let kafka_batches = snapshot(release, end, epoch);
+    let expected: Vec<Record> =
+        kafka_batches.iter().flat_map(|batch| batch.decode().unwrap()).collect();
+    let actual: Vec<Record> = image.records().collect();
+    let restored = load_image(release, end, epoch).records().collect();
+    for records in [&expected, &actual, &restored] {
         assert!(records.iter().map(group).is_sorted(), "groups stand in Kafka's order");
     }
-    let written = plain(written);
-    assert_eq!(plain(ours), written, "snapshot {end}");
-    assert_eq!(plain(restored), written, "snapshot {end}");
+    let expected = normalize(expected);
+    assert_eq!(normalize(actual), expected, "snapshot {end}");
+    assert_eq!(normalize(restored), expected, "snapshot {end}");
     let control: Vec<ControlRecord> =
-        kafkas.iter().flat_map(|batch| batch.decode_control().unwrap()).collect();
+        kafka_batches.iter().flat_map(|batch| batch.decode_control().unwrap()).collect();
     let features = image.features();
     let header = snapshot_head(image.last_time(), features.kraft_version(), features.voters());
     assert_eq!(header[..], control[..control.len() - 1], "snapshot {end}");
@@ -70,19 +71,19 @@ fn same(image: &Image, release: &str, end: i64, epoch: i32) {
 }
 
 /// The records without the orders that Kafka leaves to its hash tables.
-fn plain(mut records: Vec<Record>) -> Vec<Record> {
+fn normalize(mut records: Vec<Record>) -> Vec<Record> {
     for record in &mut records {
         match record {
-            Record::RegisterBroker(it) => {
-                it.end_points.sort_by(|a, b| a.name.cmp(&b.name));
-                it.features.sort_by(|a, b| a.name.cmp(&b.name));
+            Record::RegisterBroker(broker) => {
+                broker.end_points.sort_by(|a, b| a.name.cmp(&b.name));
+                broker.features.sort_by(|a, b| a.name.cmp(&b.name));
             }
-            Record::RegisterController(it) => {
-                it.end_points.sort_by(|a, b| a.name.cmp(&b.name));
-                it.features.sort_by(|a, b| a.name.cmp(&b.name));
+            Record::RegisterController(controller) => {
+                controller.end_points.sort_by(|a, b| a.name.cmp(&b.name));
+                controller.features.sort_by(|a, b| a.name.cmp(&b.name));
             }
-            Record::ClientQuota(it) => {
-                it.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
+            Record::ClientQuota(quota) => {
+                quota.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
             }
             _ => {}
         }
@@ -94,7 +95,7 @@ fn plain(mut records: Vec<Record>) -> Vec<Record> {
 /// Which part of a snapshot a record belongs to.
 fn group(record: &Record) -> usize {
     match record {
-        Record::FeatureLevel(it) if it.name == "metadata.version" => 0,
+        Record::FeatureLevel(feature) if feature.name == "metadata.version" => 0,
         Record::FeatureLevel(_) => 1,
         Record::RegisterBroker(_) => 2,
         Record::RegisterController(_) => 3,
@@ -110,12 +111,17 @@ fn group(record: &Record) -> usize {
 }
 
 #[test]
-fn the_recorded_log_adds_up_to_the_recorded_snapshots() {
-    replay(Image::default(), OF_4_3, "log/00000000000000000000.log", &SNAPSHOTS[..3]);
-    replay(Image::default(), OF_4_4, "log/00000000000000000000.log", &[(26, 1)]);
+fn replayed_log_matches_recorded_snapshots() {
+    replay(Image::default(), RELEASE_4_3, "log/00000000000000000000.log", &SNAPSHOTS[..3]);
+    replay(Image::default(), RELEASE_4_4, "log/00000000000000000000.log", &[(26, 1)]);
 }
 
 #[test]
-fn the_log_goes_on_from_a_snapshot() {
-    replay(loaded(OF_4_3, 4553, 8), OF_4_3, "log/00000000000000004553.log", &SNAPSHOTS[4..]);
+fn replay_continues_from_snapshot() {
+    replay(
+        load_image(RELEASE_4_3, 4553, 8),
+        RELEASE_4_3,
+        "log/00000000000000004553.log",
+        &SNAPSHOTS[4..],
+    );
 }

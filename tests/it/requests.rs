@@ -63,10 +63,10 @@ pub(crate) fn set_config(
 
 /// Without a user, this sets the default quota for users that have none of their own.
 pub(crate) fn set_quota(user: Option<&str>, key: &str, value: f64) -> AlterClientQuotasRequest {
-    let whom =
+    let entity =
         EntityData::default().with_entity_type("user".into()).with_entity_name(user.map(text));
     let op = OpData::default().with_key(text(key)).with_value(value);
-    let entry = EntryData::default().with_entity(vec![whom]).with_ops(vec![op]);
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![op]);
     AlterClientQuotasRequest::default().with_entries(vec![entry])
 }
 
@@ -110,11 +110,11 @@ pub(crate) fn registration(
     cluster: &str,
     incarnation_id: Uuid,
 ) -> BrokerRegistrationRequest {
-    let feature = |it: &yakt::features::Feature| {
+    let feature = |supported: &yakt::features::Feature| {
         Feature::default()
-            .with_name(it.name.into())
-            .with_min_supported_version(it.min)
-            .with_max_supported_version(it.max)
+            .with_name(supported.name.into())
+            .with_min_supported_version(supported.min)
+            .with_max_supported_version(supported.max)
     };
     let listener = Listener::default()
         .with_name("PLAINTEXT".into())

@@ -36,35 +36,35 @@ struct Field {
 }
 
 #[test]
-fn the_table_is_kafkas() {
+fn record_schemas_match_kafka() {
     let Ok(folder) = std::env::var(FOLDER) else {
         eprintln!("not run: {FOLDER} does not name a folder with Kafka's common/metadata/*.json");
         return;
     };
-    let mut kafkas = BTreeMap::new();
+    let mut expected = BTreeMap::new();
     let mut records = 0;
     for entry in fs::read_dir(&folder).unwrap() {
         let file = entry.unwrap().path();
         if file.extension().is_some_and(|extension| extension == "json") {
-            read_file(&file, &mut kafkas);
+            read_file(&file, &mut expected);
             records += 1;
         }
     }
-    let mut ours: BTreeMap<_, _> =
-        schemas().map(|schema| (schema.name.to_owned(), ours(&schema))).collect();
+    let mut actual: BTreeMap<_, _> =
+        schemas().map(|schema| (schema.name.to_owned(), struct_from_schema(&schema))).collect();
     match records {
         // Kafka 4.3 does not have it yet.
-        26 => drop(ours.remove("UnregisterControllerRecord")),
+        26 => drop(actual.remove("UnregisterControllerRecord")),
         27 => {}
         _ => panic!("{folder} is neither Kafka 4.3's nor 4.4's"),
     }
-    for (name, kafka) in &kafkas {
-        assert_eq!(ours.get(name), Some(kafka), "{name}");
+    for (name, kafka) in &expected {
+        assert_eq!(actual.get(name), Some(kafka), "{name}");
     }
-    assert_eq!(ours.len(), kafkas.len(), "more structs than Kafka has");
+    assert_eq!(actual.len(), expected.len(), "more structs than Kafka has");
 }
 
-fn ours(schema: &Schema) -> Struct {
+fn struct_from_schema(schema: &Schema) -> Struct {
     let field = |row: &FieldSchema| Field {
         name: pascal_case(row.field),
         type_name: (row.type_name)(),
@@ -122,8 +122,8 @@ fn read_struct(
         Some(_) => json["name"].as_str().unwrap(),
         None => json["type"].as_str().unwrap().trim_start_matches("[]"),
     };
-    let read = Struct { key, versions: versions(version_max), fields, tagged };
-    structs.insert(name.to_owned(), read);
+    let parsed = Struct { key, versions: versions(version_max), fields, tagged };
+    structs.insert(name.to_owned(), parsed);
 }
 
 fn read_field(json: &Value) -> Field {

@@ -22,17 +22,21 @@ fn no_secret_is_logged_or_reported() {
     let node = Node::start(directory.path(), "trace", &key);
     let (salt, salted) = (SALT.as_bytes().to_vec(), SALTED_PASSWORD.as_bytes());
     let credential = ScramHash::Sha256.credential("alice", salt, salted, 4096);
-    let hmac = fill(&node);
+    let hmac = write_secrets(&node);
 
-    let mut told = node.get("/v1/deltas?after=-1");
-    assert!(told.contains("alice") && told.contains("SCRAM-SHA-256"), "{told}");
-    assert!(told.contains("ssl.keystore.password") && told.contains("User:carol"), "{told}");
+    let mut responses = node.get("/v1/deltas?after=-1");
+    assert!(responses.contains("alice") && responses.contains("SCRAM-SHA-256"), "{responses}");
+    assert!(
+        responses.contains("ssl.keystore.password") && responses.contains("User:carol"),
+        "{responses}"
+    );
     for path in ["/v1/cluster", "/v1/brokers", "/v1/quorum", "/metrics"] {
-        told.push_str(&node.get(path));
+        responses.push_str(&node.get(path));
     }
     // Only principals that may write may read the contents of the log.
-    let made = node.http("POST", "/v1/snapshots", "");
-    let id = made.split("\"id\":\"").nth(1).and_then(|it| it.split('"').next()).expect("an id");
+    let response = node.http("POST", "/v1/snapshots", "");
+    let id =
+        response.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("an id");
     let snapshot = format!("/v1/snapshots/{id}");
     assert!(node.get(&snapshot).contains(KEYSTORE_PASSWORD));
     let mut log = node.stop();
@@ -40,7 +44,7 @@ fn no_secret_is_logged_or_reported() {
     let node = Node::start(directory.path(), "trace", &format!("{key}\nyakt.http.writes=false"));
     let refused = node.http("GET", &snapshot, "");
     assert!(refused.starts_with("HTTP/1.1 403"), "{refused}");
-    told.push_str(&refused);
+    responses.push_str(&refused);
     log.push_str(&node.stop());
 
     let secrets = [
@@ -52,16 +56,16 @@ fn no_secret_is_logged_or_reported() {
         ("a token's HMAC", &hmac),
         ("a keystore's password", KEYSTORE_PASSWORD.as_bytes()),
     ];
-    for (what, secret) in secrets {
-        for spelling in spellings(secret) {
-            assert!(!log.contains(&spelling), "{what} is in the log: {spelling}");
-            assert!(!told.contains(&spelling), "{what} is told: {spelling}");
+    for (label, secret) in secrets {
+        for encoded in encodings(secret) {
+            assert!(!log.contains(&encoded), "{label} is in the log: {encoded}");
+            assert!(!responses.contains(&encoded), "{label} is told: {encoded}");
         }
     }
 }
 
 /// The ways in which bytes come into a text.
-fn spellings(bytes: &[u8]) -> [String; 4] {
+fn encodings(bytes: &[u8]) -> [String; 4] {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let list = format!("{bytes:?}");
     let list = list.trim_matches(['[', ']']).to_owned();
@@ -69,20 +73,20 @@ fn spellings(bytes: &[u8]) -> [String; 4] {
 }
 
 /// Hands it every secret there is; gives the HMAC of a token.
-fn fill(node: &Node) -> Bytes {
+fn write_secrets(node: &Node) -> Bytes {
     let request = requests::set_password("alice", SALT.as_bytes(), SALTED_PASSWORD.as_bytes());
-    assert_eq!(node.ask(&request, 0).results[0].error_code, 0);
+    assert_eq!(node.request(&request, 0).results[0].error_code, 0);
 
     let fields =
         r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields": {"brokerId": 7}}"#;
     assert!(node.http("POST", "/register_broker", fields).contains("internalUUID"));
     let (kind, key) = (requests::BROKER, "ssl.keystore.password");
     let request = requests::set_config(kind, "7", key, KEYSTORE_PASSWORD);
-    assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
 
-    let token = node.pass_on(&CreateDelegationTokenRequest::default(), 3, "carol");
+    let token = node.forward(&CreateDelegationTokenRequest::default(), 3, "carol");
     assert_eq!((token.error_code, token.hmac.len()), (0, 64));
     let renewal = RenewDelegationTokenRequest::default().with_hmac(token.hmac.clone());
-    assert_eq!(node.pass_on(&renewal, 2, "carol").error_code, 0);
+    assert_eq!(node.forward(&renewal, 2, "carol").error_code, 0);
     token.hmac
 }

@@ -17,7 +17,7 @@ enum Certificates {
     /// All nodes have one and the same.
     Shared,
     /// Each has its own key, and all the same subject: older releases know each other by that.
-    Own,
+    PerNode,
 }
 
 struct Quorum {
@@ -34,14 +34,14 @@ impl Quorum {
         let ca = directory.path().join("ca");
         fs::write(&ca, params.self_signed(&key).unwrap().pem()).unwrap();
         let lines = (1..).zip(three_voters().0).map(|(id, lines)| {
-            let own = directory.path().join(id.to_string()).join("own");
+            let keystore = directory.path().join(id.to_string()).join("own");
             fs::create_dir(directory.path().join(id.to_string())).unwrap();
             format!(
                 "{lines}listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required\n\
                  ssl.keystore.type=PEM\nssl.keystore.location={}\nssl.truststore.type=PEM\nssl.truststore.location={}\n\
                  authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                  super.users=User:CN=admin\n",
-                own.display(),
+                keystore.display(),
                 ca.display()
             )
         });
@@ -49,9 +49,12 @@ impl Quorum {
         let quorum = Self { directory, issuer: Issuer::new(params, key), lines };
         let first = quorum.certificate(2_100);
         for node in 0..3 {
-            let own =
-                if kind == Certificates::Own { quorum.certificate(2_100) } else { first.clone() };
-            quorum.gets(node, &own);
+            let certificate = if kind == Certificates::PerNode {
+                quorum.certificate(2_100)
+            } else {
+                first.clone()
+            };
+            quorum.install_certificate(node, &certificate);
         }
         quorum
     }
@@ -66,58 +69,58 @@ impl Quorum {
         key.serialize_pem() + &params.signed_by(&key, &self.issuer).unwrap().pem()
     }
 
-    fn place(&self, node: usize) -> PathBuf {
+    fn node_dir(&self, node: usize) -> PathBuf {
         self.directory.path().join((node + 1).to_string())
     }
 
-    fn gets(&self, node: usize, certificate: &str) {
-        let place = self.place(node);
-        fs::write(place.join("next"), certificate).unwrap();
-        fs::rename(place.join("next"), place.join("own")).unwrap();
+    fn install_certificate(&self, node: usize, certificate: &str) {
+        let node_dir = self.node_dir(node);
+        fs::write(node_dir.join("next"), certificate).unwrap();
+        fs::rename(node_dir.join("next"), node_dir.join("own")).unwrap();
     }
 
     fn start(&self, program: &Path, node: usize) -> Node {
-        Node::of(program, &self.place(node), "info", &self.lines[node])
+        Node::spawn(program, &self.node_dir(node), "info", &self.lines[node])
     }
 }
 
 /// Each node can have something written, whichever leads.
-fn works(nodes: &[Node], name: &str) {
+fn assert_writable(nodes: &[Node], name: &str) {
     for (number, node) in nodes.iter().enumerate() {
         node.wait_until_ready();
         let topic =
             format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}-{number}"}}}}"#);
         let written = (0..100).any(|_| {
             node.wait_until_ready();
-            let answer = node.http("POST", "/create_topic", &topic);
+            let response = node.http("POST", "/create_topic", &topic);
             // The first response may have been lost in an election.
-            answer.starts_with("HTTP/1.1 200") || answer.contains("exists")
+            response.starts_with("HTTP/1.1 200") || response.contains("exists")
         });
         assert!(written, "{name}-{number}");
     }
 }
 
-fn stays_a_quorum(kind: Certificates) {
+fn assert_quorum_survives(kind: Certificates) {
     let released = std::env::var_os("YAKT_RELEASED").map_or_else(|| YAKT.into(), PathBuf::from);
     let quorum = Quorum::new(kind);
     let mut nodes: Vec<Node> = (0..3).map(|node| quorum.start(&released, node)).collect();
-    works(&nodes, "before");
+    assert_writable(&nodes, "before");
     for number in 0..3 {
         nodes.remove(number).stop();
         nodes.insert(number, quorum.start(Path::new(YAKT), number));
-        works(&nodes, &format!("upgraded-{number}"));
+        assert_writable(&nodes, &format!("upgraded-{number}"));
     }
     let shared = quorum.certificate(2_200);
     for number in 0..3 {
-        let own =
-            if kind == Certificates::Own { quorum.certificate(2_200) } else { shared.clone() };
-        quorum.gets(number, &own);
+        let certificate =
+            if kind == Certificates::PerNode { quorum.certificate(2_200) } else { shared.clone() };
+        quorum.install_certificate(number, &certificate);
         // 2200-01-01.
         nodes[number].wait_for("/metrics", "yakt_certificate_end_seconds 7258118400");
         // A restart re-establishes all connections from and to the node.
         nodes.remove(number).kill();
         nodes.insert(number, quorum.start(Path::new(YAKT), number));
-        works(&nodes, &format!("renewed-{number}"));
+        assert_writable(&nodes, &format!("renewed-{number}"));
     }
     for node in nodes {
         let log = node.stop();
@@ -126,20 +129,23 @@ fn stays_a_quorum(kind: Certificates) {
 }
 
 #[test]
-fn a_command_without_tls_learns_that_the_listener_uses_it() {
+fn plaintext_command_reports_tls_listener() {
     let quorum = Quorum::new(Certificates::Shared);
     let node = quorum.start(Path::new(YAKT), 0);
-    let output = super::cli::yakt(&quorum.place(0), &["status", node.kafka()]).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("the listener uses TLS; name a file with security.protocol"), "{said}");
+    let output = super::cli::yakt(&quorum.node_dir(0), &["status", node.kafka()]).output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        stderr.contains("the listener uses TLS; name a file with security.protocol"),
+        "{stderr}"
+    );
 }
 
 #[test]
-fn controllers_with_one_certificate_stay_a_quorum() {
-    stays_a_quorum(Certificates::Shared);
+fn quorum_survives_upgrade_with_shared_certificate() {
+    assert_quorum_survives(Certificates::Shared);
 }
 
 #[test]
-fn controllers_with_a_certificate_each_stay_a_quorum() {
-    stays_a_quorum(Certificates::Own);
+fn quorum_survives_upgrade_with_per_node_certificates() {
+    assert_quorum_survives(Certificates::PerNode);
 }

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use super::cli::{Node, directory, printed, refused, yakt};
+use super::cli::{Node, assert_refused, directory, stdout_of, yakt};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A file for one node that asks for a password, on ports that the system chooses; and one for alice, who has one.
-pub(super) fn secured(directory: &Path) {
+pub(super) fn write_sasl_configs(directory: &Path) {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let node = format!(
         "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\nlog.dirs=data\n\
@@ -37,76 +37,79 @@ fn run(directory: &Path, args: &[&str]) -> Output {
 }
 
 #[test]
-fn a_node_is_looked_at_with_a_login_or_without() {
+fn status_and_doctor_inspect_secured_node() {
     let directory = directory();
-    let here = directory.path();
-    secured(here);
-    let doctor = printed(run(here, &["doctor", "-c", "node.properties"]));
+    let root = directory.path();
+    write_sasl_configs(root);
+    let doctor = stdout_of(run(root, &["doctor", "-c", "node.properties"]));
     assert!(doctor.contains("data is not formatted yet, and is writable"), "{doctor}");
-    assert!(!here.join("data").exists(), "it only looks");
+    assert!(!root.join("data").exists(), "it only looks");
 
-    let node = Node::start(here, &["run", "node.properties"]);
+    let node = Node::start(root, &["run", "node.properties"]);
     node.wait_until_ready();
-    let kafka = node.told("Kafka").to_owned();
+    let kafka = node.banner_value("Kafka").to_owned();
     // With the file of a user that has credentials, and with the node's own file.
     for login in ["alice.properties", "node.properties"] {
-        let status = printed(run(here, &["status", &kafka, "--command-config", login]));
+        let status = stdout_of(run(root, &["status", &kafka, "--command-config", login]));
         assert!(status.contains("1 of 1 voters are up to date"), "{status}");
         assert!(status.ends_with("Cluster is healthy.\n"), "{status}");
     }
-    let doctor = printed(run(here, &["doctor", "node.properties"]));
+    let doctor = stdout_of(run(root, &["doctor", "node.properties"]));
     assert!(doctor.contains("runs this node, and has its ports"), "{doctor}");
 
-    let over_http = printed(run(here, &["status", node.told("HTTP")]));
+    let over_http = stdout_of(run(root, &["status", node.banner_value("HTTP")]));
     assert!(over_http.contains("1 of 1 voters are up to date"), "{over_http}");
-    let stranger = run(here, &["status", &kafka]);
-    assert_eq!(stranger.status.code(), Some(1), "{stranger:?}");
-    std::fs::write(here.join("odd.properties"), "security.protocol=TLS\n").expect("written");
-    refused(
-        here,
+    let anonymous = run(root, &["status", &kafka]);
+    assert_eq!(anonymous.status.code(), Some(1), "{anonymous:?}");
+    std::fs::write(root.join("odd.properties"), "security.protocol=TLS\n").expect("written");
+    assert_refused(
+        root,
         &["status", &kafka, "--command-config", "odd.properties"],
         "security.protocol=TLS: it must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL",
     );
     assert_eq!(node.stop("TERM"), Some(0));
-    let gone = run(here, &["status", &kafka, "--command-config", "alice.properties"]);
-    let said = String::from_utf8_lossy(&gone.stderr);
-    assert!(said.contains("cannot be reached") && said.lines().count() == 1, "{said}");
-    assert_eq!(gone.status.code(), Some(1));
+    let after_stop = run(root, &["status", &kafka, "--command-config", "alice.properties"]);
+    let stderr = String::from_utf8_lossy(&after_stop.stderr);
+    assert!(stderr.contains("cannot be reached") && stderr.lines().count() == 1, "{stderr}");
+    assert_eq!(after_stop.status.code(), Some(1));
 }
 
 #[test]
-fn the_doctor_names_what_will_not_work() {
+fn doctor_reports_configuration_errors() {
     let directory = directory();
-    let holder = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let taken = holder.local_addr().expect("bound");
+    let occupied = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = occupied.local_addr().expect("bound");
     std::fs::write(directory.path().join("file"), "").expect("written");
     let text = format!(
-        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://{taken}\nlog.dirs=file/data\n\
-         controller.quorum.voters=1@{taken},2@127.0.0.1:1\nyakt.http.listeners=\n"
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://{address}\nlog.dirs=file/data\n\
+         controller.quorum.voters=1@{address},2@127.0.0.1:1\nyakt.http.listeners=\n"
     );
     std::fs::write(directory.path().join("node.properties"), text).expect("written");
     let output = run(directory.path(), &["doctor", "-c", "node.properties"]);
-    let said = String::from_utf8(output.stdout).expect("text");
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let stdout = String::from_utf8(output.stdout).expect("text");
+    assert_eq!(output.status.code(), Some(1), "{stdout}");
     for line in [
         format!(
-            "ERROR  port: cannot listen on CONTROLLER://{taken}: another process listens there"
+            "ERROR  port: cannot listen on CONTROLLER://{address}: another process listens there"
         ),
         "WARN   controller: 127.0.0.1:1 cannot be reached".to_owned(),
     ] {
-        assert!(said.lines().any(|it| it.starts_with(&line)), "{line} is not in\n{said}");
+        assert!(
+            stdout.lines().any(|actual| actual.starts_with(&line)),
+            "{line} is not in\n{stdout}"
+        );
     }
-    assert!(said.contains("file is no directory\n"), "{said}");
-    assert!(said.ends_with("Configuration errors: 2.\n"), "{said}");
+    assert!(stdout.contains("file is no directory\n"), "{stdout}");
+    assert!(stdout.ends_with("Configuration errors: 2.\n"), "{stdout}");
 }
 
 #[test]
-fn the_doctor_refuses_two_listeners_on_one_port() {
+fn doctor_rejects_two_listeners_on_one_port() {
     let directory = directory();
     let text = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                 controller.quorum.voters=1@127.0.0.1:9093\nyakt.http.listeners=http://0.0.0.0:9093\n";
     std::fs::write(directory.path().join("node.properties"), text).expect("written");
-    refused(
+    assert_refused(
         directory.path(),
         &["doctor", "node.properties"],
         "yakt.http.listeners=http://0.0.0.0:9093: CONTROLLER://127.0.0.1:9093 in listeners has the same port; give \
@@ -115,48 +118,50 @@ fn the_doctor_refuses_two_listeners_on_one_port() {
 }
 
 #[test]
-fn the_service_manager_hears_how_the_node_is() {
+fn service_manager_receives_status_notifications() {
     let directory = directory();
-    let here = directory.path();
-    secured(here);
-    let manager = UnixDatagram::bind(here.join("notify")).expect("a socket");
-    manager.set_read_timeout(Some(PATIENCE)).expect("set");
+    let root = directory.path();
+    write_sasl_configs(root);
+    let manager = UnixDatagram::bind(root.join("notify")).expect("a socket");
+    manager.set_read_timeout(Some(TIMEOUT)).expect("set");
     // Waits until all of these notifications have arrived, in this order.
-    let hears = |wanted: &[&str]| {
-        for wanted in wanted {
-            let mut heard = [0; 1_000];
+    let expect_notifications = |expected: &[&str]| {
+        for expected in expected {
+            let mut buffer = [0; 1_000];
             while {
-                let length = manager.recv(&mut heard).unwrap_or_else(|_| panic!("no {wanted}"));
-                !String::from_utf8_lossy(&heard[..length]).contains(wanted)
+                let length = manager.recv(&mut buffer).unwrap_or_else(|_| panic!("no {expected}"));
+                !String::from_utf8_lossy(&buffer[..length]).contains(expected)
             } {}
         }
     };
-    let mut command = yakt(here, &["run", "node.properties"]);
-    command.env("NOTIFY_SOCKET", here.join("notify")).env("WATCHDOG_USEC", "300000");
+    let mut command = yakt(root, &["run", "node.properties"]);
+    command.env("NOTIFY_SOCKET", root.join("notify")).env("WATCHDOG_USEC", "300000");
     command.env("YAKT_LOG_FORMAT", "json");
-    let mut node = Node::of(command);
-    hears(&["STATUS=Node 1 leads in epoch", "READY=1", "WATCHDOG=1"]);
+    let mut node = Node::from_command(command);
+    expect_notifications(&["STATUS=Node 1 leads in epoch", "READY=1", "WATCHDOG=1"]);
 
-    let mut text = std::fs::read_to_string(here.join("node.properties")).expect("it is there");
+    let mut text = std::fs::read_to_string(root.join("node.properties")).expect("it is there");
     text += "yakt.log=yakt::wire=debug,yakt::cli=info\n";
-    std::fs::write(here.join("node.properties"), text).expect("written");
+    std::fs::write(root.join("node.properties"), text).expect("written");
     let pid = node.process.id().to_string();
     Command::new("kill").args(["-s", "HUP", &pid]).status().expect("kill runs");
-    hears(&["RELOADING=1", "READY=1"]);
-    let mut client = TcpStream::connect(node.told("Kafka")).expect("it listens");
+    expect_notifications(&["RELOADING=1", "READY=1"]);
+    let mut client = TcpStream::connect(node.banner_value("Kafka")).expect("it listens");
     client.shutdown(Shutdown::Write).expect("it is open");
     client.read_to_end(&mut Vec::new()).expect("the node closes it as well");
 
     let mut log = node.process.stderr.take().expect("piped");
     assert_eq!(node.stop("TERM"), Some(0));
-    hears(&["STOPPING=1"]);
-    let mut said = String::new();
-    log.read_to_string(&mut said).expect("text");
+    expect_notifications(&["STOPPING=1"]);
+    let mut log_text = String::new();
+    log.read_to_string(&mut log_text).expect("text");
     let lines: Vec<serde_json::Value> =
-        said.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
-    let has = |text: &str| {
-        lines.iter().any(|line| line["message"].as_str().is_some_and(|it| it.contains(text)))
+        log_text.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let has_message = |text: &str| {
+        lines
+            .iter()
+            .any(|line| line["message"].as_str().is_some_and(|message| message.contains(text)))
     };
-    assert!(has("SIGHUP: reloading yakt.log and certificates"), "{said}");
-    assert!(has("connection closed"), "the new filter counts: {said}");
+    assert!(has_message("SIGHUP: reloading yakt.log and certificates"), "{log_text}");
+    assert!(has_message("connection closed"), "the new filter counts: {log_text}");
 }

@@ -23,15 +23,15 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::SystemClock;
 
-use crate::quorum::alone;
 use crate::quorum::node::{Decider, Node};
-use mount::{Mount, skipped};
+use crate::quorum::standalone_settings;
+use mount::{Mount, report_skipped};
 
 const DIRECTORY: &str = "YAKT_TEST_STORAGE_CHILD";
 /// A child that still runs after this time is hung and exits, so that no test waits for it indefinitely.
-const LIFE_MAX: Duration = Duration::from_secs(300);
+const CHILD_TIMEOUT: Duration = Duration::from_secs(300);
 /// Looks at a process that is being stopped.
-const LOOKS_MAX: usize = 10_000;
+const POLLS_MAX: usize = 10_000;
 /// Proposals that the child keeps under way.
 const IN_FLIGHT: usize = 8;
 
@@ -40,14 +40,15 @@ fn settings(directory: &Path) -> Settings {
         // Snapshots, purges and retention have their part in it.
         metadata_log_max_record_bytes_between_snapshots: 16_384,
         yakt_history_retention_ms: 0,
-        ..alone(directory)
+        ..standalone_settings(directory)
     }
 }
 
-/// Starts the child; `under` is a shell's way of starting it.
-fn spawn(directory: &Path, under: &str) -> Child {
-    let this = std::env::current_exe().unwrap();
-    let command = format!("{under} exec {} --exact storage::child --nocapture", this.display());
+/// Starts the child; `shell_prefix` is a shell's way of starting it.
+fn spawn(directory: &Path, shell_prefix: &str) -> Child {
+    let exe = std::env::current_exe().unwrap();
+    let command =
+        format!("{shell_prefix} exec {} --exact storage::child --nocapture", exe.display());
     Command::new("sh")
         .args(["-c", &command])
         .env(DIRECTORY, directory)
@@ -57,22 +58,22 @@ fn spawn(directory: &Path, under: &str) -> Child {
         .unwrap()
 }
 
-/// Reads the child's output, line by line, until it has `enough` or ends: the acknowledged end offsets, and its final
+/// Reads the child's output, line by line, until `is_enough` is true or it ends: the acknowledged end offsets, and its final
 /// message.
-fn listen(child: &mut Child, enough: impl Fn(i64) -> bool) -> (i64, String) {
+fn read_child_output(child: &mut Child, is_enough: impl Fn(i64) -> bool) -> (i64, String) {
     let lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
-    let (mut acknowledged, mut sentence) = (0, String::new());
+    let (mut acknowledged, mut message) = (0, String::new());
     for line in lines.map_while(Result::ok) {
         if let Some(offset) = line.strip_prefix("applied ") {
             acknowledged = acknowledged.max(offset.parse().unwrap());
         } else if let Some(text) = line.strip_prefix("ends: ") {
-            text.clone_into(&mut sentence);
+            text.clone_into(&mut message);
         }
-        if enough(acknowledged) {
+        if is_enough(acknowledged) {
             break;
         }
     }
-    (acknowledged, sentence)
+    (acknowledged, message)
 }
 
 /// A node that proposes topics for as long as it runs, and prints which are applied.
@@ -81,51 +82,51 @@ fn child() {
     let Ok(directory) = std::env::var(DIRECTORY) else {
         return;
     };
-    std::thread::spawn(end_some_day);
+    std::thread::spawn(exit_after_timeout);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let mut node = Node::start(settings(Path::new(&directory))).await;
         let fault = node.quorum.fault().clone();
         tokio::select! {
-            () = propose_for_ever(&mut node) => {}
-            sentence = fault.raised() => println!("ends: {sentence}"),
+            () = propose_forever(&mut node) => {}
+            message = fault.raised() => println!("ends: {message}"),
         }
     });
     std::process::exit(1);
 }
 
 #[expect(clippy::disallowed_methods, reason = "a runtime that hangs wakes nobody")]
-fn end_some_day() {
-    std::thread::sleep(LIFE_MAX);
+fn exit_after_timeout() {
+    std::thread::sleep(CHILD_TIMEOUT);
     std::process::exit(2);
 }
 
 #[expect(clippy::print_stdout, reason = "the test that started this process listens")]
-async fn propose_for_ever(node: &mut Node) {
-    let (epoch, image) = node.leading().await;
+async fn propose_forever(node: &mut Node) {
+    let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image);
-    let mut ends = std::collections::BTreeMap::new();
+    let mut end_offsets = std::collections::BTreeMap::new();
     loop {
-        while ends.len() < IN_FLIGHT {
+        while end_offsets.len() < IN_FLIGHT {
             let name = format!("topic-{}", decider.ahead.end_offset());
             let proposal = decider.topic(&name);
-            ends.insert(proposal.ticket, decider.ahead.end_offset());
+            end_offsets.insert(proposal.ticket, decider.ahead.end_offset());
             node.quorum.propose(proposal);
         }
         // A failed store may end the events before it reports the fault, which then ends the process.
         let Some(event) = node.events.recv().await else { return std::future::pending().await };
         if let QuorumEvent::Outcome { ticket, outcome: ProposalOutcome::Applied } = event {
-            println!("applied {}", ends.remove(&ticket).unwrap());
+            println!("applied {}", end_offsets.remove(&ticket).unwrap());
         }
     }
 }
 
 /// Starts a node here and looks for every topic up to the offset that was acknowledged.
-fn nothing_is_lost(directory: &Path, acknowledged: i64) {
+fn assert_nothing_lost(directory: &Path, acknowledged: i64) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let mut node = Node::start(settings(directory)).await;
-        let (_, image) = node.leading().await;
+        let (_, image) = node.wait_for_leadership().await;
         for offset in 0..acknowledged {
             let name = format!("topic-{offset}");
             assert!(image.topic_by_name(&name).is_some(), "{name} was acknowledged and is lost");
@@ -136,74 +137,74 @@ fn nothing_is_lost(directory: &Path, acknowledged: i64) {
 
 /// A node whose disk fails under it acknowledges nothing more, and ends with status 1 and a sentence
 /// that names the directory. Gives back what it had acknowledged.
-fn ends_when(directory: &Path, under: &str, fail: impl FnOnce(&Child)) -> i64 {
-    let mut child = spawn(directory, under);
-    let (before, sentence) = listen(&mut child, |now| now >= 20);
-    assert!(before >= 20, "it never began: {sentence}");
+fn assert_exits_on_failure(directory: &Path, shell_prefix: &str, fail: impl FnOnce(&Child)) -> i64 {
+    let mut child = spawn(directory, shell_prefix);
+    let (before, message) = read_child_output(&mut child, |offset| offset >= 20);
+    assert!(before >= 20, "it never began: {message}");
     fail(&child);
-    let (after, sentence) = listen(&mut child, |_| false);
+    let (after, message) = read_child_output(&mut child, |_| false);
     let status: ExitStatus = child.wait().unwrap();
     assert_eq!(status.code(), Some(1));
-    assert!(sentence.contains(directory.to_str().unwrap()), "{sentence}");
+    assert!(message.contains(directory.to_str().unwrap()), "{message}");
     before.max(after)
 }
 
 #[test]
-fn what_was_acknowledged_survives_kill_9_at_any_moment() {
+fn acknowledged_writes_survive_kill_9() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = 0;
     for round in 0..8 {
         let mut child = spawn(directory.path(), "");
         let goal = acknowledged + 37 * (round + 1);
-        let (now, sentence) = listen(&mut child, |now| now >= goal);
-        assert!(now >= goal, "round {round}: it ended at {now}: {sentence}");
+        let (offset, message) = read_child_output(&mut child, |offset| offset >= goal);
+        assert!(offset >= goal, "round {round}: it ended at {offset}: {message}");
         child.kill().unwrap();
         child.wait().unwrap();
         // Lines that were still in the pipe count, too.
-        let (rest, _) = listen(&mut child, |_| false);
-        acknowledged = now.max(rest);
+        let (rest, _) = read_child_output(&mut child, |_| false);
+        acknowledged = offset.max(rest);
     }
-    nothing_is_lost(directory.path(), acknowledged);
+    assert_nothing_lost(directory.path(), acknowledged);
 }
 
 fn shell(line: &str) -> bool {
-    let done = Command::new("sh").args(["-c", line]).output();
-    done.is_ok_and(|done| done.status.success())
+    let output = Command::new("sh").args(["-c", line]).output();
+    output.is_ok_and(|output| output.status.success())
 }
 
 #[test]
-fn a_file_that_may_not_grow_ends_the_node() {
+fn file_size_limit_stops_the_node() {
     if !shell("command -v prlimit") {
-        skipped("a file that may not grow, for there is no prlimit");
+        report_skipped("a file that may not grow, for there is no prlimit");
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let acknowledged = ends_when(directory.path(), "trap '' XFSZ;", |child| {
+    let acknowledged = assert_exits_on_failure(directory.path(), "trap '' XFSZ;", |child| {
         let limit = format!("prlimit --pid {} --fsize=1024", child.id());
         assert!(shell(&limit));
     });
-    nothing_is_lost(directory.path(), acknowledged);
+    assert_nothing_lost(directory.path(), acknowledged);
 }
 
 #[test]
-fn a_full_disk_ends_the_node_and_with_more_space_it_goes_on() {
+fn full_disk_stops_node_without_loss() {
     let Some(mut disk) = Mount::new("mount -t tmpfs -o size=32m tmpfs $AT") else {
         return;
     };
     let directory = disk.path().join("log");
-    let acknowledged = ends_when(&directory, "", |_| {
-        assert!(disk.tell("! cat /dev/zero >$AT/ballast"), "32 MiB have no end");
+    let acknowledged = assert_exits_on_failure(&directory, "", |_| {
+        assert!(disk.run("! cat /dev/zero >$AT/ballast"), "32 MiB have no end");
     });
     // Its start may have tidied up, and then there is a little space again.
-    let mut again = spawn(&directory, "");
-    let (told, _) = listen(&mut again, |_| false);
-    assert!(!again.wait().unwrap().success(), "32 MiB have no end");
-    assert!(disk.tell("rm $AT/ballast"));
-    nothing_is_lost(&directory, acknowledged.max(told));
+    let mut restarted = spawn(&directory, "");
+    let (restarted_offset, _) = read_child_output(&mut restarted, |_| false);
+    assert!(!restarted.wait().unwrap().success(), "32 MiB have no end");
+    assert!(disk.run("rm $AT/ballast"));
+    assert_nothing_lost(&directory, acknowledged.max(restarted_offset));
 }
 
 #[test]
-fn a_disk_that_turns_read_only_ends_the_node_and_repaired_it_goes_on() {
+fn read_only_disk_stops_node_without_loss() {
     let ext4 = "truncate -s 32M $DISK && mkfs.ext4 -q $DISK && mount -o loop $DISK $AT";
     let Some(mut disk) = Mount::new(ext4) else {
         return;
@@ -211,28 +212,28 @@ fn a_disk_that_turns_read_only_ends_the_node_and_repaired_it_goes_on() {
     let directory = disk.path().join("log");
     // What ext4 does by itself after an error of its device. No sync may be under way meanwhile: to one
     // that is, ext4 may say that all went well (`docs/reliability.md`).
-    let acknowledged = ends_when(&directory, "", |child| {
+    let acknowledged = assert_exits_on_failure(&directory, "", |child| {
         let threads = format!("/proc/{}/task/*/stat", child.id());
         assert!(shell(&format!("kill -STOP {}", child.id())));
-        let all_are = format!("! sed 's/.*) //' {threads} | grep -qv '^T'");
-        assert!((0..LOOKS_MAX).any(|_| shell(&all_are)), "it does not stand still");
-        assert!(disk.tell("mount -o remount,abort $AT"));
+        let all_stopped = format!("! sed 's/.*) //' {threads} | grep -qv '^T'");
+        assert!((0..POLLS_MAX).any(|_| shell(&all_stopped)), "it does not stand still");
+        assert!(disk.run("mount -o remount,abort $AT"));
         assert!(shell(&format!("kill -CONT {}", child.id())));
     });
-    assert!(disk.tell("umount $AT && mount -o loop $DISK $AT"));
-    nothing_is_lost(&directory, acknowledged);
+    assert!(disk.run("umount $AT && mount -o loop $DISK $AT"));
+    assert_nothing_lost(&directory, acknowledged);
 
-    assert!(disk.tell("mount -o remount,ro $AT"));
-    cannot_start(&directory);
+    assert!(disk.run("mount -o remount,ro $AT"));
+    assert_cannot_start(&directory);
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_is_named() {
-    cannot_start(Path::new("/proc/yakt-cannot-be-here"));
+fn unwritable_directory_is_reported() {
+    assert_cannot_start(Path::new("/proc/yakt-cannot-be-here"));
 }
 
 /// The start fails soon, with a sentence that names the directory.
-fn cannot_start(directory: &Path) {
+fn assert_cannot_start(directory: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let clock = Arc::new(SystemClock::new());
     let started = runtime.block_on(async {
@@ -244,6 +245,6 @@ fn cannot_start(directory: &Path) {
         );
         tokio::time::timeout(Duration::from_secs(60), start).await
     });
-    let sentence = format!("{:#}", started.unwrap().err().unwrap());
-    assert!(sentence.contains(directory.to_str().unwrap()), "{sentence}");
+    let message = format!("{:#}", started.unwrap().err().unwrap());
+    assert!(message.contains(directory.to_str().unwrap()), "{message}");
 }

@@ -7,14 +7,14 @@ use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid, base64};
 
 use crate::bad_brokers::registration;
-use crate::cli::{directory, printed, refused, yakt};
+use crate::cli::{assert_refused, directory, stdout_of, yakt};
 use crate::ports;
 use crate::process::{CLUSTER, Node, YAKT};
 
 const STRAYS: [&str; 3] = ["strays", "-c", "broker.properties"];
 
 /// Creates a stray replica directory of a topic with this id.
-fn let_go(disk: &Path, partition: &str, digit: char, topic_id: u128) {
+fn create_stray(disk: &Path, partition: &str, digit: char, topic_id: u128) {
     let digits = digit.to_string().repeat(32);
     let stray = disk.join(format!("{partition}.{digits}-stray"));
     fs::create_dir(&stray).unwrap();
@@ -26,21 +26,21 @@ fn let_go(disk: &Path, partition: &str, digit: char, topic_id: u128) {
 
 /// A controller with one registered broker, and the broker's log directory.
 fn stopped_broker(root: &Path) -> (Node, PathBuf) {
-    let at = format!("127.0.0.1:{}", ports::take());
+    let address = format!("127.0.0.1:{}", ports::allocate());
     let lines = format!(
-        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{at}\n\
-         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{at}\n"
+        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
     );
-    let node = Node::of(Path::new(YAKT), root, "info", &lines);
+    let node = Node::spawn(Path::new(YAKT), root, "info", &lines);
     node.wait_until_ready();
-    assert_eq!(node.ask(&registration(1), 4).error_code, 0);
+    assert_eq!(node.request(&registration(1), 4).error_code, 0);
     let disk = root.join("disk");
     fs::create_dir(&disk).unwrap();
     MetaProperties::new(CLUSTER.to_owned(), BrokerId(1), Uuid::from_u128(1))
         .write(&disk, 0)
         .unwrap();
     let properties = format!(
-        "process.roles=broker\nnode.id=1\ncontroller.quorum.bootstrap.servers={at}\n\
+        "process.roles=broker\nnode.id=1\ncontroller.quorum.bootstrap.servers={address}\n\
          controller.listener.names=CONTROLLER\nlog.dirs=disk\n"
     );
     fs::write(root.join("broker.properties"), properties).unwrap();
@@ -48,60 +48,60 @@ fn stopped_broker(root: &Path) -> (Node, PathBuf) {
 }
 
 #[test]
-fn what_a_broker_let_go_comes_back_under_its_id() {
+fn stray_replicas_are_restored_with_topic_id() {
     let root = directory();
     let root = root.path();
     let (node, disk) = stopped_broker(root);
-    let run = |args: &[&str]| printed(yakt(root, args).output().unwrap());
+    let run = |args: &[&str]| stdout_of(yakt(root, args).output().unwrap());
     assert_eq!(run(&STRAYS), "Broker 1 has no stray replicas.\n");
 
-    let_go(&disk, "orders-0", 'a', 100);
-    let_go(&disk, "orders-1", 'b', 100);
-    let_go(&disk, "nobody-0", 'c', 0);
-    let_go(&disk, "busy-0", 'd', 200);
+    create_stray(&disk, "orders-0", 'a', 100);
+    create_stray(&disk, "orders-1", 'b', 100);
+    create_stray(&disk, "nobody-0", 'c', 0);
+    create_stray(&disk, "busy-0", 'd', 200);
     fs::create_dir(disk.join("busy-0")).unwrap();
     fs::write(
         disk.join("busy-0/partition.metadata"),
         "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABw",
     )
     .unwrap();
-    let shown = run(&STRAYS);
-    let told = |partition: &str, fate: &str| {
-        let line = shown.lines().find(|line| line.starts_with(&format!("  {partition}  id ")));
-        assert!(line.is_some_and(|line| line.ends_with(fate)), "{partition}: {shown}");
+    let listing = run(&STRAYS);
+    let assert_listed = |partition: &str, status: &str| {
+        let line = listing.lines().find(|line| line.starts_with(&format!("  {partition}  id ")));
+        assert!(line.is_some_and(|line| line.ends_with(status)), "{partition}: {listing}");
     };
-    told("orders-0", ": can be restored: the topic or partition was deleted");
-    told("orders-1", ": can be restored: the topic or partition was deleted");
-    told("nobody-0", ": cannot be restored: its directory does not identify the topic");
+    assert_listed("orders-0", ": can be restored: the topic or partition was deleted");
+    assert_listed("orders-1", ": can be restored: the topic or partition was deleted");
+    assert_listed("nobody-0", ": cannot be restored: its directory does not identify the topic");
     // The empty directory of another deleted topic gives way to it.
-    told("busy-0", ": can be restored: the topic or partition was deleted");
-    assert_eq!(shown.matches("busy-0").count(), 1, "{shown}");
-    let changed = "--confirm: the code does not match the current list; run the command without --confirm to see it";
-    refused(root, &[&STRAYS[..], &["--confirm", "0"]].concat(), changed);
-    let code = shown.split_whitespace().last().unwrap();
+    assert_listed("busy-0", ": can be restored: the topic or partition was deleted");
+    assert_eq!(listing.matches("busy-0").count(), 1, "{listing}");
+    let expected = "--confirm: the code does not match the current list; run the command without --confirm to see it";
+    assert_refused(root, &[&STRAYS[..], &["--confirm", "0"]].concat(), expected);
+    let code = listing.split_whitespace().last().unwrap();
     run(&[&STRAYS[..], &["--confirm", code]].concat());
 
-    let mut left: Vec<_> = fs::read_dir(&disk)
+    let mut remaining: Vec<_> = fs::read_dir(&disk)
         .unwrap()
-        .map(|it| it.unwrap().file_name().into_string().unwrap())
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
-    left.sort();
-    assert!(left.remove(1).ends_with("-stray"), "the empty directory is kept: {left:?}");
-    let nobody = format!("nobody-0.{}-stray", "c".repeat(32));
-    assert_eq!(left, ["busy-0", "meta.properties", &nobody, "orders-0", "orders-1"]);
+    remaining.sort();
+    assert!(remaining.remove(1).ends_with("-stray"), "the empty directory is kept: {remaining:?}");
+    let unidentified = format!("nobody-0.{}-stray", "c".repeat(32));
+    assert_eq!(remaining, ["busy-0", "meta.properties", &unidentified, "orders-0", "orders-1"]);
     let topics = node.get("/v1/topics/orders");
     let id = base64(Uuid::from_u128(100)).to_string();
     assert!(topics.contains(&id), "{topics}");
 
     // What has no place becomes a topic of its own.
-    let_go(&disk, "busy-0", 'e', 300);
+    create_stray(&disk, "busy-0", 'e', 300);
     let separate = [&STRAYS[..], &["--separate"]].concat();
-    let shown = run(&separate);
+    let listing = run(&separate);
     for name in ["busy", "nobody"] {
-        let new = format!(": can be restored as topic {name}-stray-1: ");
-        assert!(shown.contains(&new), "{shown}");
+        let expected_line = format!(": can be restored as topic {name}-stray-1: ");
+        assert!(listing.contains(&expected_line), "{listing}");
     }
-    let code = shown.split_whitespace().last().unwrap();
+    let code = listing.split_whitespace().last().unwrap();
     run(&[&separate[..], &["--confirm", code]].concat());
     // The empty replica has the lower topic id.
     assert!(node.get("/v1/topics/busy-stray-1-2").contains("\"retention.ms\""));
@@ -114,32 +114,34 @@ fn what_a_broker_let_go_comes_back_under_its_id() {
 }
 
 #[test]
-fn a_named_topic_is_restored_alone() {
+fn topic_option_restores_only_that_topic() {
     let root = directory();
     let root = root.path();
     let (node, disk) = stopped_broker(root);
-    let run = |more: &[&str]| printed(yakt(root, &[&STRAYS[..], more].concat()).output().unwrap());
-    let confirm = |more: &[&str]| {
-        let shown = run(more);
-        assert!(
-            shown.contains(&format!("broker.properties {} --confirm ", more.join(" "))),
-            "{shown}"
-        );
-        run(&[more, &["--confirm", shown.split_whitespace().last().unwrap()]].concat())
+    let run = |extra_args: &[&str]| {
+        stdout_of(yakt(root, &[&STRAYS[..], extra_args].concat()).output().unwrap())
     };
-    let_go(&disk, "orders-0", 'a', 100);
-    let_go(&disk, "unwanted-0", 'b', 200);
-    let_go(&disk, "reused-0", 'c', 300);
-    let_go(&disk, "reused-0", 'd', 400);
+    let confirm = |extra_args: &[&str]| {
+        let listing = run(extra_args);
+        assert!(
+            listing.contains(&format!("broker.properties {} --confirm ", extra_args.join(" "))),
+            "{listing}"
+        );
+        run(&[extra_args, &["--confirm", listing.split_whitespace().last().unwrap()]].concat())
+    };
+    create_stray(&disk, "orders-0", 'a', 100);
+    create_stray(&disk, "unwanted-0", 'b', 200);
+    create_stray(&disk, "reused-0", 'c', 300);
+    create_stray(&disk, "reused-0", 'd', 400);
     assert_eq!(run(&["--topic", "nosuch"]), "Broker 1 has no stray replicas of nosuch.\n");
     assert!(confirm(&["--topic", "orders"]).starts_with("Replicas restored."));
     assert!(disk.join("orders-0").exists() && !disk.join("unwanted-0").exists());
     assert!(!node.get("/v1/topics").contains("unwanted"));
 
-    let shown = run(&["--topic", "reused"]);
+    let listing = run(&["--topic", "reused"]);
     assert!(
-        shown.contains("Select the topic by its id") && !shown.contains("--confirm"),
-        "{shown}"
+        listing.contains("Select the topic by its id") && !listing.contains("--confirm"),
+        "{listing}"
     );
     let id = base64(Uuid::from_u128(400)).to_string();
     confirm(&["--topic", &id]);

@@ -8,7 +8,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::Value;
 
-use super::cli::{Node, directory, printed, properties, yakt};
+use super::cli::{Node, directory, properties, stdout_of, yakt};
 use super::ports;
 
 fn run(directory: &Path, args: &[&str]) -> Output {
@@ -17,74 +17,79 @@ fn run(directory: &Path, args: &[&str]) -> Output {
 
 fn create(node: &Node, topic: &str) {
     let body = format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{topic}"}}}}"#);
-    let mut stream = TcpStream::connect(node.told("HTTP")).expect("the listener is up");
+    let mut stream = TcpStream::connect(node.banner_value("HTTP")).expect("the listener is up");
     let length = body.len();
     let head = format!(
         "POST /create_topic HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
     );
     stream.write_all((head + &body).as_bytes()).expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("answered");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("answered");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]
-fn a_cluster_is_looked_at_running_stopped_and_in_files() {
+fn tail_dump_diff_read_nodes_directories_and_files() {
     let directory = directory();
-    let at = directory.path();
-    let kafka = format!("127.0.0.1:{}", ports::take());
+    let root = directory.path();
+    let kafka = format!("127.0.0.1:{}", ports::allocate());
     properties(
-        at,
+        root,
         &format!("listeners=CONTROLLER://{kafka}\ncontroller.quorum.bootstrap.servers={kafka}"),
     );
-    let node = Node::start(at, &["run", "node.properties"]);
+    let node = Node::start(root, &["run", "node.properties"]);
     node.wait_until_ready();
     create(&node, "Likes");
 
     // Changes are printed when they happen, until the reader closes the pipe.
-    let web = format!("http://{}", node.told("HTTP"));
-    let mut tail = yakt(at, &["tail", "--since", "0", &web]);
+    let web = format!("http://{}", node.banner_value("HTTP"));
+    let mut tail = yakt(root, &["tail", "--since", "0", &web]);
     let mut tail = tail.stdout(Stdio::piped()).spawn().expect("yakt runs");
     let mut lines = BufReader::new(tail.stdout.take().expect("piped")).lines();
-    let mut until =
-        |end: &str| lines.by_ref().map(|line| line.expect("text")).find(|it| it.ends_with(end));
-    assert!(until("created Likes").is_some());
+    let mut read_until =
+        |end: &str| lines.by_ref().map(|line| line.expect("text")).find(|line| line.ends_with(end));
+    assert!(read_until("created Likes").is_some());
     create(&node, "Comments");
-    assert!(until("created Comments").is_some());
+    assert!(read_until("created Comments").is_some());
     drop(lines);
     assert_eq!(tail.wait().expect("it ends").code(), Some(0));
 
-    let dumped = printed(run(at, &["dump", &kafka]));
+    let dumped = stdout_of(run(root, &["dump", &kafka]));
     let topics = dumped.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let topics =
-        topics.filter(|it| it["type"] == "TOPIC_RECORD").map(|it| it["data"]["name"].clone());
+    let topics = topics
+        .filter(|record| record["type"] == "TOPIC_RECORD")
+        .map(|record| record["data"]["name"].clone());
     assert_eq!(topics.collect::<Vec<_>>(), ["Comments", "Likes"]);
-    assert_eq!(run(at, &["diff", &kafka, &web]).status.code(), Some(0), "HTTP gives the same");
-    assert_eq!(printed(run(at, &["dump", &web])), dumped);
+    assert_eq!(run(root, &["diff", &kafka, &web]).status.code(), Some(0), "HTTP gives the same");
+    assert_eq!(stdout_of(run(root, &["dump", &web])), dumped);
     assert_eq!(node.stop("TERM"), Some(0));
 
     // The directory gives the same output, and so do Kafka's files, without the principal.
-    assert_eq!(printed(run(at, &["dump", "data"])), dumped);
-    assert!(printed(run(at, &["tail", "-c", "node.properties"])).ends_with("created Comments\n"));
-    let log = printed(run(at, &["export", "--log", "-c", "node.properties", "-o", "out"]));
+    assert_eq!(stdout_of(run(root, &["dump", "data"])), dumped);
+    assert!(
+        stdout_of(run(root, &["tail", "-c", "node.properties"])).ends_with("created Comments\n")
+    );
+    let log = stdout_of(run(root, &["export", "--log", "-c", "node.properties", "-o", "out"]));
     let snapshot =
-        printed(run(at, &["export", "--snapshot", "-c", "node.properties", "-o", "out"]));
+        stdout_of(run(root, &["export", "--snapshot", "-c", "node.properties", "-o", "out"]));
     let (log, snapshot) = (log.trim_end(), snapshot.trim_end());
-    let told = printed(run(at, &["tail", log]));
-    assert!(told.ends_with("Z  created Comments\n"), "{told}");
-    assert_eq!(run(at, &["diff", snapshot, "data"]).status.code(), Some(0));
+    let changes = stdout_of(run(root, &["tail", log]));
+    assert!(changes.ends_with("Z  created Comments\n"), "{changes}");
+    assert_eq!(run(root, &["diff", snapshot, "data"]).status.code(), Some(0));
 
     // Of a damaged file comes what can be read, then where it ends.
-    let bytes = fs::read(at.join(log)).expect("it is there");
-    fs::write(at.join("cut.log"), &bytes[..bytes.len() - 1]).expect("written");
-    let cut = run(at, &["dump", "cut.log"]);
-    assert_eq!(cut.status.code(), Some(1));
-    let (out, said) = (String::from_utf8_lossy(&cut.stdout), String::from_utf8_lossy(&cut.stderr));
+    let bytes = fs::read(root.join(log)).expect("it is there");
+    fs::write(root.join("cut.log"), &bytes[..bytes.len() - 1]).expect("written");
+    let truncated = run(root, &["dump", "cut.log"]);
+    assert_eq!(truncated.status.code(), Some(1));
+    let (out, stderr) =
+        (String::from_utf8_lossy(&truncated.stdout), String::from_utf8_lossy(&truncated.stderr));
     assert!(
-        out.contains("Likes") && said.starts_with("yakt: cut.log cannot be read from byte "),
-        "{said}"
+        out.contains("Likes") && stderr.starts_with("yakt: cut.log cannot be read from byte "),
+        "{stderr}"
     );
-    assert_eq!(run(at, &["diff", "nowhere", "data"]).status.code(), Some(2));
-    let left = fs::read_dir(at).expect("a directory").map(|it| it.expect("a file").file_name());
-    assert!(left.into_iter().all(|name| !name.to_string_lossy().starts_with("yakt-")));
+    assert_eq!(run(root, &["diff", "nowhere", "data"]).status.code(), Some(2));
+    let remaining =
+        fs::read_dir(root).expect("a directory").map(|entry| entry.expect("a file").file_name());
+    assert!(remaining.into_iter().all(|name| !name.to_string_lossy().starts_with("yakt-")));
 }

@@ -11,12 +11,12 @@ use yakt::ids::BrokerId;
 use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::ControlRecord;
 
-use crate::cli::{directory, printed, refused, yakt};
+use crate::cli::{assert_refused, directory, stdout_of, yakt};
 use crate::process::{CLUSTER, Node, YAKT, framed, three_voters};
 
 const LOG: &str = "00000000000000000000.log";
-const LATER: &str = "00000000000000004553.log";
-const NEWEST: &str = "00000000000000004962-0000000009.checkpoint";
+const LATER_SEGMENT: &str = "00000000000000004553.log";
+const NEWEST_SNAPSHOT: &str = "00000000000000004962-0000000009.checkpoint";
 
 fn recorded(name: &str) -> Vec<u8> {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden");
@@ -52,18 +52,20 @@ const TAKE_OVER: [&str; 7] =
     ["take-over", "-c", "node.properties", "--from", "3001", "--from", "3000"];
 
 /// The log that a node has, batch for batch.
-fn exported(root: &Path) -> Vec<Batch> {
+fn export_log(root: &Path) -> Vec<Batch> {
     let args = ["export", "-c", "node.properties", "--log", "-o", "out"];
-    let files = printed(yakt(root, &args).output().unwrap());
-    let run: Vec<u8> = files.lines().flat_map(|name| fs::read(root.join(name)).unwrap()).collect();
-    Batch::split(Bytes::from(run), CutTail::Refuse).unwrap()
+    let files = stdout_of(yakt(root, &args).output().unwrap());
+    let bytes: Vec<u8> =
+        files.lines().flat_map(|name| fs::read(root.join(name)).unwrap()).collect();
+    Batch::split(Bytes::from(bytes), CutTail::Refuse).unwrap()
 }
 
 #[test]
-fn the_log_is_taken_over_batch_for_batch() {
-    let young = vec![LOG];
-    let old = vec![LATER, "00000000000000004553-0000000008.checkpoint", NEWEST];
-    for (files, segment) in [(young, LOG), (old, LATER)] {
+fn takeover_copies_every_batch() {
+    let without_snapshot = vec![LOG];
+    let with_snapshot =
+        vec![LATER_SEGMENT, "00000000000000004553-0000000008.checkpoint", NEWEST_SNAPSHOT];
+    for (files, segment) in [(without_snapshot, LOG), (with_snapshot, LATER_SEGMENT)] {
         let root = directory();
         settings(root.path());
         let log = controller(root.path(), 3000, 9, &files);
@@ -71,42 +73,42 @@ fn the_log_is_taken_over_batch_for_batch() {
         controller(root.path(), 3001, 12, &files);
         // Its last batch was never finished.
         let mut text = recorded(&format!("log/{segment}"));
-        let whole = Batch::split(text.clone().into(), CutTail::Refuse).unwrap();
-        text.extend_from_slice(&whole[0].0[..70]);
+        let batches = Batch::split(text.clone().into(), CutTail::Refuse).unwrap();
+        text.extend_from_slice(&batches[0].0[..70]);
         fs::write(log.join(segment), text).unwrap();
 
         let checked = yakt(root.path(), &[&TAKE_OVER[..], &["--check"]].concat());
-        let checked = printed({ checked }.output().unwrap());
+        let checked = stdout_of({ checked }.output().unwrap());
         assert!(checked.ends_with("No obstacles found.\n"), "{checked}");
         assert!(!root.path().join("data").exists());
-        let told = printed(yakt(root.path(), &TAKE_OVER).output().unwrap());
-        assert!(told.contains("starts after epoch 1012"), "{told}");
-        assert_eq!(exported(root.path()), whole, "{segment}");
-        refused(root.path(), &TAKE_OVER, "data holds a log already");
+        let stdout = stdout_of(yakt(root.path(), &TAKE_OVER).output().unwrap());
+        assert!(stdout.contains("starts after epoch 1012"), "{stdout}");
+        assert_eq!(export_log(root.path()), batches, "{segment}");
+        assert_refused(root.path(), &TAKE_OVER, "data holds a log already");
     }
 }
 
 #[test]
-fn what_is_not_whole_is_refused_and_nothing_touched() {
+fn damaged_source_is_rejected_without_changes() {
     let check = |change: &dyn Fn(&Path, &Path), expected: &str| {
         let root = directory();
         settings(root.path());
-        let log = controller(root.path(), 3000, 12, &[LATER, NEWEST]);
-        controller(root.path(), 3001, 12, &[LATER, NEWEST]);
+        let log = controller(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+        controller(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
         change(root.path(), &log);
-        let said = yakt(root.path(), &TAKE_OVER).output().unwrap();
-        let said = String::from_utf8(said.stderr).unwrap();
-        assert!(said.contains(expected) && said.lines().count() == 1, "{expected}: {said}");
+        let output = yakt(root.path(), &TAKE_OVER).output().unwrap();
+        let output = String::from_utf8(output.stderr).unwrap();
+        assert!(output.contains(expected) && output.lines().count() == 1, "{expected}: {output}");
         assert!(!root.path().join("data").exists());
     };
-    let flip = |path: PathBuf, at: usize| {
+    let flip = |path: PathBuf, position: usize| {
         let mut text = fs::read(&path).unwrap();
-        text[at] ^= 1;
+        text[position] ^= 1;
         fs::write(path, text).unwrap();
     };
-    check(&|_, log| flip(log.join(LATER), 70), "00004553.log at byte 0: checksum");
-    check(&|_, log| flip(log.join(NEWEST), 300), "nor a complete snapshot");
-    check(&|_, log| fs::remove_file(log.join(NEWEST)).unwrap(), "nor a complete snapshot");
+    check(&|_, log| flip(log.join(LATER_SEGMENT), 70), "00004553.log at byte 0: checksum");
+    check(&|_, log| flip(log.join(NEWEST_SNAPSHOT), 300), "nor a complete snapshot");
+    check(&|_, log| fs::remove_file(log.join(NEWEST_SNAPSHOT)).unwrap(), "nor a complete snapshot");
     check(&|_, log| fs::write(log.join("quorum-state"), "{}").unwrap(), "it has no leaderEpoch");
     check(
         &|root, _| fs::write(root.join("3000/meta.properties"), "broker.id=1").unwrap(),
@@ -126,16 +128,16 @@ fn what_is_not_whole_is_refused_and_nothing_touched() {
 }
 
 #[test]
-fn a_check_fails_wherever_the_migration_does() {
+fn check_fails_like_the_migration() {
     let root = directory();
     settings(root.path());
-    controller(root.path(), 3000, 12, &[LATER, NEWEST]);
-    controller(root.path(), 3001, 12, &[LATER, NEWEST]);
-    let good = fs::read_to_string(root.path().join("node.properties")).unwrap();
+    controller(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+    controller(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+    let valid_config = fs::read_to_string(root.path().join("node.properties")).unwrap();
     let check = |from: &str, to: &str, expected: &str| {
-        fs::write(root.path().join("node.properties"), good.replace(from, to)).unwrap();
-        refused(root.path(), &[&TAKE_OVER[..], &["--check"]].concat(), expected);
-        refused(root.path(), &TAKE_OVER, expected);
+        fs::write(root.path().join("node.properties"), valid_config.replace(from, to)).unwrap();
+        assert_refused(root.path(), &[&TAKE_OVER[..], &["--check"]].concat(), expected);
+        assert_refused(root.path(), &TAKE_OVER, expected);
     };
     check(
         "node.id=9000",
@@ -154,29 +156,32 @@ fn a_check_fails_wherever_the_migration_does() {
 }
 
 #[test]
-fn a_single_controller_cannot_be_followed() {
+fn single_controller_cannot_be_followed() {
     let (old, root) = (directory(), directory());
-    let node = Node::of(Path::new(YAKT), old.path(), "info", &crate::recover::alone());
+    let node =
+        Node::spawn(Path::new(YAKT), old.path(), "info", &crate::recover::standalone_config());
     node.wait_until_ready();
     settings(root.path());
     let follow = ["take-over", "-c", "node.properties", "--follow", node.kafka(), "--check"];
     let expected = "--follow needs three or more controllers, not 1: stop them, and name their directories with --from";
-    refused(root.path(), &follow, expected);
-    refused(root.path(), &follow[..5], expected);
+    assert_refused(root.path(), &follow, expected);
+    assert_refused(root.path(), &follow[..5], expected);
 }
 
 /// YAKt nodes substitute for Apache's controllers here; `compat/run take-over-live` uses the real ones.
 #[test]
-fn two_of_three_controllers_are_followed_by_one_process_and_new_nodes_join() {
+fn live_takeover_follows_majority_and_adds_voters() {
     let (lines, addresses) = three_voters();
-    let run = |root: &Path, lines: &str| Node::of(Path::new(YAKT), root, "info", lines);
+    let run = |root: &Path, lines: &str| Node::spawn(Path::new(YAKT), root, "info", lines);
     let roots = [directory(), directory()];
-    let formatted = |nth: usize| {
+    let formatted = |index: usize| {
         // Without its follower the leader answers for a minute.
-        let lines = format!("{}controller.quorum.fetch.timeout.ms=40000\n", lines[nth]);
-        let root = roots[nth].path();
+        let lines = format!("{}controller.quorum.fetch.timeout.ms=40000\n", lines[index]);
+        let root = roots[index].path();
         fs::write(root.join("node.properties"), format!("{lines}log.dirs=data\n")).unwrap();
-        printed(yakt(root, &["format", "-t", CLUSTER, "-c", "node.properties"]).output().unwrap());
+        stdout_of(
+            yakt(root, &["format", "-t", CLUSTER, "-c", "node.properties"]).output().unwrap(),
+        );
         run(root, &lines)
     };
     let mut old = vec![formatted(0), formatted(1)];
@@ -184,10 +189,10 @@ fn two_of_three_controllers_are_followed_by_one_process_and_new_nodes_join() {
     let leader = old[0].json("/v1/quorum")["leader"].as_u64().unwrap() as usize;
 
     let servers = addresses.join(",");
-    let dynamic = |nth: usize| {
-        let (id, at) = (11 + nth, &addresses[nth]);
+    let dynamic = |index: usize| {
+        let (id, address) = (11 + index, &addresses[index]);
         format!(
-            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{at}\ncontroller.listener.names=CONTROLLER\n\
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers={servers}\ncontroller.quorum.auto.join.enable=true\n"
         )
     };
@@ -195,24 +200,24 @@ fn two_of_three_controllers_are_followed_by_one_process_and_new_nodes_join() {
     let root = roots[0].path();
     fs::write(root.join("node.properties"), dynamic(0) + "log.dirs=data\n").unwrap();
     let follow = ["take-over", "-c", "node.properties", "--follow", &servers];
-    let checked = printed(yakt(root, &follow).arg("--check").output().unwrap());
+    let checked = stdout_of(yakt(root, &follow).arg("--check").output().unwrap());
     assert!(
         checked.contains(&format!("controller 3 at {} does not run", addresses[2])),
         "{checked}"
     );
 
     let mut first = KilledOnDrop(yakt(root, &follow).stdout(Stdio::piped()).spawn().unwrap());
-    let mut said = BufReader::new(first.0.stdout.take().unwrap()).lines().map(Result::unwrap);
-    assert!(said.any(|line| line.starts_with("Stop all controllers except the leader")));
+    let mut stdout = BufReader::new(first.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(stdout.any(|line| line.starts_with("Stop all controllers except the leader")));
     let second = yakt(root, &follow).output().unwrap();
     let refusal = format!("is in use by process {}", first.0.id());
     assert!(String::from_utf8_lossy(&second.stderr).contains(&refusal), "{second:?}");
     assert!(second.stdout.is_empty() && !second.status.success(), "{second:?}");
     old.remove(2 - leader).kill();
-    let next = said.next().unwrap();
+    let next = stdout.next().unwrap();
     assert!(next.ends_with(&format!("Stop controller {leader} now.")), "{next}");
     old.remove(0).kill();
-    assert!(said.any(|line| line.contains("now has all metadata for node 11")));
+    assert!(stdout.any(|line| line.contains("now has all metadata for node 11")));
     assert!(first.0.wait().unwrap().success());
 
     let first = run(root, &dynamic(0));
@@ -231,19 +236,19 @@ impl Drop for KilledOnDrop {
 }
 
 #[test]
-fn a_controller_of_the_old_quorum_that_comes_back_is_named_once() {
+fn vote_from_old_controller_is_logged_once() {
     let root = directory();
     let node = Node::start(root.path(), "info", "");
     for _ in 0..3 {
-        node.is_closed_at(&framed(&VoteRequest::default(), 2));
+        node.assert_closes_on(&framed(&VoteRequest::default(), 2));
     }
     let log = node.stop();
-    let named = "Vote of a controller at 127.0.0.1 is refused";
-    assert_eq!(log.matches(named).count(), 1, "{log}");
+    let expected = "Vote of a controller at 127.0.0.1 is refused";
+    assert_eq!(log.matches(expected).count(), 1, "{log}");
 }
 
 #[test]
-fn a_log_that_kafka_began_on_yakts_directory_is_set_aside_if_it_is_not_needed() {
+fn empty_kafka_log_in_data_directory_is_moved() {
     let root = directory();
     let data = root.path().join("data");
     let log = data.join("__cluster_metadata-0");
@@ -264,28 +269,28 @@ fn a_log_that_kafka_began_on_yakts_directory_is_set_aside_if_it_is_not_needed() 
         fs::write(log.join(LOG), segment).unwrap();
     };
     begin_log(&first.0);
-    let said = Node::start(root.path(), "info", "").stop();
+    let output = Node::start(root.path(), "info", "").stop();
     assert!(
-        said.contains("began an empty metadata log there. It was moved to data/kafka-log-"),
-        "{said}"
+        output.contains("began an empty metadata log there. It was moved to data/kafka-log-"),
+        "{output}"
     );
     assert!(guard().contains("belongs to a YAKt controller") && !log.join(LOG).exists());
     let folders = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
-    let aside = { folders }.find(|it| it.to_string_lossy().contains("kafka-log-")).unwrap();
-    assert_eq!(fs::read(aside.join(LOG)).unwrap(), first.0);
+    let moved_log = { folders }.find(|path| path.to_string_lossy().contains("kafka-log-")).unwrap();
+    assert_eq!(fs::read(moved_log.join(LOG)).unwrap(), first.0);
 
     // A cluster that was given to Kafka in place, and one that Kafka has had since.
     let args = ["export", "-c", "node.properties", "--log", "-o", "out"];
-    printed(yakt(root.path(), &args).output().unwrap());
+    stdout_of(yakt(root.path(), &args).output().unwrap());
     let format = ["format", "-t", CLUSTER, "-c", "node.properties", "--standalone"];
     for segment in [
         fs::read(root.path().join("out").join(LOG)).unwrap(),
         recorded("log/00000000000000000000.log"),
     ] {
         begin_log(&segment);
-        let said = yakt(root.path(), &format).output().unwrap();
-        let said = String::from_utf8(said.stderr).unwrap();
-        assert!(said.contains("If it is YAKt's, move __cluster_metadata-0 away"), "{said}");
+        let output = yakt(root.path(), &format).output().unwrap();
+        let output = String::from_utf8(output.stderr).unwrap();
+        assert!(output.contains("If it is YAKt's, move __cluster_metadata-0 away"), "{output}");
         assert_eq!(fs::read(log.join(LOG)).unwrap(), segment);
     }
 }

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use crate::cli::{directory, printed, yakt};
+use crate::cli::{directory, stdout_of, yakt};
 
 const LOG: &str = "__cluster_metadata-0";
 const SEGMENT: &str = "00000000000000000000.log";
@@ -38,10 +38,10 @@ fn prepare(root: &Path, name: &str) -> String {
 /// The files below a folder, without lock files.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let found = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
-    let mut found: Vec<_> = found.filter(|path| !path.ends_with(".lock")).collect();
-    found.sort();
-    found
+    let paths = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
+    let mut paths: Vec<_> = paths.filter(|path| !path.ends_with(".lock")).collect();
+    paths.sort();
+    paths
 }
 
 #[track_caller]
@@ -55,7 +55,7 @@ fn assert_refused(root: &Path, args: &[&str], reason: &str) {
 }
 
 #[test]
-fn old_brokers_and_unfinished_zookeeper_migrations_are_refused_before_anything_changes() {
+fn old_brokers_and_unfinished_zookeeper_migrations_are_refused() {
     for (name, reason) in [
         ("kraft-3.7", OLD_BROKER),
         ("kraft-3.8", OLD_BROKER),
@@ -73,7 +73,7 @@ fn old_brokers_and_unfinished_zookeeper_migrations_are_refused_before_anything_c
 }
 
 #[test]
-fn the_state_of_the_zookeeper_migration_is_read_from_a_snapshot() {
+fn zookeeper_migration_state_is_read_from_snapshot() {
     let root = directory();
     prepare(root.path(), "zk-dual-write");
     fs::remove_file(root.path().join("kafka").join(LOG).join(SEGMENT)).unwrap();
@@ -81,20 +81,20 @@ fn the_state_of_the_zookeeper_migration_is_read_from_a_snapshot() {
 }
 
 #[test]
-fn a_finalized_zookeeper_cluster_migrates_with_a_warning_about_its_upgrade() {
+fn finalized_zookeeper_cluster_migrates_with_warning() {
     let root = directory();
     let root = root.path();
     prepare(root, "zk-finalized");
-    let checked = printed(yakt(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap());
+    let checked = stdout_of(yakt(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap());
     assert!(checked.contains("raise or delete it for: small_segments.\n"), "{checked}");
     assert!(checked.ends_with("No obstacles found.\n"), "{checked}");
-    let done = printed(yakt(root, &TAKE_OVER).output().unwrap());
-    assert!(done.contains("topics 8, partitions 12, brokers 2, ACLs 7"), "{done}");
-    assert!(done.contains("now has all metadata for node 3001"), "{done}");
+    let stdout = stdout_of(yakt(root, &TAKE_OVER).output().unwrap());
+    assert!(stdout.contains("topics 8, partitions 12, brokers 2, ACLs 7"), "{stdout}");
+    assert!(stdout.contains("now has all metadata for node 3001"), "{stdout}");
 }
 
 #[test]
-fn a_controller_before_3_9_is_named_when_it_is_followed() {
+fn following_controller_before_3_9_is_refused() {
     let root = directory();
     prepare(root.path(), "kraft-3.8");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

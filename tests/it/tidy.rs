@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The top-level modules that every module may use.
-const VOCABULARY: &[&str] = &[
+const BASE_MODULES: &[&str] = &[
     "ids",
     "text_normalization",
     "text_escaping",
@@ -97,7 +97,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("p12_keystore", &["tls"]),
 ];
 
-/// Which top-level modules each one may import, besides [`VOCABULARY`] and itself. ARCHITECTURE.md says why.
+/// Which top-level modules each one may import, besides [`BASE_MODULES`] and itself. ARCHITECTURE.md says why.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("ids", &[]),
     ("text_normalization", &[]),
@@ -145,50 +145,54 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// These modules connect the others, so they may import everything.
-const ASSEMBLY: &[&str] = &["node", "cli", "main", "lib"];
+const WIRING_MODULES: &[&str] = &["node", "cli", "main", "lib"];
 
 #[test]
-fn rooms_import_only_what_they_may() {
-    let mut wrong = BTreeSet::new();
+fn modules_import_only_allowed_modules() {
+    let mut violations = BTreeSet::new();
     for file in sources() {
-        let room = room_of(&file);
-        if is_test_code(&file) || ASSEMBLY.contains(&room.as_str()) {
+        let module = module_of(&file);
+        if is_test_code(&file) || WIRING_MODULES.contains(&module.as_str()) {
             continue;
         }
         let code = without_tests(&read(&file));
-        wrong.extend(
-            forbidden_imports(&room, &code).map(|what| format!("{room} must not import {what}")),
+        violations.extend(
+            forbidden_imports(&module, &code)
+                .map(|import| format!("{module} must not import {import}")),
         );
     }
-    assert!(wrong.is_empty(), "{}", wrong.into_iter().collect::<Vec<_>>().join("\n"));
+    assert!(violations.is_empty(), "{}", violations.into_iter().collect::<Vec<_>>().join("\n"));
 }
 
-fn forbidden_imports<'a>(room: &'a str, code: &'a str) -> impl Iterator<Item = String> + 'a {
-    let allowed = MAY_IMPORT.iter().find(|(name, _)| *name == room).map(|(_, allowed)| *allowed);
-    let allowed = allowed.unwrap_or_else(|| panic!("{room} has no row in MAY_IMPORT"));
-    let rooms = imported_rooms(code).into_iter().filter(move |other| {
-        other != room && !VOCABULARY.contains(&other.as_str()) && !allowed.contains(&other.as_str())
+fn forbidden_imports<'a>(module: &'a str, code: &'a str) -> impl Iterator<Item = String> + 'a {
+    let allowed = MAY_IMPORT.iter().find(|(name, _)| *name == module).map(|(_, allowed)| *allowed);
+    let allowed = allowed.unwrap_or_else(|| panic!("{module} has no row in MAY_IMPORT"));
+    let modules = imported_modules(code).into_iter().filter(move |other| {
+        other != module
+            && !BASE_MODULES.contains(&other.as_str())
+            && !allowed.contains(&other.as_str())
     });
     let reserved = RESERVED
         .iter()
-        .filter(move |(what, who)| !who.contains(&room) && mentions(code, what))
-        .map(|(what, _)| (*what).to_owned());
-    rooms.chain(reserved)
+        .filter(move |(import, allowed_in)| !allowed_in.contains(&module) && mentions(code, import))
+        .map(|(import, _)| (*import).to_owned());
+    modules.chain(reserved)
 }
 
 /// The top-level modules named in `crate::module` and `use crate::{module, other::…}`.
-fn imported_rooms(code: &str) -> BTreeSet<String> {
-    let known = |room: &String| {
-        MAY_IMPORT.iter().any(|(name, _)| name == room) || ASSEMBLY.contains(&room.as_str())
+fn imported_modules(code: &str) -> BTreeSet<String> {
+    let is_known = |module: &String| {
+        MAY_IMPORT.iter().any(|(name, _)| name == module)
+            || WIRING_MODULES.contains(&module.as_str())
     };
-    names_below("crate::", code).into_iter().filter(known).collect()
+    names_below("crate::", code).into_iter().filter(is_known).collect()
 }
 
 /// What comes next in `path::name` and `path::{name, other::…}`.
 fn names_below(path: &str, code: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for (place, _) in code.match_indices(path) {
-        let rest = &code[place + path.len()..];
+    for (index, _) in code.match_indices(path) {
+        let rest = &code[index + path.len()..];
         match rest.strip_prefix('{') {
             None => names.extend(first_word(rest)),
             Some(list) => names.extend(top_level_entries(list).filter_map(first_word)),
@@ -200,17 +204,17 @@ fn names_below(path: &str, code: &str) -> BTreeSet<String> {
 /// Cuts `a, b::{c, d}} …` into `a` and `b::{c, d}`.
 fn top_level_entries(list: &str) -> impl Iterator<Item = &str> {
     let (mut depth, mut start, mut entries) = (0, 0, Vec::new());
-    for (place, letter) in list.char_indices() {
-        match letter {
+    for (index, character) in list.char_indices() {
+        match character {
             '{' => depth += 1,
             '}' if depth == 0 => {
-                entries.push(&list[start..place]);
+                entries.push(&list[start..index]);
                 break;
             }
             '}' => depth -= 1,
             ',' if depth == 0 => {
-                entries.push(&list[start..place]);
-                start = place + 1;
+                entries.push(&list[start..index]);
+                start = index + 1;
             }
             _ => {}
         }
@@ -225,71 +229,76 @@ fn first_word(text: &str) -> Option<String> {
 }
 
 /// Whether the code (not its comments) goes into this crate or module.
-fn mentions(code: &str, what: &str) -> bool {
-    let path = format!("{what}::");
+fn mentions(code: &str, import: &str) -> bool {
+    let path = format!("{import}::");
     let is_code = |line: &&str| !line.trim_start().starts_with("//");
     code.lines().filter(is_code).any(|line| {
-        line.match_indices(&path).any(|(place, _)| {
-            let before = line[..place].chars().next_back();
+        line.match_indices(&path).any(|(index, _)| {
+            let before = line[..index].chars().next_back();
             !before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':')
         })
     })
 }
 
 #[test]
-fn the_import_check_sees_what_it_should() {
-    let found = |room: &str, code: &str| forbidden_imports(room, code).collect::<Vec<_>>();
-    assert_eq!(found("image", "use tokio::sync::watch;"), ["tokio"]);
-    assert_eq!(found("image", "use crate::records::Record;"), Vec::<String>::new());
+fn import_check_finds_forbidden_imports() {
+    let violations = |module: &str, code: &str| forbidden_imports(module, code).collect::<Vec<_>>();
+    assert_eq!(violations("image", "use tokio::sync::watch;"), ["tokio"]);
+    assert_eq!(violations("image", "use crate::records::Record;"), Vec::<String>::new());
     assert_eq!(
-        found("image", "use crate::{ids, rules::{View, live::Live}, api};"),
+        violations("image", "use crate::{ids, rules::{View, live::Live}, api};"),
         ["api", "rules"]
     );
-    assert_eq!(found("rules", "let x = crate::feed::Published::new();"), ["feed"]);
-    assert_eq!(found("rules", "// tokio::spawn is not for us"), Vec::<String>::new());
-    assert_eq!(found("feed", "openraft::Raft::new()"), ["openraft"]);
+    assert_eq!(violations("rules", "let x = crate::feed::Published::new();"), ["feed"]);
+    assert_eq!(violations("rules", "// tokio::spawn is not for us"), Vec::<String>::new());
+    assert_eq!(violations("feed", "openraft::Raft::new()"), ["openraft"]);
 }
 
 #[test]
-fn no_file_of_the_quorum_needs_itself() {
-    let room = root().join("src/quorum");
-    let mut needs = BTreeMap::<String, BTreeSet<String>>::new();
+fn quorum_has_no_import_cycles() {
+    let quorum_dir = root().join("src/quorum");
+    let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     for file in sources() {
-        let Ok(inside) = file.strip_prefix(&room) else { continue };
-        let name = inside.components().next().expect("a file").as_os_str().to_string_lossy();
+        let Ok(relative) = file.strip_prefix(&quorum_dir) else { continue };
+        let name = relative.components().next().expect("a file").as_os_str().to_string_lossy();
         let name = name.trim_end_matches(".rs");
         if name != "mod" && !is_test_code(&file) {
             let code = without_tests(&read(&file));
             let code: Vec<_> =
                 code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-            let is_in_folder = inside.components().count() > 1;
+            let is_in_folder = relative.components().count() > 1;
             let path = if is_in_folder { "crate::quorum::" } else { "super::" };
             let others = names_below(path, &code.join("\n"));
-            needs.entry(name.to_owned()).or_default().extend(others);
+            imports.entry(name.to_owned()).or_default().extend(others);
         }
     }
     // A module without a remaining import belongs to no circle.
     let mut before = usize::MAX;
-    while needs.len() < before {
-        before = needs.len();
-        let left: BTreeSet<_> = needs.keys().cloned().collect();
-        needs.retain(|name, others| others.iter().any(|it| it != name && left.contains(it)));
+    while imports.len() < before {
+        before = imports.len();
+        let remaining: BTreeSet<_> = imports.keys().cloned().collect();
+        imports.retain(|name, others| {
+            others.iter().any(|other| other != name && remaining.contains(other))
+        });
     }
-    assert!(needs.is_empty(), "these import each other, or files that do: {:?}", needs.keys());
+    assert!(imports.is_empty(), "these import each other, or files that do: {:?}", imports.keys());
 }
 
 #[test]
-fn every_room_has_a_row() {
-    let known: BTreeSet<&str> =
-        MAY_IMPORT.iter().map(|(room, _)| *room).chain(ASSEMBLY.iter().copied()).collect();
+fn every_module_has_import_rules() {
+    let known: BTreeSet<&str> = MAY_IMPORT
+        .iter()
+        .map(|(module, _)| *module)
+        .chain(WIRING_MODULES.iter().copied())
+        .collect();
     for file in sources() {
-        let room = room_of(&file);
-        assert!(known.contains(room.as_str()), "{} belongs to no room", file.display());
+        let module = module_of(&file);
+        assert!(known.contains(module.as_str()), "{} belongs to no room", file.display());
     }
 }
 
 #[test]
-fn every_source_file_says_what_it_is() {
+fn every_source_file_has_module_doc() {
     for file in sources() {
         let text = read(&file);
         assert!(
@@ -304,25 +313,27 @@ fn every_source_file_says_what_it_is() {
 const SHARED_TYPE_NAMES: &[&str] = &[];
 
 #[test]
-fn a_type_name_identifies_one_type() {
-    let mut found = BTreeMap::<String, Vec<String>>::new();
+fn type_names_are_unique() {
+    let mut files_by_name = BTreeMap::<String, Vec<String>>::new();
     for file in sources().into_iter().filter(|file| !is_test_code(file)) {
         for line in without_tests(&read(&file)).lines() {
-            let words = line.trim_start().trim_start_matches("pub(crate) ");
-            let words = words.trim_start_matches("pub(super) ").trim_start_matches("pub ");
+            let declaration = line.trim_start().trim_start_matches("pub(crate) ");
+            let declaration =
+                declaration.trim_start_matches("pub(super) ").trim_start_matches("pub ");
             let kinds = ["struct ", "enum ", "trait "];
-            let name = kinds.iter().find_map(|kind| words.strip_prefix(kind)).and_then(first_word);
+            let name =
+                kinds.iter().find_map(|kind| declaration.strip_prefix(kind)).and_then(first_word);
             if let Some(name) = name.filter(|name| !SHARED_TYPE_NAMES.contains(&name.as_str())) {
-                found.entry(name).or_default().push(file.display().to_string());
+                files_by_name.entry(name).or_default().push(file.display().to_string());
             }
         }
     }
-    found.retain(|_, files| files.len() > 1);
-    assert!(found.is_empty(), "several types have one name: {found:#?}");
+    files_by_name.retain(|_, files| files.len() > 1);
+    assert!(files_by_name.is_empty(), "several types have one name: {files_by_name:#?}");
 }
 
 #[test]
-fn what_only_one_file_refuses_stands_in_that_file() {
+fn shared_refusals_have_several_users() {
     let shared = root().join("src/refusal.rs");
     let others: Vec<String> =
         sources().iter().filter(|file| **file != shared).map(|file| read(file)).collect();
@@ -330,41 +341,41 @@ fn what_only_one_file_refuses_stands_in_that_file() {
         let Some(name) = line.strip_prefix("pub fn ").and_then(first_word) else {
             continue;
         };
-        let users = others.iter().filter(|code| takes_refusal(code, &name)).count();
+        let users = others.iter().filter(|code| uses_refusal(code, &name)).count();
         assert!(users > 1, "refusal::{name} has {users} users: what one file says stands there");
     }
 }
 
 /// Whether the code names this constructor of `refusal.rs`, in a call or an import.
-fn takes_refusal(code: &str, name: &str) -> bool {
+fn uses_refusal(code: &str, name: &str) -> bool {
     let is_between_words = |c: char| !c.is_alphanumeric() && c != '_';
-    let mut named = code.lines().filter_map(|line| line.split_once("refusal::"));
-    named.any(|(_, rest)| rest.split(is_between_words).any(|word| word == name))
+    let mut uses = code.lines().filter_map(|line| line.split_once("refusal::"));
+    uses.any(|(_, rest)| rest.split(is_between_words).any(|word| word == name))
 }
 
 #[test]
-fn nothing_points_outside_of_the_repository() {
-    let words = [
+fn no_file_references_external_paths() {
+    let forbidden = [
         concat!("/wo", "rk/"),
         concat!("sha", "red/facts"),
         concat!("sha", "red/golden"),
         concat!("../sha", "red"),
     ];
-    for file in tracked() {
+    for file in tracked_files() {
         // Recorded data and lock files are what they are.
         let Ok(text) = fs::read_to_string(&file) else {
             continue;
         };
-        for word in words {
-            assert!(!text.contains(word), "{} names {word}", file.display());
+        for pattern in forbidden {
+            assert!(!text.contains(pattern), "{} names {pattern}", file.display());
         }
     }
 }
 
 #[test]
-fn every_script_can_be_run_and_explains_itself() {
+fn every_script_prints_usage() {
     let root = root();
-    for file in tracked() {
+    for file in tracked_files() {
         let relative = file.strip_prefix(&root).expect("below the root");
         let is_script = relative.starts_with("scripts")
             || relative == Path::new("compat/run")
@@ -385,7 +396,7 @@ fn every_script_can_be_run_and_explains_itself() {
 }
 
 /// The top-level module of a file: the first part of its path below `src`.
-fn room_of(file: &Path) -> String {
+fn module_of(file: &Path) -> String {
     let relative = file.strip_prefix(root().join("src")).expect("below src");
     let first = relative.components().next().expect("a file");
     first.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
@@ -421,7 +432,7 @@ fn code_after_a_test_module_is_checked() {
 }
 
 fn sources() -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut files = Vec::new();
     let mut todo = vec![root().join("src")];
     while let Some(directory) = todo.pop() {
         for entry in fs::read_dir(&directory).expect("a directory of the sources") {
@@ -429,16 +440,16 @@ fn sources() -> Vec<PathBuf> {
             if path.is_dir() {
                 todo.push(path);
             } else if path.extension().is_some_and(|kind| kind == "rs") {
-                found.push(path);
+                files.push(path);
             }
         }
     }
-    found.sort();
-    found
+    files.sort();
+    files
 }
 
 /// All files under version control.
-fn tracked() -> Vec<PathBuf> {
+fn tracked_files() -> Vec<PathBuf> {
     let output = Command::new("git")
         .args(["ls-files", "-z"])
         .current_dir(root())

@@ -9,56 +9,63 @@ use anyhow::Result;
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{Delete, ONE};
-use crate::background_command::Tool;
-use crate::closed_loop::{Pressure, press};
-use crate::plan::Size;
+use super::topics::{CREATE_ONE_TOPIC, Delete};
+use crate::background_command::BackgroundCommand;
+use crate::closed_loop::{LoadConfig, run_load};
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 1_000_000;
 /// The load that is felt, or not.
 const CONNECTIONS: usize = 64;
 
-pub(super) async fn measure(site: &Site, size: &Size, sheet: &mut Sheet) -> Result<()> {
+pub(super) async fn measure(
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
     let subject = Subject::Yakt;
-    let (mut cluster, _fleet) =
-        Cluster::with_fleet(site, subject, 1, scale::PATIENT, BROKERS).await?;
-    scale::fill(&mut cluster, PARTITIONS).await?;
+    let (mut cluster, _fake_brokers) =
+        Cluster::with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+    scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
-    let work = tempfile::tempdir_in(site.work())?;
-    let backup = |into: &Path| {
-        let mut command = site.yakt();
-        command.args(["backup", &address, "-o"]).arg(into);
-        Tool::start(&mut command, &work.path().join("log"))
+    let work_dir = tempfile::tempdir_in(env.work_dir())?;
+    let backup = |path: &Path| {
+        let mut command = env.yakt();
+        command.args(["backup", &address, "-o"]).arg(path);
+        BackgroundCommand::start(&mut command, &work_dir.path().join("log"))
     };
 
-    let first = work.path().join("first");
+    let first = work_dir.path().join("first");
     let before = process::cpu_seconds(pid);
-    sheet.note(subject, "backup.took", backup(&first)?.until_done().await?.as_secs_f64());
-    sheet.note(subject, "backup.cpu", process::cpu_seconds(pid) - before);
+    results.record(subject, "backup.took", backup(&first)?.wait_for_exit().await?.as_secs_f64());
+    results.record(subject, "backup.cpu", process::cpu_seconds(pid) - before);
 
-    let bench = Bench::new(&mut cluster, size).await?;
-    bench.press(CONNECTIONS, 1, size.warm_up, ONE).await?;
-    let alone = bench.press(CONNECTIONS, 1, size.time, ONE).await?;
-    let mut beside = backup(&work.path().join("second"))?;
-    let loaded = bench.press(CONNECTIONS, 1, size.time / 2, ONE).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    bench.run_load(CONNECTIONS, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
+    let baseline = bench.run_load(CONNECTIONS, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    let mut running_backup = backup(&work_dir.path().join("second"))?;
+    let loaded = bench.run_load(CONNECTIONS, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
     // A command that ended early affected only part of the measured time.
-    if beside.is_over()? {
-        sheet.remark("A backup was over before the load beside it.".to_owned());
+    if running_backup.has_exited()? {
+        results.add_remark("A backup was over before the load beside it.".to_owned());
     }
-    beside.until_done().await?;
-    sheet.note(subject, "backup.share", loaded.felt.per_second / alone.felt.per_second);
+    running_backup.wait_for_exit().await?;
+    results.record(subject, "backup.share", loaded.result.per_second / baseline.result.per_second);
 
     let requests_max = (PARTITIONS / scale::BATCH_PARTITIONS) as u64;
-    let pressure = Pressure { connections: 1, depth: 1, time: scale::PATIENCE, requests_max };
+    let config =
+        LoadConfig { connections: 1, depth: 1, duration: scale::CREATE_TIMEOUT, requests_max };
     let client = cluster.connect().await?;
     let job = Delete { topics: scale::BATCH.topics };
-    press(&address, client.versions(), pressure, job, &Arc::default()).await?;
-    let mut command = site.yakt();
+    run_load(&address, client.versions(), config, job, &Arc::default()).await?;
+    let mut command = env.yakt();
     command.args(["restore", &address, "--topics", "--empty", "--yes", "--from"]).arg(&first);
-    let took = Tool::start(&mut command, &work.path().join("log"))?.until_done().await?;
-    sheet.note(subject, "restore.took", took.as_secs_f64());
+    let elapsed = BackgroundCommand::start(&mut command, &work_dir.path().join("log"))?
+        .wait_for_exit()
+        .await?;
+    results.record(subject, "restore.took", elapsed.as_secs_f64());
     Ok(())
 }

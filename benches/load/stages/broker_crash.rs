@@ -9,69 +9,76 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::background_command::Tool;
-use crate::client::{Client, ok};
+use crate::background_command::BackgroundCommand;
+use crate::client::{Client, check_error_code};
 use crate::ports;
-use crate::report::Sheet;
-use crate::subject::{self, Cluster, Site, Subject};
+use crate::report::Results;
+use crate::subject::{self, Cluster, Environment, Subject};
 
 const TOPIC: &str = "orders";
 const LEADER: BrokerId = BrokerId(1);
 const FOLLOWER: BrokerId = BrokerId(2);
 /// The producer runs for so long before the crash, and after the partition has a new leader. It is longer than the
 /// interval of heartbeats, and than the longest backoff of the producer.
-const STEADY: Duration = Duration::from_secs(4);
+const STEADY_DURATION: Duration = Duration::from_secs(4);
 /// Between two questions to a broker.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Kafka's tool turns retries off. These are the defaults of the producer again.
 const PRODUCER: &str = "retries=2147483647\nenable.idempotence=true\n";
 const ACKNOWLEDGED: &str = "producer_send_success";
 
 /// Brokers, producer and controller have their default timeouts.
-pub(super) async fn measure(subject: Subject, site: &Site, sheet: &mut Sheet) -> Result<()> {
-    if !site.has_apache() {
-        sheet.remark("No broker was killed, because Apache Kafka's jars are missing.".to_owned());
+pub(super) async fn measure(
+    subject: Subject,
+    env: &Environment,
+    results: &mut Results,
+) -> Result<()> {
+    if !env.has_apache() {
+        results.add_remark(
+            "No broker was killed, because Apache Kafka's jars are missing.".to_owned(),
+        );
         return Ok(());
     }
     // The brokers know only a bootstrap server, which is not enough for Apache's static voters.
-    let mut cluster = Cluster::start_standalone(site, subject, "", "").await?;
-    let work = tempfile::tempdir_in(site.work())?;
-    let work = work.path();
-    subject::configure_logging(work)?;
-    let (leader, _) = start_broker(site, &cluster, work, LEADER)?;
-    let (_follower, address) = start_broker(site, &cluster, work, FOLLOWER)?;
-    let mut follower = until_both_serve(&address).await;
-    let created = cluster.connect().await?.call(&topic()).await?;
-    created.topics.iter().try_for_each(|topic| ok(topic.error_code))?;
+    let mut cluster = Cluster::start_standalone(env, subject, "", "").await?;
+    let work_dir = tempfile::tempdir_in(env.work_dir())?;
+    let work_dir = work_dir.path();
+    subject::configure_logging(work_dir)?;
+    let (leader, _) = start_broker(env, &cluster, work_dir, LEADER)?;
+    let (_follower, address) = start_broker(env, &cluster, work_dir, FOLLOWER)?;
+    let mut follower = wait_for_both_brokers(&address).await;
+    let response = cluster.connect().await?.call(&topic()).await?;
+    response.topics.iter().try_for_each(|topic| check_error_code(topic.error_code))?;
 
-    let mut producer = start_producer(site, work, &address)?;
-    producer.until_said(ACKNOWLEDGED).await?;
-    tokio::time::sleep(STEADY).await;
-    let before = acknowledgement_times(&producer.said()?).len();
-    let killed = Instant::now();
+    let mut producer = start_producer(env, work_dir, &address)?;
+    producer.wait_for_output(ACKNOWLEDGED).await?;
+    tokio::time::sleep(STEADY_DURATION).await;
+    let acks_before_crash = acknowledgement_times(&producer.output()?).len();
+    let killed_at = Instant::now();
     drop(leader);
     while leader_of_topic(&mut follower).await? != Some(FOLLOWER) {
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    sheet.note(subject, "crash.leader", killed.elapsed().as_secs_f64());
-    let without_leader = acknowledgement_times(&producer.said()?).len();
-    tokio::time::sleep(STEADY).await;
-    let times = acknowledgement_times(&producer.said()?);
-    ensure!(times.len() > without_leader, "the producer does not write to the new leader");
-    let gaps = times[before.saturating_sub(1)..].windows(2).map(|pair| pair[1] - pair[0]);
-    sheet.note(subject, "crash.producer", gaps.max().context("no record")? as f64 / 1e3);
+    results.record(subject, "crash.leader", killed_at.elapsed().as_secs_f64());
+    let acks_before_election = acknowledgement_times(&producer.output()?).len();
+    tokio::time::sleep(STEADY_DURATION).await;
+    let times = acknowledgement_times(&producer.output()?);
+    ensure!(times.len() > acks_before_election, "the producer does not write to the new leader");
+    let gaps =
+        times[acks_before_crash.saturating_sub(1)..].windows(2).map(|pair| pair[1] - pair[0]);
+    results.record(subject, "crash.producer", gaps.max().context("no record")? as f64 / 1e3);
     Ok(())
 }
 
 /// Formats and starts a broker. Returns it with its address.
 fn start_broker(
-    site: &Site,
+    env: &Environment,
     cluster: &Cluster<'_>,
-    work: &Path,
+    work_dir: &Path,
     id: BrokerId,
-) -> Result<(Tool, String)> {
-    let (id, address) = (id.0, format!("127.0.0.1:{}", ports::take()));
-    let properties = work.join(format!("{id}.properties"));
+) -> Result<(BackgroundCommand, String)> {
+    let (id, address) = (id.0, format!("127.0.0.1:{}", ports::allocate()));
+    let properties = work_dir.join(format!("{id}.properties"));
     let text = format!(
         "process.roles=broker\n\
          node.id={id}\n\
@@ -80,17 +87,20 @@ fn start_broker(
          listeners=PLAINTEXT://{address}\n\
          log.dirs={}\n",
         cluster.nodes[0].address,
-        work.join(id.to_string()).display(),
+        work_dir.join(id.to_string()).display(),
     );
     std::fs::write(&properties, text)?;
-    let mut format = site.java(work, "kafka.tools.StorageTool", &["-Xmx256m"]);
+    let mut format = env.java(work_dir, "kafka.tools.StorageTool", &["-Xmx256m"]);
     subject::output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
-    let mut broker = site.java(work, "kafka.Kafka", subject::JVM);
-    Ok((Tool::start(broker.arg(properties), &work.join(format!("{id}.log")))?, address))
+    let mut broker = env.java(work_dir, "kafka.Kafka", subject::JVM);
+    Ok((
+        BackgroundCommand::start(broker.arg(properties), &work_dir.join(format!("{id}.log")))?,
+        address,
+    ))
 }
 
 /// A connection to the broker at this address, as soon as it lists both brokers.
-async fn until_both_serve(address: &str) -> Client {
+async fn wait_for_both_brokers(address: &str) -> Client {
     loop {
         if let Ok(mut client) = Client::connect(address).await
             && let Ok(metadata) = client.call(&all_topics()).await
@@ -98,7 +108,7 @@ async fn until_both_serve(address: &str) -> Client {
         {
             return client;
         }
-        tokio::time::sleep(ASK_AGAIN * 20).await;
+        tokio::time::sleep(POLL_INTERVAL * 20).await;
     }
 }
 
@@ -123,13 +133,13 @@ async fn leader_of_topic(broker: &mut Client) -> Result<Option<BrokerId>> {
 }
 
 /// `kafka-verifiable-producer` with `acks=all` and 100 records a second.
-fn start_producer(site: &Site, work: &Path, address: &str) -> Result<Tool> {
-    let properties = work.join("producer.properties");
+fn start_producer(env: &Environment, work_dir: &Path, address: &str) -> Result<BackgroundCommand> {
+    let properties = work_dir.join("producer.properties");
     std::fs::write(&properties, PRODUCER)?;
-    let mut java = site.java(work, "org.apache.kafka.tools.VerifiableProducer", &["-Xmx256m"]);
+    let mut java = env.java(work_dir, "org.apache.kafka.tools.VerifiableProducer", &["-Xmx256m"]);
     java.args(["--bootstrap-server", address, "--topic", TOPIC, "--acks", "-1"]);
     java.args(["--throughput", "100", "--command-config"]).arg(properties);
-    Tool::start(&mut java, &work.join("producer.log"))
+    BackgroundCommand::start(&mut java, &work_dir.join("producer.log"))
 }
 
 /// When the producer got each acknowledgement, in milliseconds.

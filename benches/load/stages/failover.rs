@@ -9,141 +9,154 @@ use super::load::Bench;
 use super::topics::Allocate;
 use crate::client::Client;
 use crate::fake_brokers::Broker;
-use crate::plan::Size;
-use crate::report::Sheet;
+use crate::plan::Workload;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject, quorum_state};
+use crate::subject::{Cluster, Environment, Subject, quorum_state};
 
 const NODES: usize = 3;
 const BROKERS: i32 = 1;
 /// Between two questions to a node that does not lead.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// A node that does not answer is given up, and asked anew.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Until a write must have succeeded, and until a node that came back must have caught up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between two failures, so that elections finish and timers are reset.
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
 /// What docs/operate.md recommends where the controllers are close to each other and their disks are quick.
 /// Without crash detection a killed leader is replaced after the timeout, like one whose host has lost power.
-const LAN: &str = "controller.quorum.election.timeout.ms=180\nyakt.crash.detection.enable=false\n";
+const LAN_PROPERTIES: &str =
+    "controller.quorum.election.timeout.ms=180\nyakt.crash.detection.enable=false\n";
 /// Load is kept up for so long at a time.
-const PIECE: Duration = Duration::from_secs(4);
+const LOAD_DURATION: Duration = Duration::from_secs(4);
 
 /// The default times of both.
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, NODES, "", BROKERS).await?;
-    let broker = fleet.broker(0);
-    let (mut killed, mut stopped) = (Samples::default(), Samples::default());
+    let (mut cluster, fake_brokers) =
+        Cluster::with_brokers(env, subject, NODES, "", BROKERS).await?;
+    let broker = fake_brokers.broker(0);
+    let (mut kill_latencies, mut stop_latencies) = (Samples::default(), Samples::default());
     // Others take three times as long for each.
-    let times = match subject {
-        Subject::Yakt => size.failovers,
-        _ => size.failovers.div_ceil(4),
+    let rounds = match subject {
+        Subject::Yakt => workload.failovers,
+        _ => workload.failovers.div_ceil(4),
     };
-    for _ in 0..times {
-        killed.push(fail(&mut cluster, broker, true).await.context("kill -9")?);
-        stopped.push(fail(&mut cluster, broker, false).await.context("SIGTERM")?);
+    for _ in 0..rounds {
+        kill_latencies.push(measure_failover(&mut cluster, broker, true).await.context("kill -9")?);
+        stop_latencies
+            .push(measure_failover(&mut cluster, broker, false).await.context("SIGTERM")?);
     }
-    sheet.note(subject, "failover.kill.p50", killed.ms(0.5));
-    sheet.note(subject, "failover.kill.p90", killed.ms(0.9));
-    sheet.note(subject, "failover.kill.p99", killed.ms(0.99));
-    sheet.note(subject, "failover.term.p50", stopped.ms(0.5));
-    sheet.note(subject, "failover.term.p90", stopped.ms(0.9));
+    results.record(subject, "failover.kill.p50", kill_latencies.quantile_ms(0.5));
+    results.record(subject, "failover.kill.p90", kill_latencies.quantile_ms(0.9));
+    results.record(subject, "failover.kill.p99", kill_latencies.quantile_ms(0.99));
+    results.record(subject, "failover.term.p50", stop_latencies.quantile_ms(0.5));
+    results.record(subject, "failover.term.p90", stop_latencies.quantile_ms(0.9));
     Ok(())
 }
 
 /// YAKt with LAN timeouts.
-pub(super) async fn measure_lan(site: &Site, size: &Size, sheet: &mut Sheet) -> Result<()> {
+pub(super) async fn measure_lan(
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
     let subject = Subject::Yakt;
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, NODES, LAN, BROKERS).await?;
-    let broker = fleet.broker(0);
-    let mut bench = Bench::new(&mut cluster, size).await?;
-    let began = Instant::now();
-    while began.elapsed() < size.steady {
+    let (mut cluster, fake_brokers) =
+        Cluster::with_brokers(env, subject, NODES, LAN_PROPERTIES, BROKERS).await?;
+    let broker = fake_brokers.broker(0);
+    let mut bench = Bench::new(&mut cluster, workload).await?;
+    let start = Instant::now();
+    while start.elapsed() < workload.steady_duration {
         // A leader that was voted out refuses. That is counted, and its successor has the load.
-        if bench.press(64, 1, PIECE, Allocate(broker)).await.is_err() {
-            bench.follow(&mut cluster).await?;
+        if bench.run_load(64, 1, LOAD_DURATION, Allocate(broker)).await.is_err() {
+            bench.reconnect_to_leader(&mut cluster).await?;
         }
     }
-    let minutes = began.elapsed().as_secs_f64() / 60.0;
-    sheet.note(subject, "failover.lan.load", minutes);
-    sheet.note(subject, "failover.lan.elections", bench.elections().await?);
-    let mut killed = Samples::default();
-    for _ in 0..size.failovers {
-        killed.push(fail(&mut cluster, broker, true).await.context("kill -9")?);
+    let minutes = start.elapsed().as_secs_f64() / 60.0;
+    results.record(subject, "failover.lan.load", minutes);
+    results.record(subject, "failover.lan.elections", bench.elections().await?);
+    let mut kill_latencies = Samples::default();
+    for _ in 0..workload.failovers {
+        kill_latencies.push(measure_failover(&mut cluster, broker, true).await.context("kill -9")?);
     }
-    sheet.note(subject, "failover.lan.p50", killed.ms(0.5));
-    sheet.note(subject, "failover.lan.p90", killed.ms(0.9));
-    sheet.note(subject, "failover.lan.p99", killed.ms(0.99));
+    results.record(subject, "failover.lan.p50", kill_latencies.quantile_ms(0.5));
+    results.record(subject, "failover.lan.p90", kill_latencies.quantile_ms(0.9));
+    results.record(subject, "failover.lan.p99", kill_latencies.quantile_ms(0.99));
     Ok(())
 }
 
 /// Takes the leader away; how long it took until a survivor had written. Brings it back afterwards.
-async fn fail(cluster: &mut Cluster<'_>, broker: Broker, kill: bool) -> Result<Duration> {
-    caught_up(cluster).await?;
-    tokio::time::sleep(REST).await;
+async fn measure_failover(
+    cluster: &mut Cluster<'_>,
+    broker: Broker,
+    kill: bool,
+) -> Result<Duration> {
+    wait_for_catch_up(cluster).await?;
+    tokio::time::sleep(SETTLE_DELAY).await;
     let leader = cluster.leader().await?;
     let survivors: Vec<String> = (0..NODES)
         .filter(|node| *node != leader)
         .map(|node| cluster.nodes[node].address.clone())
         .collect();
-    let [one, other] = survivors.as_slice() else {
+    let [first, second] = survivors.as_slice() else {
         bail!("a quorum of three has two survivors");
     };
     // Connections are there before: clients of a controller keep theirs.
-    let mut clients = (Client::connect(one).await.ok(), Client::connect(other).await.ok());
-    let began = Instant::now();
+    let mut clients = (Client::connect(first).await.ok(), Client::connect(second).await.ok());
+    let start = Instant::now();
     if kill {
         cluster.nodes[leader].kill();
     } else {
         cluster.nodes[leader].terminate()?;
     }
-    let written = tokio::time::timeout(PATIENCE, async {
+    let first_write = tokio::time::timeout(FAILOVER_TIMEOUT, async {
         tokio::select! {
-            () = write(one, &mut clients.0, broker) => {}
-            () = write(other, &mut clients.1, broker) => {}
+            () = retry_write(first, &mut clients.0, broker) => {}
+            () = retry_write(second, &mut clients.1, broker) => {}
         }
     });
-    written.await.context("nobody writes any more")?;
-    let took = began.elapsed();
+    first_write.await.context("nobody writes any more")?;
+    let elapsed = start.elapsed();
     cluster.nodes[leader].wait().await;
     cluster.start_node(leader)?;
-    Ok(took)
+    Ok(elapsed)
 }
 
 /// Asks one node again and again, until it has written.
-async fn write(address: &str, client: &mut Option<Client>, broker: Broker) {
+async fn retry_write(address: &str, client: &mut Option<Client>, broker: Broker) {
     loop {
         if client.is_none() {
             *client = Client::connect(address).await.ok();
         }
-        if let Some(known) = client {
-            let request = broker.allocation();
-            match tokio::time::timeout(ANSWER_PATIENCE, known.call(&request)).await {
-                Ok(Ok(answer)) if answer.error_code == 0 => return,
+        if let Some(connection) = client {
+            let request = broker.producer_ids_request();
+            match tokio::time::timeout(RESPONSE_TIMEOUT, connection.call(&request)).await {
+                Ok(Ok(response)) if response.error_code == 0 => return,
                 Ok(Ok(_)) => {}
                 _ => *client = None,
             }
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Waits until every node has the leader's log.
-async fn caught_up(cluster: &mut Cluster<'_>) -> Result<()> {
-    let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+async fn wait_for_catch_up(cluster: &mut Cluster<'_>) -> Result<()> {
+    let start = Instant::now();
+    while start.elapsed() < FAILOVER_TIMEOUT {
         let leader = cluster.leader().await?;
         if let Ok(state) = quorum_state(&cluster.nodes[leader].address).await {
-            let behind = |end: i64| end < state.high_watermark;
+            let is_behind = |end: i64| end < state.high_watermark;
             let voters = &state.current_voters;
-            if voters.len() == NODES && !voters.iter().any(|it| behind(it.log_end_offset)) {
+            if voters.len() == NODES && !voters.iter().any(|voter| is_behind(voter.log_end_offset))
+            {
                 return Ok(());
             }
         }

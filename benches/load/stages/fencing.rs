@@ -14,18 +14,18 @@ use yakt::records::batch::{Batch, CutTail};
 
 use super::BROKERS;
 use super::topics::Assigned;
-use crate::client::{Client, PATIENCE, ok};
-use crate::closed_loop::{Pressure, press};
+use crate::client::{Client, REQUEST_TIMEOUT, check_error_code};
+use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::Broker;
 use crate::observer::Observer;
-use crate::plan::Size;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
+use crate::plan::Workload;
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
 
 /// `broker.session.timeout.ms` of both.
-const SESSION: Duration = Duration::from_millis(9_000);
+const SESSION_TIMEOUT: Duration = Duration::from_millis(9_000);
 /// Before the session ends everybody is ready.
-const EARLY: Duration = Duration::from_millis(500);
+const SETUP_MARGIN: Duration = Duration::from_millis(500);
 /// Interval between requests of the client whose latency is measured.
 const CANARY_PAUSE: Duration = Duration::from_millis(1);
 /// So long is collected before it is looked at, and then twice as long each time: decoding takes a core
@@ -44,87 +44,90 @@ const CASES: [(usize, i32, &str, &str); 3] = [
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let address = cluster.nodes[0].address.clone();
-    let numbers = Arc::default();
-    let cases = CASES.iter().filter(|case| case.0 <= size.fenced_max);
-    for (partitions, leader, all, others) in cases {
-        let job = Assigned { leader: *leader, others: SURVIVORS };
-        let pressure = Pressure {
+    let sequence = Arc::default();
+    let cases = CASES.iter().filter(|case| case.0 <= workload.fenced_max);
+    for (partitions, leader, fencing_key, latency_key) in cases {
+        let job = Assigned { leader: *leader, follower_count: SURVIVORS };
+        let config = LoadConfig {
             connections: 1,
             depth: 4,
-            time: PATIENCE,
+            duration: REQUEST_TIMEOUT,
             requests_max: (partitions / Assigned::PARTITIONS) as u64,
         };
-        press(&address, client.versions(), pressure, job, &numbers).await?;
-        let victim = fleet.broker(*leader as usize - 1);
-        let bystander = fleet.broker(0);
-        let observer = Observer::follow(&address, &cluster.id, bystander.id.0).await?;
-        let session_end = fleet.silence(victim, &address).await? + SESSION;
-        tokio::time::sleep_until((session_end - EARLY).into()).await;
-        let canary = Canary::begin(&address, bystander).await?;
-        let seen = watch(observer, victim, *partitions, session_end).await;
-        let sung = canary.end().await?;
-        let seen = seen?;
-        let meanwhile = sung.into_iter().filter(|(asked, _)| *asked <= seen);
-        let longest = meanwhile.map(|(_, waited)| waited).max();
+        run_load(&address, client.versions(), config, job, &sequence).await?;
+        let stopped_broker = fake_brokers.broker(*leader as usize - 1);
+        let other_broker = fake_brokers.broker(0);
+        let observer = Observer::follow(&address, &cluster.id, other_broker.id.0).await?;
+        let session_end =
+            fake_brokers.stop_heartbeats(stopped_broker, &address).await? + SESSION_TIMEOUT;
+        tokio::time::sleep_until((session_end - SETUP_MARGIN).into()).await;
+        let canary = Canary::start(&address, other_broker).await?;
+        let fenced_at = wait_for_fencing(observer, stopped_broker, *partitions, session_end).await;
+        let samples = canary.stop().await?;
+        let fenced_at = fenced_at?;
+        let during_fencing = samples.into_iter().filter(|(sent_at, _)| *sent_at <= fenced_at);
+        let longest = during_fencing.map(|(_, latency)| latency).max();
         let longest = longest.context("nobody else asked")?;
-        sheet.note(subject, all, past(session_end, seen));
-        sheet.note(subject, others, longest.as_secs_f64() * 1e3);
+        results.record(subject, fencing_key, signed_delay_ms(session_end, fenced_at));
+        results.record(subject, latency_key, longest.as_secs_f64() * 1e3);
     }
     Ok(())
 }
 
 /// Milliseconds, or a negative number of them.
-fn past(session_end: Instant, seen: Instant) -> f64 {
-    let late = seen.saturating_duration_since(session_end).as_secs_f64();
-    let early = session_end.saturating_duration_since(seen).as_secs_f64();
+fn signed_delay_ms(session_end: Instant, fenced_at: Instant) -> f64 {
+    let late = fenced_at.saturating_duration_since(session_end).as_secs_f64();
+    let early = session_end.saturating_duration_since(fenced_at).as_secs_f64();
     (late - early) * 1e3
 }
 
 /// When the last of so many partitions has a new leader, and the broker is known to be fenced.
-async fn watch(
+async fn wait_for_fencing(
     mut observer: Observer,
-    victim: Broker,
+    stopped_broker: Broker,
     partitions: usize,
     session_end: Instant,
 ) -> Result<Instant> {
-    let mut left = Left { partitions: BTreeSet::new(), fenced: false };
+    let mut progress = FencingProgress { partitions: BTreeSet::new(), fenced: false };
     let mut window_end = session_end + WINDOW;
     for window in 1..=WINDOWS_MAX {
         let mut collected = Vec::new();
         while Instant::now() < window_end {
-            let batches = observer.take().await?;
+            let batches = observer.receive_committed().await?;
             collected.push((Instant::now(), batches));
-            observer.ask().await?;
+            observer.send_fetch().await?;
         }
-        for (arrived, batches) in collected {
+        for (arrived_at, batches) in collected {
             for batch in batches {
-                left.read(batch, victim)?;
+                progress.apply(batch, stopped_broker)?;
             }
-            if left.fenced && left.partitions.len() >= partitions {
-                return Ok(arrived);
+            if progress.fenced && progress.partitions.len() >= partitions {
+                return Ok(arrived_at);
             }
         }
         window_end = Instant::now() + WINDOW * 2_u32.pow(window);
     }
-    let seen = left.partitions.len();
-    anyhow::bail!("{seen} of {partitions} partitions have a new leader, and nothing more comes")
+    let moved_count = progress.partitions.len();
+    anyhow::bail!(
+        "{moved_count} of {partitions} partitions have a new leader, and nothing more comes"
+    )
 }
 
 /// The state that the stopped broker leaves behind.
-struct Left {
+struct FencingProgress {
     partitions: BTreeSet<(uuid::Uuid, i32)>,
     fenced: bool,
 }
 
-impl Left {
-    fn read(&mut self, bytes: Bytes, victim: Broker) -> Result<()> {
+impl FencingProgress {
+    fn apply(&mut self, bytes: Bytes, stopped_broker: Broker) -> Result<()> {
         for batch in Batch::split(bytes, CutTail::Refuse)? {
             if batch.is_control() {
                 continue;
@@ -132,11 +135,12 @@ impl Left {
             for record in batch.decode().context("a record of the log")? {
                 match record {
                     Record::PartitionChange(change) if change.leader >= 0 => {
-                        ensure!(change.leader != victim.id.0, "a dead broker is elected");
+                        ensure!(change.leader != stopped_broker.id.0, "a dead broker is elected");
                         self.partitions.insert((change.topic_id, change.partition_id));
                     }
                     Record::BrokerRegistrationChange(change)
-                        if change.broker_id == BrokerId(victim.id.0) && change.fenced == 1 =>
+                        if change.broker_id == BrokerId(stopped_broker.id.0)
+                            && change.fenced == 1 =>
                     {
                         self.fenced = true;
                     }
@@ -150,33 +154,33 @@ impl Left {
 
 /// A separate client that repeatedly requests a block of producer ids.
 struct Canary {
-    singing: JoinHandle<Result<Song>>,
-    enough: tokio::sync::oneshot::Sender<()>,
+    task: JoinHandle<Result<LatencySamples>>,
+    stop_sender: tokio::sync::oneshot::Sender<()>,
 }
 
 /// When it asked, and how long it waited.
-type Song = Vec<(Instant, Duration)>;
+type LatencySamples = Vec<(Instant, Duration)>;
 
 impl Canary {
-    async fn begin(address: &str, broker: Broker) -> Result<Self> {
+    async fn start(address: &str, broker: Broker) -> Result<Self> {
         let mut client = Client::connect(address).await?;
-        let (enough, mut ended) = tokio::sync::oneshot::channel();
-        let singing = tokio::spawn(async move {
-            let mut song = Song::new();
-            while ended.try_recv().is_err() {
-                let asked = Instant::now();
-                ok(client.call(&broker.allocation()).await?.error_code)?;
-                song.push((asked, asked.elapsed()));
+        let (stop_sender, mut stop_receiver) = tokio::sync::oneshot::channel();
+        let task = tokio::spawn(async move {
+            let mut samples = LatencySamples::new();
+            while stop_receiver.try_recv().is_err() {
+                let sent_at = Instant::now();
+                check_error_code(client.call(&broker.producer_ids_request()).await?.error_code)?;
+                samples.push((sent_at, sent_at.elapsed()));
                 tokio::time::sleep(CANARY_PAUSE).await;
             }
-            Ok(song)
+            Ok(samples)
         });
-        Ok(Self { singing, enough })
+        Ok(Self { task, stop_sender })
     }
 
-    async fn end(self) -> Result<Song> {
+    async fn stop(self) -> Result<LatencySamples> {
         // Where it has failed already, its error follows.
-        self.enough.send(()).ok();
-        self.singing.await?.context("somebody else's request")
+        self.stop_sender.send(()).ok();
+        self.task.await?.context("somebody else's request")
     }
 }

@@ -6,13 +6,13 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use tokio::task::JoinSet;
 
-use crate::client::{Client, ok};
-use crate::fake_brokers::{Broker, Fleet, HEARTBEAT};
-use crate::plan::Size;
+use crate::client::{Client, check_error_code};
+use crate::fake_brokers::{Broker, FakeBrokers, HEARTBEAT_INTERVAL};
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject};
+use crate::subject::{Cluster, Environment, Subject};
 
 /// Brokers; the controller's share of a core; how long a heartbeat waits.
 const CASES: [(i32, &str, &str); 3] = [
@@ -21,20 +21,20 @@ const CASES: [(i32, &str, &str); 3] = [
     (1_000, "beats.1k.cpu", "beats.1k.p99"),
 ];
 
-type Waited = Arc<Mutex<Samples>>;
+type SharedLatencies = Arc<Mutex<Samples>>;
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let mut cluster = Cluster::start(site, subject, 1, "").await?;
+    let mut cluster = Cluster::start(env, subject, 1, "").await?;
     let mut brokers = Brokers::default();
-    for (count, busy, p99) in CASES {
-        let felt = brokers.become_so_many(count, &mut cluster, size).await?;
-        sheet.note(subject, busy, felt.busy);
-        sheet.note(subject, p99, felt.waited.ms(0.99));
+    for (count, cpu_key, p99) in CASES {
+        let cost = brokers.scale_and_measure(count, &mut cluster, workload).await?;
+        results.record(subject, cpu_key, cost.cpu_percent);
+        results.record(subject, p99, cost.latencies.quantile_ms(0.99));
     }
     Ok(())
 }
@@ -43,66 +43,79 @@ pub(super) async fn measure(
 #[derive(Default)]
 pub(super) struct Brokers {
     registered: i32,
-    beating: JoinSet<Result<()>>,
-    waited: Waited,
+    tasks: JoinSet<Result<()>>,
+    latencies: SharedLatencies,
 }
 
 /// What heartbeats cost.
 pub(super) struct Cost {
     /// The controller's share of one core, in percent.
-    pub(super) busy: f64,
+    pub(super) cpu_percent: f64,
     /// How long each waited.
-    pub(super) waited: Samples,
+    pub(super) latencies: Samples,
 }
 
 impl Brokers {
     /// Lets further ones come until there are so many, and looks on for a while.
-    pub(super) async fn become_so_many(
+    pub(super) async fn scale_and_measure(
         &mut self,
         count: i32,
         cluster: &mut Cluster<'_>,
-        size: &Size,
+        workload: &Workload,
     ) -> Result<Cost> {
-        process::allow_descriptors();
+        process::raise_open_file_limit();
         let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
         let versions = Arc::clone(cluster.connect().await?.versions());
-        let more = Fleet::register(cluster, self.registered + 1..=count).await?;
+        let new_brokers = FakeBrokers::register(cluster, self.registered + 1..=count).await?;
         self.registered = count;
-        let new = more.brokers().len() as u32;
-        for (nth, broker) in (0..).zip(more.brokers()) {
-            let client = Client::connect_as(&address, &versions).await?;
-            let first = Instant::now() + HEARTBEAT * nth / new;
-            self.beating.spawn(beat(client, *broker, first, Arc::clone(&self.waited)));
+        let new_count = new_brokers.brokers().len() as u32;
+        for (index, broker) in (0..).zip(new_brokers.brokers()) {
+            let client = Client::connect_with_versions(&address, &versions).await?;
+            let first_due = Instant::now() + HEARTBEAT_INTERVAL * index / new_count;
+            self.tasks.spawn(send_heartbeats(
+                client,
+                *broker,
+                first_due,
+                Arc::clone(&self.latencies),
+            ));
         }
-        drop(more);
-        tokio::time::sleep(2 * HEARTBEAT).await;
-        take(&self.waited);
+        drop(new_brokers);
+        tokio::time::sleep(2 * HEARTBEAT_INTERVAL).await;
+        take_latencies(&self.latencies);
         let before = process::cpu_seconds(pid);
-        tokio::time::sleep(size.beats).await;
-        let used = process::cpu_seconds(pid) - before;
-        if let Some(ended) = self.beating.try_join_next() {
-            ended??;
+        tokio::time::sleep(workload.heartbeat_duration).await;
+        let cpu_seconds = process::cpu_seconds(pid) - before;
+        if let Some(result) = self.tasks.try_join_next() {
+            result??;
             bail!("a broker has fallen silent");
         }
-        Ok(Cost { busy: used / size.beats.as_secs_f64() * 100.0, waited: take(&self.waited) })
+        Ok(Cost {
+            cpu_percent: cpu_seconds / workload.heartbeat_duration.as_secs_f64() * 100.0,
+            latencies: take_latencies(&self.latencies),
+        })
     }
 }
 
 /// Sends heartbeats until one is not answered well.
-async fn beat(mut client: Client, broker: Broker, first: Instant, waited: Waited) -> Result<()> {
-    let mut due = tokio::time::interval_at(first.into(), HEARTBEAT);
+async fn send_heartbeats(
+    mut client: Client,
+    broker: Broker,
+    first_due: Instant,
+    latencies: SharedLatencies,
+) -> Result<()> {
+    let mut interval = tokio::time::interval_at(first_due.into(), HEARTBEAT_INTERVAL);
     loop {
-        due.tick().await;
-        let asked = Instant::now();
-        ok(client.call(&broker.heartbeat()).await?.error_code)?;
-        lock(&waited).push(asked.elapsed());
+        interval.tick().await;
+        let sent_at = Instant::now();
+        check_error_code(client.call(&broker.heartbeat()).await?.error_code)?;
+        lock(&latencies).push(sent_at.elapsed());
     }
 }
 
-fn take(waited: &Waited) -> Samples {
-    std::mem::take(&mut lock(waited))
+fn take_latencies(latencies: &SharedLatencies) -> Samples {
+    std::mem::take(&mut lock(latencies))
 }
 
-fn lock(waited: &Waited) -> MutexGuard<'_, Samples> {
-    waited.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(latencies: &SharedLatencies) -> MutexGuard<'_, Samples> {
+    latencies.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,90 +6,99 @@ use anyhow::{Result, ensure};
 use futures::future::{join_all, try_join_all};
 
 use super::BROKERS;
-use super::scale::{PATIENT, fill};
-use super::topics::{ONE, name};
+use super::scale::{LONG_SESSION_TIMEOUT, create_partitions};
+use super::topics::{CREATE_ONE_TOPIC, name};
 use crate::client::Client;
 use crate::closed_loop::Job;
 use crate::http_client::{self, Watcher};
-use crate::plan::Size;
-use crate::report::Sheet;
+use crate::plan::Workload;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject};
+use crate::subject::{Cluster, Environment, Subject};
 
 /// As the figures are called.
 const PARTITIONS: usize = 100_000;
 const STREAMS: usize = 500;
 /// Pause before each creation: with it some eighty a second.
-const REST: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(10);
 /// The names of these topics begin above those that are there.
 const FIRST_NUMBER: u64 = 1 << 40;
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, _fleet) = Cluster::with_fleet(site, subject, 1, PATIENT, BROKERS).await?;
-    fill(&mut cluster, size.past_partitions).await?;
+    let (mut cluster, _fake_brokers) =
+        Cluster::with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+    create_partitions(&mut cluster, workload.history_partitions).await?;
     let mut client = cluster.connect().await?;
-    let web = cluster.nodes[0].web()?;
-    if size.past_partitions != PARTITIONS {
-        let partitions = size.past_partitions;
-        sheet.remark(format!("The past was that of {partitions} partitions, not of {PARTITIONS}."));
+    let http_address = cluster.nodes[0].http_address()?;
+    if workload.history_partitions != PARTITIONS {
+        let partitions = workload.history_partitions;
+        results.add_remark(format!(
+            "The past was that of {partitions} partitions, not of {PARTITIONS}."
+        ));
     }
 
-    let end = http_client::offset(&http_client::get(&web, "/v1/cluster").await?)?;
+    let end = http_client::offset(&http_client::get(&http_address, "/v1/cluster").await?)?;
     let mut numbers = FIRST_NUMBER..;
-    create(&mut client, &mut numbers, size.propagations).await?;
-    for (key, at) in [("history.past", end), ("history.next", end + size.propagations as i64)] {
-        let began = Instant::now();
-        http_client::get(&web, &format!("/v1/cluster?at={at}")).await?;
-        sheet.note(subject, key, ms(began.elapsed()));
+    create_topics(&mut client, &mut numbers, workload.propagations).await?;
+    for (key, offset) in
+        [("history.past", end), ("history.next", end + workload.propagations as i64)]
+    {
+        let start = Instant::now();
+        http_client::get(&http_address, &format!("/v1/cluster?at={offset}")).await?;
+        results.record(subject, key, ms(start.elapsed()));
     }
 
-    let mut watcher = Watcher::listen(&web).await?;
-    let mut told = Samples::default();
-    for number in numbers.by_ref().take(size.propagations) {
-        tokio::time::sleep(REST).await;
-        ONE.check(&client.call(&ONE.request(number)).await?)?;
-        let committed = Instant::now();
-        watcher.until(name(number, 0).as_bytes()).await?;
-        told.push(committed.elapsed());
+    let mut watcher = Watcher::listen(&http_address).await?;
+    let mut watch_latencies = Samples::default();
+    for number in numbers.by_ref().take(workload.propagations) {
+        tokio::time::sleep(PAUSE).await;
+        CREATE_ONE_TOPIC.check(&client.call(&CREATE_ONE_TOPIC.request(number)).await?)?;
+        let committed_at = Instant::now();
+        watcher.wait_for(name(number, 0).as_bytes()).await?;
+        watch_latencies.push(committed_at.elapsed());
     }
-    sheet.note(subject, "history.news", told.ms(0.5));
-    sheet.note(subject, "history.news.p99", told.ms(0.99));
+    results.record(subject, "history.news", watch_latencies.quantile_ms(0.5));
+    results.record(subject, "history.news.p99", watch_latencies.quantile_ms(0.99));
 
     // Measured just before and just after, so that the node's background work affects both.
-    let mut alone = create(&mut client, &mut numbers, size.propagations).await?;
-    let watchers = try_join_all((0..STREAMS).map(|_| Watcher::listen(&web))).await?;
-    let hearing: Vec<_> = watchers.into_iter().map(|it| tokio::spawn(it.hear())).collect();
-    let beside = create(&mut client, &mut numbers, size.propagations).await?;
-    let lost = hearing.iter().filter(|it| it.is_finished()).count();
-    hearing.iter().for_each(|it| it.abort());
-    ensure!(lost == 0, "{lost} of {STREAMS} streams ended");
-    drop(join_all(hearing).await);
-    alone.append(create(&mut client, &mut numbers, size.propagations).await?);
-    sheet.note(subject, "history.streams", beside.ms(0.5) / alone.ms(0.5));
+    let mut baseline = create_topics(&mut client, &mut numbers, workload.propagations).await?;
+    let watchers = try_join_all((0..STREAMS).map(|_| Watcher::listen(&http_address))).await?;
+    let tasks: Vec<_> = watchers.into_iter().map(|watcher| tokio::spawn(watcher.drain())).collect();
+    let with_streams = create_topics(&mut client, &mut numbers, workload.propagations).await?;
+    let ended_count = tasks.iter().filter(|task| task.is_finished()).count();
+    tasks.iter().for_each(|task| task.abort());
+    ensure!(ended_count == 0, "{ended_count} of {STREAMS} streams ended");
+    drop(join_all(tasks).await);
+    baseline.append(create_topics(&mut client, &mut numbers, workload.propagations).await?);
+    results.record(
+        subject,
+        "history.streams",
+        with_streams.quantile_ms(0.5) / baseline.quantile_ms(0.5),
+    );
     Ok(())
 }
 
 /// Creates so many topics one after another, with a rest before each.
-async fn create(
+async fn create_topics(
     client: &mut Client,
     numbers: &mut impl Iterator<Item = u64>,
     count: usize,
 ) -> Result<Samples> {
-    let mut took = Samples::default();
+    let mut latencies = Samples::default();
     for number in numbers.by_ref().take(count) {
-        tokio::time::sleep(REST).await;
-        let began = Instant::now();
-        ONE.check(&client.call(&ONE.request(number)).await?)?;
-        took.push(began.elapsed());
+        tokio::time::sleep(PAUSE).await;
+        let start = Instant::now();
+        CREATE_ONE_TOPIC.check(&client.call(&CREATE_ONE_TOPIC.request(number)).await?)?;
+        latencies.push(start.elapsed());
     }
-    Ok(took)
+    Ok(latencies)
 }
 
-fn ms(took: Duration) -> f64 {
-    took.as_secs_f64() * 1e3
+fn ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
 }

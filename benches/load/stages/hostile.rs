@@ -8,14 +8,14 @@ use anyhow::Result;
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::Allocate;
-use crate::client::{Client, ok};
+use crate::client::{Client, check_error_code};
 use crate::fake_brokers::Broker;
-use crate::idle_and_hostile_clients::{self, Hostile};
-use crate::plan::Size;
+use crate::idle_and_hostile_clients::{self, HostileClients};
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject};
+use crate::subject::{Cluster, Environment, Subject};
 
 const CONNECTIONS: usize = 64;
 /// Numbers of idle and hostile connections.
@@ -24,80 +24,82 @@ const HOSTILE: u32 = 500;
 /// Between two requests of the canary.
 const CANARY_PAUSE: Duration = Duration::from_millis(20);
 /// How long the canary waits for an answer.
-const CANARY_PATIENCE: Duration = Duration::from_millis(1_000);
+const CANARY_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    measure_announcers(subject, site, size, sheet).await?;
+    measure_large_frames(subject, env, workload, results).await?;
     if subject == Subject::Yakt {
-        measure_crowd(subject, site, size, sheet).await?;
+        measure_many_connections(subject, env, workload, results).await?;
     }
     Ok(())
 }
 
 /// Few enough for a JVM with its ordinary heap, so that both subjects can be compared.
-async fn measure_announcers(
+async fn measure_large_frames(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let node = &cluster.nodes[0];
     // What a few ordinary requests make grow is not the attack's.
-    let mut canary = Canary::new(client, &node.address, fleet.broker(0));
-    canary.sing(node.pid(), Duration::from_secs(1)).await;
+    let mut canary = Canary::new(client, &node.address, fake_brokers.broker(0));
+    canary.run_for(node.pid(), Duration::from_secs(1)).await;
     let before = process::resident_mb(node.pid());
-    let (sung, errors) = (canary.latencies.len(), canary.errors);
+    let (successes, errors) = (canary.latencies.len(), canary.errors);
 
     let mut attackers = Vec::new();
     for _ in 0..CONNECTIONS {
-        attackers.push(idle_and_hostile_clients::announce(&node.address).await?);
+        attackers.push(idle_and_hostile_clients::announce_large_frame(&node.address).await?);
     }
-    let most = canary.sing(node.pid(), size.hostile).await;
+    let peak_mb = canary.run_for(node.pid(), workload.hostile_duration).await;
     drop(attackers);
-    sheet.note(subject, "hostile.rss", most - before);
-    sheet.note(subject, "hostile.errors", (canary.errors - errors) as f64);
-    sheet.note(subject, "hostile.answers", (canary.latencies.len() - sung) as f64);
+    results.record(subject, "hostile.rss", peak_mb - before);
+    results.record(subject, "hostile.errors", (canary.errors - errors) as f64);
+    results.record(subject, "hostile.answers", (canary.latencies.len() - successes) as f64);
     Ok(())
 }
 
 /// Thousands of idle connections and hundreds of hostile ones: what one client's requests take beside them,
 /// compared with what they took before, and what the crowd costs.
-async fn measure_crowd(
+async fn measure_many_connections(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    process::allow_descriptors();
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
+    process::raise_open_file_limit();
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
     let (address, pid) = (&cluster.nodes[0].address, cluster.nodes[0].pid());
-    let allocate = Allocate(fleet.broker(0));
+    let allocate = Allocate(fake_brokers.broker(0));
     // Many, for a log that is worth fetching.
-    bench.press(64, 1, size.warm_up, allocate).await?;
-    let alone = bench.press(1, 1, size.hostile, allocate).await?.felt.latencies;
-    let empty = process::resident_mb(pid);
+    bench.run_load(64, 1, workload.warm_up, allocate).await?;
+    let baseline =
+        bench.run_load(1, 1, workload.hostile_duration, allocate).await?.result.latencies;
+    let baseline_mb = process::resident_mb(pid);
 
-    let mut idle = idle_and_hostile_clients::idle(address, IDLE).await?;
-    sheet.note(subject, "crowd.idle.rss", process::resident_mb(pid) - empty);
-    let mut hostile = Hostile::gather(address, &cluster.id, HOSTILE);
+    let mut idle = idle_and_hostile_clients::connect_idle_clients(address, IDLE).await?;
+    results.record(subject, "crowd.idle.rss", process::resident_mb(pid) - baseline_mb);
+    let mut hostile = HostileClients::spawn(address, &cluster.id, HOSTILE);
     // They send most requests on connecting. The effect on other clients is a separate figure.
-    let arriving = bench.press(1, 1, size.warm_up, allocate).await?.felt.latencies;
-    sheet.note(subject, "crowd.arrives", arriving.ms(1.0));
-    let beside = bench.press(1, 1, size.hostile, allocate).await?.felt.latencies;
-    sheet.note(subject, "crowd.rss", process::resident_mb(pid) - empty);
-    hostile.go_on()?;
+    let during_connect = bench.run_load(1, 1, workload.warm_up, allocate).await?.result.latencies;
+    results.record(subject, "crowd.arrives", during_connect.quantile_ms(1.0));
+    let under_load =
+        bench.run_load(1, 1, workload.hostile_duration, allocate).await?.result.latencies;
+    results.record(subject, "crowd.rss", process::resident_mb(pid) - baseline_mb);
+    hostile.ensure_running()?;
     // At the connection limit, the connection that has been idle longest would have been closed.
-    ok(idle[0].call(&fleet.broker(0).heartbeat()).await?.error_code)?;
-    sheet.note(subject, "crowd.p50", beside.ms(0.5) / alone.ms(0.5));
-    sheet.note(subject, "crowd.p99", beside.ms(0.99) / alone.ms(0.99));
+    check_error_code(idle[0].call(&fake_brokers.broker(0).heartbeat()).await?.error_code)?;
+    results.record(subject, "crowd.p50", under_load.quantile_ms(0.5) / baseline.quantile_ms(0.5));
+    results.record(subject, "crowd.p99", under_load.quantile_ms(0.99) / baseline.quantile_ms(0.99));
     Ok(())
 }
 
@@ -122,34 +124,34 @@ impl Canary {
     }
 
     /// Asks for so long, and gives back the most resident memory seen, in MB.
-    async fn sing(&mut self, pid: u32, time: Duration) -> f64 {
-        let (began, mut most, mut fresh) = (Instant::now(), 0.0_f64, false);
-        while began.elapsed() < time {
-            if fresh {
+    async fn run_for(&mut self, pid: u32, duration: Duration) -> f64 {
+        let (start, mut peak_mb, mut reconnect) = (Instant::now(), 0.0_f64, false);
+        while start.elapsed() < duration {
+            if reconnect {
                 self.client = None;
             }
-            fresh = !fresh;
-            let asked = Instant::now();
-            match tokio::time::timeout(CANARY_PATIENCE, self.ask()).await {
-                Ok(Ok(())) => self.latencies.push(asked.elapsed()),
+            reconnect = !reconnect;
+            let sent_at = Instant::now();
+            match tokio::time::timeout(CANARY_TIMEOUT, self.send_request()).await {
+                Ok(Ok(())) => self.latencies.push(sent_at.elapsed()),
                 _ => {
                     self.errors += 1;
                     self.client = None;
                 }
             }
-            most = most.max(process::resident_mb(pid));
+            peak_mb = peak_mb.max(process::resident_mb(pid));
             tokio::time::sleep(CANARY_PAUSE).await;
         }
-        most
+        peak_mb
     }
 
-    async fn ask(&mut self) -> Result<()> {
+    async fn send_request(&mut self) -> Result<()> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => Client::connect(&self.address).await?,
         };
-        let answer = client.call(&self.broker.allocation()).await?;
+        let response = client.call(&self.broker.producer_ids_request()).await?;
         self.client = Some(client);
-        ok(answer.error_code)
+        check_error_code(response.error_code)
     }
 }

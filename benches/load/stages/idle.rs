@@ -1,28 +1,34 @@
 //! Measures memory and CPU time of new, empty controllers that receive no requests.
 
-use crate::plan::Size;
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
 
 /// Starts all subjects, leaves them idle, and measures them.
-pub(super) async fn measure(turns: &[Subject], site: &Site, size: &Size, sheet: &mut Sheet) {
-    let mut idle = Vec::new();
-    for subject in turns {
-        match Cluster::start(site, *subject, 1, "").await {
-            Ok(cluster) => idle.push((*subject, cluster)),
-            Err(error) => sheet.trouble(*subject, format!("idle: {error:#}")),
+pub(super) async fn measure(
+    subjects: &[Subject],
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) {
+    let mut clusters = Vec::new();
+    for subject in subjects {
+        match Cluster::start(env, *subject, 1, "").await {
+            Ok(cluster) => clusters.push((*subject, cluster)),
+            Err(error) => results.record_failure(*subject, format!("idle: {error:#}")),
         }
     }
     // The first half is for settling down; of the second half the processor time is taken.
-    tokio::time::sleep(size.idle / 2).await;
+    tokio::time::sleep(workload.idle_duration / 2).await;
     let before: Vec<f64> =
-        idle.iter().map(|(_, it)| process::cpu_seconds(it.nodes[0].pid())).collect();
-    tokio::time::sleep(size.idle / 2).await;
-    for ((subject, cluster), before) in idle.iter().zip(before) {
+        clusters.iter().map(|(_, cluster)| process::cpu_seconds(cluster.nodes[0].pid())).collect();
+    tokio::time::sleep(workload.idle_duration / 2).await;
+    for ((subject, cluster), before) in clusters.iter().zip(before) {
         let pid = cluster.nodes[0].pid();
-        let busy = (process::cpu_seconds(pid) - before) / (size.idle / 2).as_secs_f64();
-        sheet.note(*subject, "idle.rss", process::resident_mb(pid));
-        sheet.note(*subject, "idle.cpu", busy * 100.0);
+        let cpu_share =
+            (process::cpu_seconds(pid) - before) / (workload.idle_duration / 2).as_secs_f64();
+        results.record(*subject, "idle.rss", process::resident_mb(pid));
+        results.record(*subject, "idle.cpu", cpu_share * 100.0);
     }
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::report::Sheet;
+use crate::report::Results;
 use crate::shape::SHAPES;
 use crate::subject::Subject;
 
@@ -16,15 +16,15 @@ pub(crate) const SHAPE_OPTION: &str = "--image-shape";
 const CASES: [(usize, &str, &str); 2] =
     [(0, "image.1k.rss", "image.1k.rate"), (1, "image.1m.rss", "image.1m.rate")];
 
-pub(super) fn measure(sheet: &mut Sheet) -> Result<()> {
-    for (shape, resident, rate) in CASES {
-        let this = std::env::current_exe()?;
-        let built = Command::new(this).args([SHAPE_OPTION, &shape.to_string()]).output()?;
-        ensure!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-        let printed = String::from_utf8(built.stdout)?;
-        let (resident_mb, per_second) = printed.trim().split_once(' ').context("no two numbers")?;
-        sheet.note(Subject::Yakt, resident, resident_mb.parse()?);
-        sheet.note(Subject::Yakt, rate, per_second.parse()?);
+pub(super) fn measure(results: &mut Results) -> Result<()> {
+    for (shape, resident_key, rate_key) in CASES {
+        let executable = std::env::current_exe()?;
+        let output = Command::new(executable).args([SHAPE_OPTION, &shape.to_string()]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let stdout = String::from_utf8(output.stdout)?;
+        let (resident_mb, per_second) = stdout.trim().split_once(' ').context("no two numbers")?;
+        results.record(Subject::Yakt, resident_key, resident_mb.parse()?);
+        results.record(Subject::Yakt, rate_key, per_second.parse()?);
     }
     Ok(())
 }
@@ -33,7 +33,7 @@ pub(super) fn measure(sheet: &mut Sheet) -> Result<()> {
 pub(crate) fn print_shape(shape: usize) -> Result<()> {
     let shape = SHAPES.get(shape).context("there is no such shape")?;
     let built = shape.build();
-    let per_second = shape.size() as f64 / built.took.as_secs_f64();
+    let per_second = shape.size() as f64 / built.elapsed.as_secs_f64();
     println!("{} {per_second}", built.resident_mb);
     Ok(())
 }

@@ -8,87 +8,96 @@ use anyhow::{Context, Result};
 use kafka_protocol::protocol::Request;
 
 use super::BROKERS;
-use super::topics::{Allocate, ONE};
+use super::topics::{Allocate, CREATE_ONE_TOPIC};
 use crate::client::Client;
-use crate::closed_loop::{Felt, Job, Pressure, press};
+use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
 use crate::floor;
-use crate::plan::Size;
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject, quorum_state};
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject, quorum_state};
 use crate::warm_up::WarmUp;
 
 /// The names of these topics begin above those that others have made.
 const FIRST_NUMBER: u64 = 1 << 32;
 /// CPU time is reported per this number of requests.
-const UNIT: f64 = 10_000.0;
+const CPU_TIME_REQUESTS: f64 = 10_000.0;
 /// A round of the warm-up has four loads of this length.
 const WARM_UP_LOAD: Duration = Duration::from_secs(1);
 
 /// One controller.
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
-    let allocate = Allocate(fleet.broker(0));
-    let started = bench.press(1, 1, size.time, ONE).await?;
-    sheet.note(subject, "create.1.cold", started.felt.latencies.ms(0.5));
-    let started = bench.press(1, 1, size.time / 2, allocate).await?;
-    sheet.note(subject, "allocate.1.cold", started.felt.latencies.ms(0.5));
-    sheet.note(subject, "load.warm_up", bench.warm_up(allocate).await?.as_secs_f64());
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    let allocate = Allocate(fake_brokers.broker(0));
+    let cold = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "create.1.cold", cold.result.latencies.quantile_ms(0.5));
+    let cold = bench.run_load(1, 1, workload.duration / 2, allocate).await?;
+    results.record(subject, "allocate.1.cold", cold.result.latencies.quantile_ms(0.5));
+    results.record(subject, "load.warm_up", bench.warm_up(allocate).await?.as_secs_f64());
 
-    let way = floor::measure_way(site.work(), size.syncs, Duration::ZERO, 0)?;
-    sheet.note(subject, "floor.way", way.ms(0.5));
-    let pressed = bench.press(1, 1, size.time, ONE).await?;
-    sheet.note(subject, "create.1.p50", pressed.felt.latencies.ms(0.5));
-    sheet.note(subject, "create.1.p99", pressed.felt.latencies.ms(0.99));
-    let above = pressed.felt.latencies.ms(0.5) - sheet.last(subject, "floor.p50");
-    sheet.note(subject, "create.1.above", above);
-    sheet.note(subject, "create.1.times", pressed.felt.latencies.ms(0.5) / way.ms(0.5));
-    sheet.note(subject, "create.1.cpu", pressed.cpu_seconds);
-    sheet.note(subject, "create.1.disk", pressed.disk_bytes);
-    let pressed = bench.press(64, 1, size.time, ONE).await?;
-    sheet.note(subject, "create.64", pressed.felt.per_second);
-    sheet.note(subject, "create.64.p99", pressed.felt.latencies.ms(0.99));
-    sheet.note(subject, "create.64.cpu", pressed.cpu_seconds);
-    sheet.note(subject, "create.64.disk", pressed.disk_bytes);
-    let pressed = bench.press(8, 8, size.time, ONE).await?;
-    sheet.note(subject, "create.8x8", pressed.felt.per_second);
-    sheet.note(subject, "create.8x8.cpu", pressed.cpu_seconds);
-    let pressed = bench.press(1, 1, size.time, allocate).await?;
-    sheet.note(subject, "allocate.1.p50", pressed.felt.latencies.ms(0.5));
-    let pressed = bench.press(64, 1, size.time, allocate).await?;
-    sheet.note(subject, "allocate.64", pressed.felt.per_second);
-    sheet.note(subject, "allocate.64.p99", pressed.felt.latencies.ms(0.99));
-    sheet.note(subject, "allocate.64.cpu", pressed.cpu_seconds);
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, Duration::ZERO, 0)?;
+    results.record(subject, "floor.way", baseline.quantile_ms(0.5));
+    let measurement = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "create.1.p50", measurement.result.latencies.quantile_ms(0.5));
+    results.record(subject, "create.1.p99", measurement.result.latencies.quantile_ms(0.99));
+    let overhead_ms =
+        measurement.result.latencies.quantile_ms(0.5) - results.last(subject, "floor.p50");
+    results.record(subject, "create.1.above", overhead_ms);
+    results.record(
+        subject,
+        "create.1.times",
+        measurement.result.latencies.quantile_ms(0.5) / baseline.quantile_ms(0.5),
+    );
+    results.record(subject, "create.1.cpu", measurement.cpu_seconds);
+    results.record(subject, "create.1.disk", measurement.disk_bytes);
+    let measurement = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "create.64", measurement.result.per_second);
+    results.record(subject, "create.64.p99", measurement.result.latencies.quantile_ms(0.99));
+    results.record(subject, "create.64.cpu", measurement.cpu_seconds);
+    results.record(subject, "create.64.disk", measurement.disk_bytes);
+    let measurement = bench.run_load(8, 8, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "create.8x8", measurement.result.per_second);
+    results.record(subject, "create.8x8.cpu", measurement.cpu_seconds);
+    let measurement = bench.run_load(1, 1, workload.duration, allocate).await?;
+    results.record(subject, "allocate.1.p50", measurement.result.latencies.quantile_ms(0.5));
+    let measurement = bench.run_load(64, 1, workload.duration, allocate).await?;
+    results.record(subject, "allocate.64", measurement.result.per_second);
+    results.record(subject, "allocate.64.p99", measurement.result.latencies.quantile_ms(0.99));
+    results.record(subject, "allocate.64.cpu", measurement.cpu_seconds);
     Ok(())
 }
 
 /// Three controllers; the connections go to the leader.
-pub(super) async fn measure_three(
+pub(super) async fn measure_three_nodes(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 3, "", BROKERS).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
-    let warm_up = bench.warm_up(Allocate(fleet.broker(0))).await?;
-    sheet.note(subject, "three.warm_up", warm_up.as_secs_f64());
-    let way = floor::measure_way(site.work(), size.syncs, Duration::ZERO, 2)?;
-    sheet.note(subject, "floor.way.three", way.ms(0.5));
-    let pressed = bench.press(1, 1, size.time, ONE).await?;
-    sheet.note(subject, "three.1.p50", pressed.felt.latencies.ms(0.5));
-    sheet.note(subject, "three.1.times", pressed.felt.latencies.ms(0.5) / way.ms(0.5));
-    sheet.note(subject, "three.1.p99", pressed.felt.latencies.ms(0.99));
-    let pressed = bench.press(64, 1, size.time, ONE).await?;
-    sheet.note(subject, "three.64", pressed.felt.per_second);
-    sheet.note(subject, "three.64.p99", pressed.felt.latencies.ms(0.99));
-    sheet.note(subject, "three.elections", bench.elections().await?);
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 3, "", BROKERS).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    let warm_up = bench.warm_up(Allocate(fake_brokers.broker(0))).await?;
+    results.record(subject, "three.warm_up", warm_up.as_secs_f64());
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, Duration::ZERO, 2)?;
+    results.record(subject, "floor.way.three", baseline.quantile_ms(0.5));
+    let measurement = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "three.1.p50", measurement.result.latencies.quantile_ms(0.5));
+    results.record(
+        subject,
+        "three.1.times",
+        measurement.result.latencies.quantile_ms(0.5) / baseline.quantile_ms(0.5),
+    );
+    results.record(subject, "three.1.p99", measurement.result.latencies.quantile_ms(0.99));
+    let measurement = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    results.record(subject, "three.64", measurement.result.per_second);
+    results.record(subject, "three.64.p99", measurement.result.latencies.quantile_ms(0.99));
+    results.record(subject, "three.elections", bench.elections().await?);
     Ok(())
 }
 
@@ -99,13 +108,13 @@ pub(super) struct Bench {
     /// Its term when it was found.
     epoch: i32,
     pid: u32,
-    size: Size,
-    numbers: Arc<AtomicU64>,
+    workload: Workload,
+    sequence: Arc<AtomicU64>,
 }
 
 /// What a closed loop came to.
-pub(super) struct Pressed {
-    pub(super) felt: Felt,
+pub(super) struct Measurement {
+    pub(super) result: LoadResult,
     /// Processor time that the controller spends on ten thousand requests.
     pub(super) cpu_seconds: f64,
     /// What it writes to the disk for each.
@@ -114,7 +123,7 @@ pub(super) struct Pressed {
 
 impl Bench {
     /// The leader of this cluster.
-    pub(super) async fn new(cluster: &mut Cluster<'_>, size: &Size) -> Result<Self> {
+    pub(super) async fn new(cluster: &mut Cluster<'_>, workload: &Workload) -> Result<Self> {
         let leader = cluster.leader().await?;
         let node = &cluster.nodes[leader];
         let state = quorum_state(&node.address).await;
@@ -123,61 +132,63 @@ impl Bench {
             address: node.address.clone(),
             epoch: state.context("the leader has just changed")?.leader_epoch,
             pid: node.pid(),
-            size: *size,
-            numbers: Arc::new(AtomicU64::new(FIRST_NUMBER)),
+            workload: *workload,
+            sequence: Arc::new(AtomicU64::new(FIRST_NUMBER)),
         })
     }
 
     /// Finds the leader again after an election.
-    pub(super) async fn follow(&mut self, cluster: &mut Cluster<'_>) -> Result<()> {
-        let found = Self::new(cluster, &self.size).await?;
-        *self = Self { epoch: self.epoch, numbers: Arc::clone(&self.numbers), ..found };
+    pub(super) async fn reconnect_to_leader(&mut self, cluster: &mut Cluster<'_>) -> Result<()> {
+        let bench = Self::new(cluster, &self.workload).await?;
+        *self = Self { epoch: self.epoch, sequence: Arc::clone(&self.sequence), ..bench };
         Ok(())
     }
 
     /// How many elections there have been since it was found first.
     pub(super) async fn elections(&self) -> Result<f64> {
-        let now = quorum_state(&self.address).await?;
-        Ok(f64::from(now.leader_epoch - self.epoch))
+        let state = quorum_state(&self.address).await?;
+        Ok(f64::from(state.leader_epoch - self.epoch))
     }
 
     /// Alternates between many and single writes until the latency of single writes has stopped falling. Returns how
     /// long that took.
     async fn warm_up(&self, allocate: Allocate) -> Result<Duration> {
-        let (began, mut progress) = (Instant::now(), WarmUp::default());
-        while !progress.is_warm() && began.elapsed() < self.size.warm_up_max {
+        let (start, mut progress) = (Instant::now(), WarmUp::default());
+        while !progress.is_warm() && start.elapsed() < self.workload.warm_up_max {
             // Few connections create topics, since each topic stays and makes snapshots larger.
-            self.press(4, 1, WARM_UP_LOAD, ONE).await?;
-            self.press(64, 1, WARM_UP_LOAD, allocate).await?;
-            let created = self.press(1, 1, WARM_UP_LOAD, ONE).await?.felt.latencies;
-            let allocated = self.press(1, 1, WARM_UP_LOAD, allocate).await?.felt.latencies;
-            progress.note_round(&[created.ms(0.5), allocated.ms(0.5)]);
+            self.run_load(4, 1, WARM_UP_LOAD, CREATE_ONE_TOPIC).await?;
+            self.run_load(64, 1, WARM_UP_LOAD, allocate).await?;
+            let created =
+                self.run_load(1, 1, WARM_UP_LOAD, CREATE_ONE_TOPIC).await?.result.latencies;
+            let allocated = self.run_load(1, 1, WARM_UP_LOAD, allocate).await?.result.latencies;
+            progress.record_round(&[created.quantile_ms(0.5), allocated.quantile_ms(0.5)]);
         }
-        Ok(began.elapsed())
+        Ok(start.elapsed())
     }
 
     /// Keeps so many connections busy with so many requests each.
-    pub(super) async fn press<J>(
+    pub(super) async fn run_load<J>(
         &self,
         connections: usize,
         depth: usize,
-        time: Duration,
+        duration: Duration,
         job: J,
-    ) -> Result<Pressed>
+    ) -> Result<Measurement>
     where
         J: Job,
         <J::Request as Request>::Response: Send,
     {
-        let pressure = Pressure { connections, depth, time, requests_max: self.size.requests_max };
-        let look = || (process::cpu_seconds(self.pid), process::written_bytes(self.pid));
-        let before = look();
+        let config =
+            LoadConfig { connections, depth, duration, requests_max: self.workload.requests_max };
+        let read_usage = || (process::cpu_seconds(self.pid), process::written_bytes(self.pid));
+        let before = read_usage();
         let versions = self.client.versions();
-        let felt = press(&self.address, versions, pressure, job, &self.numbers).await?;
-        let after = look();
-        let requests = felt.latencies.len() as f64;
-        Ok(Pressed {
-            felt,
-            cpu_seconds: (after.0 - before.0) * UNIT / requests,
+        let result = run_load(&self.address, versions, config, job, &self.sequence).await?;
+        let after = read_usage();
+        let requests = result.latencies.len() as f64;
+        Ok(Measurement {
+            result,
+            cpu_seconds: (after.0 - before.0) * CPU_TIME_REQUESTS / requests,
             disk_bytes: (after.1 - before.1) / requests,
         })
     }

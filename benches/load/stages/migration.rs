@@ -5,36 +5,37 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::{BROKERS, scale};
-use crate::background_command::Tool;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
+use crate::background_command::BackgroundCommand;
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 100_000;
 
 /// Nothing can be written from the moment in which a majority is gone until YAKt leads.
-pub(super) async fn measure(site: &Site, sheet: &mut Sheet) -> Result<()> {
-    let (mut cluster, fleet) =
-        Cluster::with_fleet(site, Subject::Apache, 3, scale::PATIENT, BROKERS).await?;
-    scale::fill(&mut cluster, PARTITIONS).await?;
+pub(super) async fn measure(env: &Environment, results: &mut Results) -> Result<()> {
+    let (mut cluster, fake_brokers) =
+        Cluster::with_brokers(env, Subject::Apache, 3, scale::LONG_SESSION_TIMEOUT, BROKERS)
+            .await?;
+    scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let leader = cluster.leader().await?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address.clone()).collect();
-    cluster.become_yakt()?;
-    let mut command = site.yakt();
+    cluster.switch_to_yakt()?;
+    let mut command = env.yakt();
     command.args(["take-over", "--follow", &addresses.join(","), "-c"]);
     command.arg(cluster.nodes[0].properties());
-    let log = tempfile::NamedTempFile::new_in(site.work())?;
-    let mut taking = Tool::start(&mut command, log.path())?;
-    taking.until_said("Stop all controllers except the leader").await?;
-    let began = Instant::now();
-    for (_, node) in cluster.nodes.iter_mut().enumerate().filter(|(at, _)| *at != leader) {
+    let log = tempfile::NamedTempFile::new_in(env.work_dir())?;
+    let mut take_over = BackgroundCommand::start(&mut command, log.path())?;
+    take_over.wait_for_output("Stop all controllers except the leader").await?;
+    let start = Instant::now();
+    for (_, node) in cluster.nodes.iter_mut().enumerate().filter(|(index, _)| *index != leader) {
         node.kill();
     }
-    taking.until_said("Stop controller").await?;
+    take_over.wait_for_output("Stop controller").await?;
     cluster.nodes[leader].kill();
-    taking.until_done().await?;
+    take_over.wait_for_exit().await?;
     cluster.start_node(0)?;
-    let mut client = cluster.nodes[0].first_answer().await?;
-    client.until_granted(&fleet.broker(0).allocation()).await?;
-    sheet.note(Subject::Yakt, "switch.in", began.elapsed().as_secs_f64());
+    let mut client = cluster.nodes[0].wait_until_serving().await?;
+    client.retry_until_allocated(&fake_brokers.broker(0).producer_ids_request()).await?;
+    results.record(Subject::Yakt, "switch.in", start.elapsed().as_secs_f64());
     Ok(())
 }

@@ -28,14 +28,14 @@ use clap::ValueEnum;
 use futures::FutureExt;
 
 use crate::floor;
-use crate::plan::Size;
-use crate::report::Sheet;
-use crate::subject::{Site, Subject};
+use crate::plan::Workload;
+use crate::report::Results;
+use crate::subject::{Environment, Subject};
 
 /// Brokers that are registered wherever topics are created.
 const BROKERS: i32 = 10;
 /// Longest that a stage may take with one subject, beside the load that the command line asks for.
-const PATIENCE: Duration = Duration::from_secs(300);
+const STAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One part of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -84,15 +84,15 @@ pub(crate) enum Stage {
 
 impl Stage {
     /// As the help has it.
-    pub(crate) fn about(self) -> String {
+    pub(crate) fn description(self) -> String {
         let value = self.to_possible_value();
-        let help = value.as_ref().and_then(|it| it.get_help());
+        let help = value.as_ref().and_then(|value| value.get_help());
         help.map(ToString::to_string).unwrap_or_default()
     }
 
     /// Whether this subject runs this stage in this run. Kafka's append linger only affects stages that wait for single
     /// writes; stages that take a JVM minutes run once.
-    fn concerns(self, subject: Subject, run: u32) -> bool {
+    fn applies_to(self, subject: Subject, run: u32) -> bool {
         let is_first = run == 1;
         match (self, subject) {
             (Self::Idle, Subject::Yakt | Subject::Apache) => is_first,
@@ -115,27 +115,28 @@ impl Stage {
 pub(crate) async fn measure(
     stage: Stage,
     run: u32,
-    turns: &[Subject],
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    subjects: &[Subject],
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) {
-    let mut turns = turns.to_vec();
-    turns.retain(|subject| stage.concerns(*subject, run));
+    let mut subjects = subjects.to_vec();
+    subjects.retain(|subject| stage.applies_to(*subject, run));
     if stage == Stage::Idle {
         // Nothing happens in it, so all wait at the same time.
-        return idle::measure(&turns, site, size, sheet).await;
+        return idle::measure(&subjects, env, workload, results).await;
     }
-    for subject in turns {
-        let work = AssertUnwindSafe(measure_one(stage, subject, site, size, sheet)).catch_unwind();
-        let done = tokio::time::timeout(PATIENCE + size.steady, work).await;
-        let done = match done.context("it does not come to an end") {
-            Ok(Ok(done)) => done,
+    for subject in subjects {
+        let work =
+            AssertUnwindSafe(measure_one(stage, subject, env, workload, results)).catch_unwind();
+        let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_duration, work).await;
+        let result = match result.context("it does not come to an end") {
+            Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(anyhow!("it panicked")),
-            Err(late) => Err(late),
+            Err(timeout_error) => Err(timeout_error),
         };
-        if let Err(error) = done {
-            sheet.trouble(subject, format!("{}: {error:#}", stage.about()));
+        if let Err(error) = result {
+            results.record_failure(subject, format!("{}: {error:#}", stage.description()));
         }
     }
 }
@@ -143,35 +144,35 @@ pub(crate) async fn measure(
 async fn measure_one(
     stage: Stage,
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
     if !matches!(stage, Stage::Image | Stage::Failover | Stage::BrokerCrash | Stage::Lan) {
-        let floor = floor::measure(site.work(), size.syncs, Duration::ZERO)?;
-        sheet.note(subject, "floor.p50", floor.ms(0.5));
-        sheet.note(subject, "floor.p99", floor.ms(0.99));
+        let floor = floor::measure(env.work_dir(), workload.syncs, Duration::ZERO)?;
+        results.record(subject, "floor.p50", floor.quantile_ms(0.5));
+        results.record(subject, "floor.p99", floor.quantile_ms(0.99));
     }
     match stage {
-        Stage::Start => restart::measure(subject, site, size, sheet).await,
-        Stage::Image => image::measure(sheet),
-        Stage::Load => load::measure(subject, site, size, sheet).await,
-        Stage::Three => load::measure_three(subject, site, size, sheet).await,
-        Stage::Propagate => propagate::measure(subject, site, size, sheet).await,
-        Stage::Scale => scale::measure(subject, site, size, sheet).await,
-        Stage::History => history::measure(subject, site, size, sheet).await,
-        Stage::Fencing => fencing::measure(subject, site, size, sheet).await,
-        Stage::Heartbeats => heartbeats::measure(subject, site, size, sheet).await,
-        Stage::Locked => tls_load::measure(subject, site, size, sheet).await,
-        Stage::Hostile => hostile::measure(subject, site, size, sheet).await,
-        Stage::Failover => failover::measure(subject, site, size, sheet).await,
-        Stage::BrokerCrash => broker_crash::measure(subject, site, sheet).await,
-        Stage::Lan => failover::measure_lan(site, size, sheet).await,
-        Stage::Backup => backup::measure(site, size, sheet).await,
-        Stage::Switch => migration::measure(site, sheet).await,
-        Stage::Moves => moves::measure(site, size, sheet).await,
-        Stage::Policy => policy::measure(site, size, sheet).await,
-        Stage::CanStop => maintenance::measure(site, size, sheet).await,
+        Stage::Start => restart::measure(subject, env, workload, results).await,
+        Stage::Image => image::measure(results),
+        Stage::Load => load::measure(subject, env, workload, results).await,
+        Stage::Three => load::measure_three_nodes(subject, env, workload, results).await,
+        Stage::Propagate => propagate::measure(subject, env, workload, results).await,
+        Stage::Scale => scale::measure(subject, env, workload, results).await,
+        Stage::History => history::measure(subject, env, workload, results).await,
+        Stage::Fencing => fencing::measure(subject, env, workload, results).await,
+        Stage::Heartbeats => heartbeats::measure(subject, env, workload, results).await,
+        Stage::Locked => tls_load::measure(subject, env, workload, results).await,
+        Stage::Hostile => hostile::measure(subject, env, workload, results).await,
+        Stage::Failover => failover::measure(subject, env, workload, results).await,
+        Stage::BrokerCrash => broker_crash::measure(subject, env, results).await,
+        Stage::Lan => failover::measure_lan(env, workload, results).await,
+        Stage::Backup => backup::measure(env, workload, results).await,
+        Stage::Switch => migration::measure(env, results).await,
+        Stage::Moves => moves::measure(env, workload, results).await,
+        Stage::Policy => policy::measure(env, workload, results).await,
+        Stage::CanStop => maintenance::measure(env, workload, results).await,
         Stage::Idle => Ok(()),
     }
 }

@@ -7,37 +7,51 @@ use anyhow::{Result, ensure};
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{Heartbeat, ONE};
-use crate::plan::Size;
-use crate::report::Sheet;
-use crate::subject::{self, Cluster, Site, Subject};
+use super::topics::{CREATE_ONE_TOPIC, Heartbeat};
+use crate::plan::Workload;
+use crate::report::Results;
+use crate::subject::{self, Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 100_000;
 
-pub(super) async fn measure(site: &Site, size: &Size, sheet: &mut Sheet) -> Result<()> {
+pub(super) async fn measure(
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
     let subject = Subject::Yakt;
-    let properties = format!("{}yakt.moves.sizes=false\n", scale::PATIENT);
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, &properties, BROKERS).await?;
-    scale::fill(&mut cluster, PARTITIONS).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
+    let properties = format!("{}yakt.moves.sizes=false\n", scale::LONG_SESSION_TIMEOUT);
+    let (mut cluster, fake_brokers) =
+        Cluster::with_brokers(env, subject, 1, &properties, BROKERS).await?;
+    scale::create_partitions(&mut cluster, PARTITIONS).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
     let latencies = async || {
-        let created = bench.press(1, 1, size.time, ONE).await?.felt.latencies;
-        let heartbeats =
-            bench.press(1, 1, size.time, Heartbeat(fleet.broker(1))).await?.felt.latencies;
-        anyhow::Ok([created.ms(0.5), created.ms(0.99), heartbeats.ms(0.5), heartbeats.ms(0.99)])
+        let created =
+            bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.latencies;
+        let heartbeats = bench
+            .run_load(1, 1, workload.duration, Heartbeat(fake_brokers.broker(1)))
+            .await?
+            .result
+            .latencies;
+        anyhow::Ok([
+            created.quantile_ms(0.5),
+            created.quantile_ms(0.99),
+            heartbeats.quantile_ms(0.5),
+            heartbeats.quantile_ms(0.99),
+        ])
     };
-    bench.press(1, 1, size.warm_up, ONE).await?;
+    bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
     let before = latencies().await?;
     let address = &cluster.nodes[0].address;
-    subject::output(site.yakt().args(["decommission", "1", address, "--yes"]))?;
+    subject::output(env.yakt().args(["decommission", "1", address, "--yes"]))?;
     let during = latencies().await?;
-    let report = subject::output(site.yakt().args(["moves", address, "--json"]))?;
+    let report = subject::output(env.yakt().args(["moves", address, "--json"]))?;
     let report: serde_json::Value = report.parse()?;
     ensure!(report["partitions_moving"].as_u64() > Some(0), "no partition moves");
     let keys =
         ["moves.create.p50", "moves.create.p99", "moves.heartbeat.p50", "moves.heartbeat.p99"];
     for ((key, before), during) in keys.into_iter().zip(before).zip(during) {
-        sheet.note(subject, key, during / before);
+        results.record(subject, key, during / before);
     }
     Ok(())
 }

@@ -7,105 +7,111 @@ use anyhow::{Context, Result};
 use futures::future::try_join_all;
 
 use super::BROKERS;
-use super::topics::{ONE, name};
-use crate::client::{Client, PATIENCE};
-use crate::closed_loop::{Job, Pressure, press};
+use super::topics::{CREATE_ONE_TOPIC, name};
+use crate::client::{Client, REQUEST_TIMEOUT};
+use crate::closed_loop::{Job, LoadConfig, run_load};
 use crate::floor;
 use crate::observer::Observer;
-use crate::plan::Size;
-use crate::report::Sheet;
+use crate::plan::Workload;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject};
+use crate::subject::{Cluster, Environment, Subject};
 
-const MANY: usize = 50;
+const OBSERVERS: usize = 50;
 /// Pause before each creation: everything is at rest then.
-const REST: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(10);
 /// The names of these topics begin above those of the warm-up.
 const FIRST_NUMBER: u64 = 1 << 40;
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let rested = floor::measure(site.work(), size.propagations, REST)?;
-    sheet.note(subject, "floor.rested", rested.ms(0.5));
-    let floor = floor::measure_way(site.work(), size.propagations, REST, 0)?;
-    sheet.note(subject, "floor.way.rested", floor.ms(0.5));
-    let (mut cluster, _fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
+    let sync_latencies = floor::measure(env.work_dir(), workload.propagations, PAUSE)?;
+    results.record(subject, "floor.rested", sync_latencies.quantile_ms(0.5));
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.propagations, PAUSE, 0)?;
+    results.record(subject, "floor.way.rested", baseline.quantile_ms(0.5));
+    let (mut cluster, _fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
     let mut client = cluster.connect().await?;
     let address = &cluster.nodes[0].address;
-    let warm_up = Pressure {
+    let warm_up = LoadConfig {
         connections: 64,
         depth: 1,
-        time: size.warm_up / 2,
-        requests_max: size.requests_max,
+        duration: workload.warm_up / 2,
+        requests_max: workload.requests_max,
     };
-    press(address, client.versions(), warm_up, ONE, &Arc::default()).await?;
+    run_load(address, client.versions(), warm_up, CREATE_ONE_TOPIC, &Arc::default()).await?;
 
-    let mut way = Way::default();
+    let mut latencies = PropagationLatencies::default();
     let mut observers = vec![Observer::follow(address, &cluster.id, 1).await?];
     let mut numbers = FIRST_NUMBER..;
-    for number in numbers.by_ref().take(size.propagations) {
-        way.go(&mut client, &mut observers, number).await?;
+    for number in numbers.by_ref().take(workload.propagations) {
+        latencies.measure_creation(&mut client, &mut observers, number).await?;
     }
-    sheet.note(subject, "observer.p50", way.from_request.ms(0.5));
-    sheet.note(subject, "observer.p99", way.from_request.ms(0.99));
-    let above = way.from_request.ms(0.5) - sheet.last(subject, "floor.p50");
-    sheet.note(subject, "observer.above", above);
-    sheet.note(subject, "observer.times", way.from_request.ms(0.5) / floor.ms(0.5));
-    sheet.note(subject, "observer.answer", way.from_answer.ms(0.5));
+    results.record(subject, "observer.p50", latencies.from_request.quantile_ms(0.5));
+    results.record(subject, "observer.p99", latencies.from_request.quantile_ms(0.99));
+    let overhead_ms = latencies.from_request.quantile_ms(0.5) - results.last(subject, "floor.p50");
+    results.record(subject, "observer.above", overhead_ms);
+    results.record(
+        subject,
+        "observer.times",
+        latencies.from_request.quantile_ms(0.5) / baseline.quantile_ms(0.5),
+    );
+    results.record(subject, "observer.answer", latencies.from_response.quantile_ms(0.5));
 
-    let mut way = Way::default();
-    for replica in 1..MANY {
-        let another = Observer::follow(address, &cluster.id, 1 + replica as i32);
-        observers.push(another.await?);
+    let mut latencies = PropagationLatencies::default();
+    for replica in 1..OBSERVERS {
+        let observer = Observer::follow(address, &cluster.id, 1 + replica as i32);
+        observers.push(observer.await?);
     }
-    for number in numbers.take(size.propagations) {
-        way.go(&mut client, &mut observers, number).await?;
+    for number in numbers.take(workload.propagations) {
+        latencies.measure_creation(&mut client, &mut observers, number).await?;
     }
-    sheet.note(subject, "observers.p50", way.from_request.ms(0.5));
-    sheet.note(subject, "observers.answer", way.from_answer.ms(0.5));
-    sheet.note(subject, "observers.answer.p99", way.from_answer.ms(0.99));
+    results.record(subject, "observers.p50", latencies.from_request.quantile_ms(0.5));
+    results.record(subject, "observers.answer", latencies.from_response.quantile_ms(0.5));
+    results.record(subject, "observers.answer.p99", latencies.from_response.quantile_ms(0.99));
     Ok(())
 }
 
 /// From the request, and from its answer, to the committed record at the last observer.
 #[derive(Default)]
-struct Way {
+struct PropagationLatencies {
     from_request: Samples,
-    from_answer: Samples,
+    from_response: Samples,
 }
 
-impl Way {
+impl PropagationLatencies {
     /// Times one creation. A Fetch of each observer is under way before and after.
-    async fn go(
+    async fn measure_creation(
         &mut self,
         client: &mut Client,
         observers: &mut [Observer],
         number: u64,
     ) -> Result<()> {
-        tokio::time::sleep(REST).await;
-        let request = ONE.request(number);
+        tokio::time::sleep(PAUSE).await;
+        let request = CREATE_ONE_TOPIC.request(number);
         let name = name(number, 0);
-        let began = Instant::now();
-        let answered = async {
-            ONE.check(&client.call(&request).await?)?;
+        let start = Instant::now();
+        let responded_at = async {
+            CREATE_ONE_TOPIC.check(&client.call(&request).await?)?;
             anyhow::Ok(Instant::now())
         };
-        let seen = try_join_all(observers.iter_mut().map(|it| it.see(name.as_bytes())));
-        let seen = async {
-            let bounded = tokio::time::timeout(PATIENCE, seen).await;
-            bounded.context("an observer waits in vain")?
+        let arrivals = try_join_all(
+            observers.iter_mut().map(|observer| observer.wait_for_record(name.as_bytes())),
+        );
+        let arrivals = async {
+            let result = tokio::time::timeout(REQUEST_TIMEOUT, arrivals).await;
+            result.context("an observer waits in vain")?
         };
-        let (answered, seen) = tokio::try_join!(answered, seen)?;
-        let last = seen.into_iter().max().context("nobody observes")?;
-        self.from_request.push(last.duration_since(began));
+        let (responded_at, arrivals) = tokio::try_join!(responded_at, arrivals)?;
+        let last = arrivals.into_iter().max().context("nobody observes")?;
+        self.from_request.push(last.duration_since(start));
         // Some see it before the answer arrives.
-        self.from_answer.push(last.saturating_duration_since(answered));
+        self.from_response.push(last.saturating_duration_since(responded_at));
         for observer in observers {
-            observer.ask().await?;
+            observer.send_fetch().await?;
         }
         Ok(())
     }

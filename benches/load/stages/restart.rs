@@ -5,31 +5,31 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::BROKERS;
-use crate::plan::Size;
-use crate::report::Sheet;
+use crate::plan::Workload;
+use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Site, Subject};
+use crate::subject::{Cluster, Environment, Subject};
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
-    let allocation = fleet.broker(0).allocation();
-    drop(fleet);
-    let (mut answers, mut writes) = (Samples::default(), Samples::default());
-    for _ in 0..size.restarts {
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let request = fake_brokers.broker(0).producer_ids_request();
+    drop(fake_brokers);
+    let (mut responses, mut writes) = (Samples::default(), Samples::default());
+    for _ in 0..workload.restarts {
         cluster.nodes[0].kill();
-        let began = Instant::now();
+        let start = Instant::now();
         cluster.start_node(0)?;
-        let mut client = cluster.nodes[0].first_answer().await?;
-        answers.push(began.elapsed());
-        client.until_granted(&allocation).await?;
-        writes.push(began.elapsed());
+        let mut client = cluster.nodes[0].wait_until_serving().await?;
+        responses.push(start.elapsed());
+        client.retry_until_allocated(&request).await?;
+        writes.push(start.elapsed());
     }
-    sheet.note(subject, "start.answer", answers.ms(0.5));
-    sheet.note(subject, "start.write", writes.ms(0.5));
+    results.record(subject, "start.answer", responses.quantile_ms(0.5));
+    results.record(subject, "start.write", writes.quantile_ms(0.5));
     Ok(())
 }

@@ -9,15 +9,15 @@ use kafka_protocol::messages::AllocateProducerIdsRequest;
 
 use super::BROKERS;
 use super::load::Bench;
-use super::topics::{Create, ONE};
-use crate::catch_up::{Caught, catch_up};
+use super::topics::{CREATE_ONE_TOPIC, Create};
+use crate::catch_up::{CatchUpStats, catch_up};
 use crate::client::Client;
-use crate::closed_loop::{Pressure, press};
+use crate::closed_loop::{LoadConfig, run_load};
 use crate::observer::MAX_BYTES;
-use crate::plan::Size;
+use crate::plan::Workload;
 use crate::process;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
 
 /// Ten topics of a hundred partitions.
 pub(super) const BATCH: Create = Create { topics: 10, partitions: 100 };
@@ -26,14 +26,14 @@ const BATCH_RECORDS: usize = BATCH_PARTITIONS + 10;
 /// Requests under way.
 const DEPTH: usize = 4;
 /// Creating all of them must not take longer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(180);
+pub(super) const CREATE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Before memory is read: what a snapshot needed for a moment is not what is held.
-const REST: Duration = Duration::from_secs(3);
+const SETTLE_DELAY: Duration = Duration::from_secs(3);
 /// Answers of this size are asked for, too: the network's share is smaller then.
 const BIG_BYTES: i32 = 8 * MAX_BYTES;
 
 /// For those who only want them filled: a machine that is busy with it keeps heartbeats waiting.
-pub(super) const PATIENT: &str = "broker.session.timeout.ms=60000\n";
+pub(super) const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=60000\n";
 
 /// The figures of one number of partitions.
 struct Case {
@@ -71,20 +71,23 @@ const CASES: [Case; 4] =
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let most = match subject {
+    let partitions_max = match subject {
         Subject::Yakt => usize::MAX,
-        _ => size.others_partitions_max,
+        _ => workload.apache_partitions_max,
     };
     for case in &CASES {
-        if case.partitions > most {
+        if case.partitions > partitions_max {
             let partitions = case.partitions;
-            sheet.remark(format!("{} was not asked for {partitions} partitions.", subject.name()));
+            results.add_remark(format!(
+                "{} was not asked for {partitions} partitions.",
+                subject.name()
+            ));
         } else {
-            measure_case(case, subject, site, size, sheet).await?;
+            measure_case(case, subject, env, workload, results).await?;
         }
     }
     Ok(())
@@ -93,95 +96,104 @@ pub(super) async fn measure(
 async fn measure_case(
     case: &Case,
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, "", BROKERS).await?;
-    create(case, subject, &mut cluster, sheet).await?;
+    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    measure_creation(case, subject, &mut cluster, results).await?;
     let address = cluster.nodes[0].address.clone();
     let small = catch_up(&address, &cluster.id, MAX_BYTES).await?;
     let big = catch_up(&address, &cluster.id, BIG_BYTES).await?;
-    note_catch_up(subject, case, small, big, sheet);
-    let allocation = fleet.broker(0).allocation();
-    drop(fleet);
-    restart(case, subject, &mut cluster, &allocation, sheet).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
-    let pressed = bench.press(64, 1, size.time / 2, ONE).await?;
-    sheet.note(subject, case.create, pressed.felt.per_second);
-    sheet.note(subject, case.create_cpu, pressed.cpu_seconds);
+    record_catch_up(subject, case, small, big, results);
+    let request = fake_brokers.broker(0).producer_ids_request();
+    drop(fake_brokers);
+    measure_restart(case, subject, &mut cluster, &request, results).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    let measurement = bench.run_load(64, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
+    results.record(subject, case.create, measurement.result.per_second);
+    results.record(subject, case.create_cpu, measurement.cpu_seconds);
     Ok(())
 }
 
 /// Creates so many partitions: how long it took.
-pub(super) async fn fill(cluster: &mut Cluster<'_>, partitions: usize) -> Result<Duration> {
-    let pressure = Pressure {
+pub(super) async fn create_partitions(
+    cluster: &mut Cluster<'_>,
+    partitions: usize,
+) -> Result<Duration> {
+    let config = LoadConfig {
         connections: 1,
         depth: DEPTH,
-        time: PATIENCE,
+        duration: CREATE_TIMEOUT,
         requests_max: (partitions / BATCH_PARTITIONS) as u64,
     };
     let leader = cluster.leader().await?;
     let address = &cluster.nodes[leader].address;
     let client = Client::connect(address).await?;
-    let began = Instant::now();
-    press(address, client.versions(), pressure, BATCH, &Arc::default()).await?;
-    Ok(began.elapsed())
+    let start = Instant::now();
+    run_load(address, client.versions(), config, BATCH, &Arc::default()).await?;
+    Ok(start.elapsed())
 }
 
-async fn create(
+async fn measure_creation(
     case: &Case,
     subject: Subject,
     cluster: &mut Cluster<'_>,
-    sheet: &mut Sheet,
+    results: &mut Results,
 ) -> Result<()> {
-    let took = fill(cluster, case.partitions).await?.as_secs_f64();
-    sheet.note(subject, case.rate, case.partitions as f64 / took);
-    sheet.note(subject, case.took, took);
-    tokio::time::sleep(REST).await;
+    let seconds = create_partitions(cluster, case.partitions).await?.as_secs_f64();
+    results.record(subject, case.rate, case.partitions as f64 / seconds);
+    results.record(subject, case.took, seconds);
+    tokio::time::sleep(SETTLE_DELAY).await;
     let node = &cluster.nodes[0];
-    sheet.note(subject, case.resident, process::resident_mb(node.pid()));
+    results.record(subject, case.resident, process::resident_mb(node.pid()));
     let records = case.partitions / BATCH_PARTITIONS * BATCH_RECORDS;
-    sheet.note(subject, case.disk, node.disk_mb());
+    results.record(subject, case.disk, node.disk_mb());
     let per_record = node.disk_mb() * 1e6 / records as f64;
-    sheet.note(subject, case.per_record, per_record);
+    results.record(subject, case.per_record, per_record);
     Ok(())
 }
 
-async fn restart(
+async fn measure_restart(
     case: &Case,
     subject: Subject,
     cluster: &mut Cluster<'_>,
-    allocation: &AllocateProducerIdsRequest,
-    sheet: &mut Sheet,
+    request: &AllocateProducerIdsRequest,
+    results: &mut Results,
 ) -> Result<()> {
     cluster.nodes[0].kill();
-    let began = Instant::now();
+    let start = Instant::now();
     cluster.start_node(0)?;
-    let mut client = cluster.nodes[0].first_answer().await?;
-    client.until_granted(allocation).await?;
-    sheet.note(subject, case.restart, began.elapsed().as_secs_f64());
-    tokio::time::sleep(REST).await;
+    let mut client = cluster.nodes[0].wait_until_serving().await?;
+    client.retry_until_allocated(request).await?;
+    results.record(subject, case.restart, start.elapsed().as_secs_f64());
+    tokio::time::sleep(SETTLE_DELAY).await;
     let resident = process::resident_mb(cluster.nodes[0].pid());
-    sheet.note(subject, case.resident_again, resident);
+    results.record(subject, case.resident_again, resident);
     Ok(())
 }
 
 /// A controller with few partitions has no snapshot yet; with many there is little log behind it.
-fn note_catch_up(subject: Subject, case: &Case, small: Caught, big: Caught, sheet: &mut Sheet) {
+fn record_catch_up(
+    subject: Subject,
+    case: &Case,
+    small: CatchUpStats,
+    big: CatchUpStats,
+    results: &mut Results,
+) {
     match case.partitions {
-        10_000 => sheet.note(subject, "catch_up.log.10k", small.log.mb_per_second()),
+        10_000 => results.record(subject, "catch_up.log.10k", small.log.mb_per_second()),
         100_000 => {
-            sheet.note(subject, "catch_up.log", small.log.mb_per_second());
-            sheet.note(subject, "catch_up.log.big", big.log.mb_per_second());
+            results.record(subject, "catch_up.log", small.log.mb_per_second());
+            results.record(subject, "catch_up.log.big", big.log.mb_per_second());
         }
         1_000_000 => {
-            sheet.note(subject, "catch_up.snapshot", small.snapshot.mb_per_second());
-            sheet.note(subject, "catch_up.snapshot.big", big.snapshot.mb_per_second());
+            results.record(subject, "catch_up.snapshot", small.snapshot.mb_per_second());
+            results.record(subject, "catch_up.snapshot.big", big.snapshot.mb_per_second());
         }
         2_000_000 => {
             let rate = small.snapshot.mb_per_second();
-            sheet.note(subject, "catch_up.snapshot.2m", rate);
+            results.record(subject, "catch_up.snapshot.2m", rate);
         }
         _ => {}
     }

@@ -5,43 +5,50 @@ use anyhow::Result;
 use super::BROKERS;
 use super::heartbeats::Brokers;
 use super::load::Bench;
-use super::topics::ONE;
-use crate::client::get_in_by;
-use crate::plan::Size;
-use crate::report::Sheet;
-use crate::subject::{Cluster, Site, Subject};
-use crate::tls_and_login::Locked;
+use super::topics::CREATE_ONE_TOPIC;
+use crate::client::set_security;
+use crate::plan::Workload;
+use crate::report::Results;
+use crate::subject::{Cluster, Environment, Subject};
+use crate::tls_and_login::SecuredSetup;
 
 /// Brokers whose heartbeats are compared.
-const BEATING: i32 = 1_000;
+const HEARTBEAT_BROKERS: i32 = 1_000;
 
 pub(super) async fn measure(
     subject: Subject,
-    site: &Site,
-    size: &Size,
-    sheet: &mut Sheet,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
 ) -> Result<()> {
-    let locked = Locked::make(site.work())?;
-    let (plain_rate, plain_busy) = put_on(subject, site, size, "").await?;
-    get_in_by(Some(locked.way));
-    let put_on = put_on(subject, site, size, &locked.properties).await;
-    get_in_by(None);
-    let (rate, busy) = put_on?;
-    sheet.note(subject, "locked.64", rate);
-    sheet.note(subject, "locked.64.share", rate / plain_rate);
-    sheet.note(subject, "locked.beats.1k.cpu", busy);
-    sheet.note(subject, "locked.beats.1k.times", busy / plain_busy);
+    let secured = SecuredSetup::create(env.work_dir())?;
+    let (plain_rate, plain_cpu) = measure_rate_and_cpu(subject, env, workload, "").await?;
+    set_security(Some(secured.client_security));
+    let result = measure_rate_and_cpu(subject, env, workload, &secured.properties).await;
+    set_security(None);
+    let (rate, cpu) = result?;
+    results.record(subject, "locked.64", rate);
+    results.record(subject, "locked.64.share", rate / plain_rate);
+    results.record(subject, "locked.beats.1k.cpu", cpu);
+    results.record(subject, "locked.beats.1k.times", cpu / plain_cpu);
     Ok(())
 }
 
 /// Topics created in a second by 64 connections, and the share of a core that heartbeats take.
-async fn put_on(subject: Subject, site: &Site, size: &Size, more: &str) -> Result<(f64, f64)> {
-    let (mut cluster, fleet) = Cluster::with_fleet(site, subject, 1, more, BROKERS).await?;
-    let bench = Bench::new(&mut cluster, size).await?;
-    bench.press(64, 1, size.warm_up, ONE).await?;
-    let rate = bench.press(64, 1, size.time, ONE).await?.felt.per_second;
-    drop((bench, fleet, cluster));
-    let mut cluster = Cluster::start(site, subject, 1, more).await?;
-    let cost = Brokers::default().become_so_many(BEATING, &mut cluster, size).await?;
-    Ok((rate, cost.busy))
+async fn measure_rate_and_cpu(
+    subject: Subject,
+    env: &Environment,
+    workload: &Workload,
+    extra_properties: &str,
+) -> Result<(f64, f64)> {
+    let (mut cluster, fake_brokers) =
+        Cluster::with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    bench.run_load(64, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
+    let rate = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.per_second;
+    drop((bench, fake_brokers, cluster));
+    let mut cluster = Cluster::start(env, subject, 1, extra_properties).await?;
+    let cost =
+        Brokers::default().scale_and_measure(HEARTBEAT_BROKERS, &mut cluster, workload).await?;
+    Ok((rate, cost.cpu_percent))
 }

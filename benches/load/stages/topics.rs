@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
-use crate::client::ok;
+use crate::client::check_error_code;
 use crate::closed_loop::Job;
 use crate::fake_brokers::Broker;
 
@@ -29,7 +29,7 @@ pub(super) struct Create {
 }
 
 /// One topic of one partition.
-pub(super) const ONE: Create = Create { topics: 1, partitions: 1 };
+pub(super) const CREATE_ONE_TOPIC: Create = Create { topics: 1, partitions: 1 };
 
 /// The name of one topic in one request.
 pub(super) fn name(number: u64, topic: u64) -> String {
@@ -49,15 +49,15 @@ impl Job for Create {
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
     }
 
-    fn check(self, answer: &CreateTopicsResponse) -> Result<()> {
-        let mut topics = answer.topics.iter();
-        topics.try_for_each(|topic| ok(topic.error_code))
+    fn check(self, response: &CreateTopicsResponse) -> Result<()> {
+        let mut topics = response.topics.iter();
+        topics.try_for_each(|topic| check_error_code(topic.error_code))
     }
 
     /// Most of an answer is the configurations of the topics.
     fn check_body(self, mut body: Bytes, version: i16) -> Result<()> {
         if self.topics == 1 && version == CREATE_TOPICS_VERSION {
-            return ok(first_error_code(&body)?);
+            return check_error_code(first_error_code(&body)?);
         }
         self.check(&CreateTopicsResponse::decode(&mut body, version)?)
     }
@@ -66,9 +66,9 @@ impl Job for Create {
 /// The error code of the first topic: behind the throttle time, the number of topics, its name and
 /// its id. Number and name are short, so that each length is one byte.
 fn first_error_code(body: &[u8]) -> Result<i16> {
-    let name = body.get(5).context("an answer without topics")?;
-    let at = 5 + usize::from(*name) + 16;
-    let code = body.get(at..at + 2).context("an answer that is cut")?;
+    let name_len = body.get(5).context("an answer without topics")?;
+    let position = 5 + usize::from(*name_len) + 16;
+    let code = body.get(position..position + 2).context("an answer that is cut")?;
     Ok(i16::from_be_bytes([code[0], code[1]]))
 }
 
@@ -89,16 +89,16 @@ impl Job for Delete {
         DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
     }
 
-    fn check(self, answer: &DeleteTopicsResponse) -> Result<()> {
-        answer.responses.iter().try_for_each(|topic| ok(topic.error_code))
+    fn check(self, response: &DeleteTopicsResponse) -> Result<()> {
+        response.responses.iter().try_for_each(|topic| check_error_code(topic.error_code))
     }
 }
 
-/// Creates topics that one broker leads; brokers 1 to `others` hold the other two replicas by turns.
+/// Creates topics that one broker leads; brokers 1 to `follower_count` hold the other two replicas by turns.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Assigned {
     pub(super) leader: i32,
-    pub(super) others: i32,
+    pub(super) follower_count: i32,
 }
 
 impl Assigned {
@@ -107,8 +107,8 @@ impl Assigned {
     const PARTITIONS_PER_TOPIC: i32 = 100;
 
     fn partition(self, index: i32) -> CreatableReplicaAssignment {
-        let other = |shift| 1 + (index + shift) % self.others;
-        let replicas = [self.leader, other(0), other(1)];
+        let follower = |shift| 1 + (index + shift) % self.follower_count;
+        let replicas = [self.leader, follower(0), follower(1)];
         CreatableReplicaAssignment::default()
             .with_partition_index(index)
             .with_broker_ids(replicas.map(BrokerId).to_vec())
@@ -131,8 +131,8 @@ impl Job for Assigned {
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
     }
 
-    fn check(self, answer: &CreateTopicsResponse) -> Result<()> {
-        ONE.check(answer)
+    fn check(self, response: &CreateTopicsResponse) -> Result<()> {
+        CREATE_ONE_TOPIC.check(response)
     }
 }
 
@@ -144,11 +144,11 @@ impl Job for Allocate {
     type Request = AllocateProducerIdsRequest;
 
     fn request(self, _: u64) -> AllocateProducerIdsRequest {
-        self.0.allocation()
+        self.0.producer_ids_request()
     }
 
-    fn check(self, answer: &AllocateProducerIdsResponse) -> Result<()> {
-        ok(answer.error_code)
+    fn check(self, response: &AllocateProducerIdsResponse) -> Result<()> {
+        check_error_code(response.error_code)
     }
 }
 
@@ -163,7 +163,7 @@ impl Job for Heartbeat {
         self.0.heartbeat()
     }
 
-    fn check(self, answer: &BrokerHeartbeatResponse) -> Result<()> {
-        ok(answer.error_code)
+    fn check(self, response: &BrokerHeartbeatResponse) -> Result<()> {
+        check_error_code(response.error_code)
     }
 }

@@ -3,7 +3,7 @@
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::*;
 
-use super::{NOT_LEADER, code, fill_each};
+use super::{NOT_LEADER, error_code, fill_each};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -14,23 +14,27 @@ const NO_REPLICA: i16 = ResponseError::ReplicaNotAvailable.code();
 impl ReadRequest for ProduceRequest {
     fn answer(&self, view: &ReadContext<'_>) -> ProduceResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Produce);
-        let mut answer = ProduceResponse::default();
-        fill_each(&self.topic_data, &mut answer.responses, |asked, topic| {
+        let mut response = ProduceResponse::default();
+        fill_each(&self.topic_data, &mut response.responses, |requested, topic| {
             // Newer clients send only the topic id. For an unknown id, the result does not show whether the
             // topic exists.
-            let by_id = || view.image.topic(asked.topic_id).map_or("", |topic| topic.name());
-            let name = if asked.name.is_empty() { by_id() } else { &asked.name };
+            let by_id = || view.image.topic(requested.topic_id).map_or("", |topic| topic.name());
+            let name = if requested.name.is_empty() { by_id() } else { &requested.name };
             let error =
-                code(&authorizer, AclOperation::Write, AclResource::Topic(name), NOT_LEADER);
-            topic.name = asked.name.clone();
-            topic.topic_id = asked.topic_id;
-            fill_each(&asked.partition_data, &mut topic.partition_responses, |asked, partition| {
-                partition.index = asked.index;
-                partition.error_code = error;
-                partition.base_offset = -1;
-            });
+                error_code(&authorizer, AclOperation::Write, AclResource::Topic(name), NOT_LEADER);
+            topic.name = requested.name.clone();
+            topic.topic_id = requested.topic_id;
+            fill_each(
+                &requested.partition_data,
+                &mut topic.partition_responses,
+                |requested, partition| {
+                    partition.index = requested.index;
+                    partition.error_code = error;
+                    partition.base_offset = -1;
+                },
+            );
         });
-        answer
+        response
     }
 
     /// A producer with `acks=0` reads no response; to report the error, a broker closes the connection.
@@ -51,7 +55,7 @@ macro_rules! not_leader {
                 fill_each(&self.topics, &mut answer.topics, |asked, topic| {
                     topic.$topic = asked.$topic.clone();
                     let name = AclResource::Topic(&asked.$topic);
-                    let error = code(&authorizer, AclOperation::$operation, name, NOT_LEADER);
+                    let error = error_code(&authorizer, AclOperation::$operation, name, NOT_LEADER);
                     fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
                         partition.$index = asked.$index;
                         partition.error_code = error;
@@ -82,16 +86,16 @@ pub(in crate::api) fn refuse_directories(
     request: &AlterReplicaLogDirsRequest,
     error: i16,
 ) -> AlterReplicaLogDirsResponse {
-    let mut answer = AlterReplicaLogDirsResponse::default();
+    let mut response = AlterReplicaLogDirsResponse::default();
     for directory in &request.dirs {
-        fill_each(&directory.topics, &mut answer.results, |asked, topic| {
-            topic.topic_name = asked.name.clone();
-            fill_each(&asked.partitions, &mut topic.partitions, |index, partition| {
+        fill_each(&directory.topics, &mut response.results, |requested, topic| {
+            topic.topic_name = requested.name.clone();
+            fill_each(&requested.partitions, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });
     }
-    answer
+    response
 }
 
 impl ReadRequest for WriteTxnMarkersRequest {
@@ -105,31 +109,35 @@ pub(in crate::api) fn refuse_markers(
     request: &WriteTxnMarkersRequest,
     error: i16,
 ) -> WriteTxnMarkersResponse {
-    let mut answer = WriteTxnMarkersResponse::default();
-    fill_each(&request.markers, &mut answer.markers, |asked, marker| {
-        marker.producer_id = asked.producer_id;
-        fill_each(&asked.topics, &mut marker.topics, |asked, topic| {
-            topic.name = asked.name.clone();
-            fill_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
+    let mut response = WriteTxnMarkersResponse::default();
+    fill_each(&request.markers, &mut response.markers, |requested, marker| {
+        marker.producer_id = requested.producer_id;
+        fill_each(&requested.topics, &mut marker.topics, |requested, topic| {
+            topic.name = requested.name.clone();
+            fill_each(&requested.partition_indexes, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });
     });
-    answer
+    response
 }
 
 impl ReadRequest for DescribeProducersRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeProducersResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeProducers);
-        let mut answer = DescribeProducersResponse::default();
-        fill_each(&self.topics, &mut answer.topics, |asked, topic| {
-            let error =
-                code(&authorizer, AclOperation::Read, AclResource::Topic(&asked.name), NOT_LEADER);
-            topic.name = asked.name.clone();
-            fill_each(&asked.partition_indexes, &mut topic.partitions, |index, partition| {
+        let mut response = DescribeProducersResponse::default();
+        fill_each(&self.topics, &mut response.topics, |requested, topic| {
+            let error = error_code(
+                &authorizer,
+                AclOperation::Read,
+                AclResource::Topic(&requested.name),
+                NOT_LEADER,
+            );
+            topic.name = requested.name.clone();
+            fill_each(&requested.partition_indexes, &mut topic.partitions, |index, partition| {
                 (partition.partition_index, partition.error_code) = (*index, error);
             });
         });
-        answer
+        response
     }
 }

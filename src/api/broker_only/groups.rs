@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use super::{NOT_COORDINATOR, code, fill_each};
+use super::{NOT_COORDINATOR, error_code, fill_each};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -16,7 +16,7 @@ macro_rules! not_coordinator {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
                 let group = AclResource::Group(&self.group_id);
-                let error = code(&authorizer, AclOperation::$operation, group, NOT_COORDINATOR);
+                let error = error_code(&authorizer, AclOperation::$operation, group, NOT_COORDINATOR);
                 <Self::Response>::default().with_error_code(error)
             }
         }
@@ -44,7 +44,7 @@ macro_rules! none_is_here {
                 let mut answer = <Self::Response>::default();
                 fill_each(&self.$asked, &mut answer.$rows, |id, row| {
                     let resource = AclResource::$kind(id);
-                    row.error_code = code(&authorizer, AclOperation::$operation, resource, NOT_COORDINATOR);
+                    row.error_code = error_code(&authorizer, AclOperation::$operation, resource, NOT_COORDINATOR);
                     row.$id = id.clone();
                 });
                 answer
@@ -65,20 +65,21 @@ none_is_here!(
 impl ReadRequest for DescribeShareGroupOffsetsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeShareGroupOffsetsResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeShareGroupOffsets);
-        let mut answer = DescribeShareGroupOffsetsResponse::default();
-        fill_each(&self.groups, &mut answer.groups, |asked, row| {
-            let group = AclResource::Group(&asked.group_id);
-            row.error_code = code(&authorizer, AclOperation::Describe, group, NOT_COORDINATOR);
-            row.group_id = asked.group_id.clone();
+        let mut response = DescribeShareGroupOffsetsResponse::default();
+        fill_each(&self.groups, &mut response.groups, |requested, row| {
+            let group = AclResource::Group(&requested.group_id);
+            row.error_code =
+                error_code(&authorizer, AclOperation::Describe, group, NOT_COORDINATOR);
+            row.group_id = requested.group_id.clone();
         });
-        answer
+        response
     }
 }
 
 impl ReadRequest for JoinGroupRequest {
     fn answer(&self, view: &ReadContext<'_>) -> JoinGroupResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::JoinGroup);
-        let error = code(
+        let error = error_code(
             &authorizer,
             AclOperation::Read,
             AclResource::Group(&self.group_id),
@@ -96,21 +97,21 @@ impl ReadRequest for JoinGroupRequest {
 impl ReadRequest for OffsetCommitRequest {
     fn answer(&self, view: &ReadContext<'_>) -> OffsetCommitResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::OffsetCommit);
-        let error = code(
+        let error = error_code(
             &authorizer,
             AclOperation::Read,
             AclResource::Group(&self.group_id),
             NOT_COORDINATOR,
         );
-        let mut answer = OffsetCommitResponse::default();
-        fill_each(&self.topics, &mut answer.topics, |asked, topic| {
-            topic.name = asked.name.clone();
-            fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
-                partition.partition_index = asked.partition_index;
+        let mut response = OffsetCommitResponse::default();
+        fill_each(&self.topics, &mut response.topics, |requested, topic| {
+            topic.name = requested.name.clone();
+            fill_each(&requested.partitions, &mut topic.partitions, |requested, partition| {
+                partition.partition_index = requested.partition_index;
                 partition.error_code = error;
             });
         });
-        answer
+        response
     }
 }
 
@@ -120,27 +121,32 @@ impl ReadRequest for OffsetFetchRequest {
     fn answer(&self, view: &ReadContext<'_>) -> OffsetFetchResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::OffsetFetch);
         let error = |group: &str| {
-            code(&authorizer, AclOperation::Describe, AclResource::Group(group), NOT_COORDINATOR)
+            error_code(
+                &authorizer,
+                AclOperation::Describe,
+                AclResource::Group(group),
+                NOT_COORDINATOR,
+            )
         };
-        let mut answer = OffsetFetchResponse::default();
+        let mut response = OffsetFetchResponse::default();
         match view.version {
             ..=1 => {
                 let topics = self.topics.as_deref().unwrap_or_default();
-                fill_each(topics, &mut answer.topics, |asked, topic| {
-                    topic.name = asked.name.clone();
-                    fill_each(&asked.partition_indexes, &mut topic.partitions, |index, row| {
+                fill_each(topics, &mut response.topics, |requested, topic| {
+                    topic.name = requested.name.clone();
+                    fill_each(&requested.partition_indexes, &mut topic.partitions, |index, row| {
                         (row.partition_index, row.committed_offset) = (*index, -1);
                         row.metadata = Some("".into());
                         row.error_code = error(&self.group_id);
                     });
                 });
             }
-            2..=7 => answer.error_code = error(&self.group_id),
-            _ => fill_each(&self.groups, &mut answer.groups, |asked, group| {
-                group.group_id = asked.group_id.clone();
-                group.error_code = error(&asked.group_id);
+            2..=7 => response.error_code = error(&self.group_id),
+            _ => fill_each(&self.groups, &mut response.groups, |requested, group| {
+                group.group_id = requested.group_id.clone();
+                group.error_code = error(&requested.group_id);
             }),
         }
-        answer
+        response
     }
 }

@@ -2,7 +2,7 @@ use std::fmt::Debug;
 
 use kafka_protocol::messages::*;
 
-use crate::api::message_schemas::tests::one_of_each;
+use crate::api::message_schemas::tests::sample_request;
 use crate::api::{ReadRequest, decode, find, testing};
 
 /// Checks that the response has this error, where clients expect it, in every advertised version.
@@ -10,14 +10,14 @@ use crate::api::{ReadRequest, decode, find, testing};
 fn check<R: ReadRequest<Response: Debug>>(error: i16) {
     let row = find(R::KEY).expect("the API is in the table");
     for version in row.versions.clone() {
-        let request: R = decode(one_of_each(row.key, version), version).expect("a request");
-        let answer = format!("{:?}", testing::answer(&request, version));
-        assert!(answer.contains(&format!("error_code: {error}")), "v{version}: {answer}");
+        let request: R = decode(sample_request(row.key, version), version).expect("a request");
+        let response = format!("{:?}", testing::respond(&request, version));
+        assert!(response.contains(&format!("error_code: {error}")), "v{version}: {response}");
     }
 }
 
 #[test]
-fn data_is_with_the_leaders() {
+fn data_requests_get_not_leader_error() {
     check::<ProduceRequest>(6);
     check::<ListOffsetsRequest>(6);
     check::<DeleteRecordsRequest>(6);
@@ -28,7 +28,7 @@ fn data_is_with_the_leaders() {
 }
 
 #[test]
-fn groups_and_transactions_are_with_their_coordinators() {
+fn group_and_transaction_requests_get_not_coordinator() {
     check::<JoinGroupRequest>(16);
     check::<SyncGroupRequest>(16);
     check::<HeartbeatRequest>(16);
@@ -53,7 +53,7 @@ fn groups_and_transactions_are_with_their_coordinators() {
 }
 
 #[test]
-fn a_producer_without_acks_reads_no_answer() {
+fn produce_without_acks_expects_no_response() {
     assert!(!ProduceRequest::default().with_acks(0).expects_answer());
     assert!(ProduceRequest::default().with_acks(-1).expects_answer());
     assert!(HeartbeatRequest::default().expects_answer());

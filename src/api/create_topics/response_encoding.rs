@@ -15,12 +15,12 @@ use crate::rules::configs::created_topic_configs::{
 };
 
 /// A response in which topics without a list of configurations have the default ones.
-pub(super) struct Created {
+pub(super) struct SharedDefaultsResponse {
     pub(super) response: CreateTopicsResponse,
     pub(super) defaults: Option<Arc<TopicDefaults>>,
 }
 
-impl Created {
+impl SharedDefaultsResponse {
     /// The response with all lists of configurations.
     pub(super) fn into_response(self) -> CreateTopicsResponse {
         let Self { mut response, defaults } = self;
@@ -53,7 +53,7 @@ impl Created {
     }
 }
 
-impl AnyResponse for Created {
+impl AnyResponse for SharedDefaultsResponse {
     fn append_to(&self, out: &mut BytesMut, version: i16) -> anyhow::Result<()> {
         if version < CONFIGS_SINCE_VERSION {
             return self.response.encode(out, version);
@@ -82,30 +82,38 @@ mod tests {
 
     /// The bytes must equal those of the fully encoded struct.
     #[test]
-    fn the_short_way_leads_to_the_same_bytes() {
+    fn shared_defaults_encode_like_full_response() {
         let topic = |name: &'static str| {
             CreatableTopicResult::default()
                 .with_name(TopicName(name.into()))
                 .with_error_message(None)
         };
-        let own = CreatableTopicConfigs::default().with_name("flush.ms".into());
+        let custom_config = CreatableTopicConfigs::default().with_name("flush.ms".into());
         for version in 2..=7 {
-            let told = version >= CONFIGS_SINCE_VERSION;
-            let untouched = if told { None } else { Some(Vec::new()) };
-            let touched = if told { vec![own.clone()] } else { Vec::new() };
-            let topics =
-                vec![topic("a").with_configs(untouched), topic("b").with_configs(Some(touched))];
+            let has_configs = version >= CONFIGS_SINCE_VERSION;
+            let default_configs = if has_configs { None } else { Some(Vec::new()) };
+            let custom_configs = if has_configs { vec![custom_config.clone()] } else { Vec::new() };
+            let topics = vec![
+                topic("a").with_configs(default_configs),
+                topic("b").with_configs(Some(custom_configs)),
+            ];
             let response = CreateTopicsResponse::default().with_throttle_time_ms(7);
-            let created = Created {
+            let created = SharedDefaultsResponse {
                 response: response.with_topics(topics),
                 defaults: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };
-            let (mut short, mut long) = (BytesMut::new(), BytesMut::new());
-            created.append_to(&mut short, version).unwrap();
-            let whole = created.into_response();
-            assert!(!told || whole.topics[0].configs.as_ref().is_some_and(|it| it.len() > 30));
-            whole.encode(&mut long, version).unwrap();
-            assert_eq!(short, long, "version {version}");
+            let (mut actual, mut expected) = (BytesMut::new(), BytesMut::new());
+            created.append_to(&mut actual, version).unwrap();
+            let full_response = created.into_response();
+            assert!(
+                !has_configs
+                    || full_response.topics[0]
+                        .configs
+                        .as_ref()
+                        .is_some_and(|configs| configs.len() > 30)
+            );
+            full_response.encode(&mut expected, version).unwrap();
+            assert_eq!(actual, expected, "version {version}");
         }
     }
 }

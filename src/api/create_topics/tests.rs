@@ -13,15 +13,15 @@ use crate::rules::RECORDS_PER_DECISION_MAX;
 use crate::rules::test_cluster::{TestCluster, ids};
 
 fn topic(text: &str) -> CreatableTopic {
-    let mut words = text.split(' ');
-    let name = StrBytes::from_string(words.next().unwrap_or_default().to_owned());
+    let mut tokens = text.split(' ');
+    let name = StrBytes::from_string(tokens.next().unwrap_or_default().to_owned());
     let mut topic = CreatableTopic::default()
         .with_name(TopicName(name))
         .with_num_partitions(-1)
         .with_replication_factor(-1);
-    for word in words {
+    for token in tokens {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
-        match (word.split_once('/'), word.split_once('=')) {
+        match (token.split_once('/'), token.split_once('=')) {
             (Some((count, factor)), _) => {
                 topic.num_partitions = count.parse().unwrap();
                 topic.replication_factor = factor.parse().unwrap();
@@ -37,7 +37,7 @@ fn topic(text: &str) -> CreatableTopic {
             (_, config) => {
                 let (key, value) = config.unzip();
                 let config = CreatableTopicConfig::default()
-                    .with_name(text(key.unwrap_or(word)))
+                    .with_name(text(key.unwrap_or(token)))
                     .with_value(value.map(text));
                 topic.configs.push(config);
             }
@@ -55,8 +55,8 @@ fn request(topics: &[&str]) -> CreateTopicsRequest {
 fn check(fixture: &TestCluster, topics: &[&str], codes: &[i16]) -> Vec<CreatableTopicResult> {
     let decision = request(topics).decide(&fixture.ctx(7)).expect("not refused as a whole");
     let results = decision.response.topics;
-    let found: Vec<i16> = results.iter().map(|it| it.error_code).collect();
-    assert_eq!(found, codes, "{topics:?}: {results:?}");
+    let actual: Vec<i16> = results.iter().map(|result| result.error_code).collect();
+    assert_eq!(actual, codes, "{topics:?}: {results:?}");
     for result in &results {
         assert_eq!(result.error_code == 0, result.error_message.is_none());
         assert_eq!(result.error_code == 0, result.topic_id != Uuid::nil());
@@ -65,24 +65,24 @@ fn check(fixture: &TestCluster, topics: &[&str], codes: &[i16]) -> Vec<Creatable
 }
 
 /// The replicas and the ISR in each partition record, in order.
-fn placed(records: &[Record]) -> Vec<(Vec<i32>, Vec<i32>)> {
-    let numbers = crate::rules::test_cluster::numbers;
-    let placed = records.iter().filter_map(|record| match record {
-        Record::Partition(it) => {
-            assert_eq!((it.leader_epoch, it.partition_epoch), (0, 0));
-            assert_eq!(it.leader, it.isr[0]);
-            assert_eq!(it.directories.len(), it.replicas.len());
-            Some((numbers(&it.replicas), numbers(&it.isr)))
+fn replicas_and_isrs(records: &[Record]) -> Vec<(Vec<i32>, Vec<i32>)> {
+    let numbers = crate::rules::test_cluster::raw_ids;
+    let partitions = records.iter().filter_map(|record| match record {
+        Record::Partition(partition) => {
+            assert_eq!((partition.leader_epoch, partition.partition_epoch), (0, 0));
+            assert_eq!(partition.leader, partition.isr[0]);
+            assert_eq!(partition.directories.len(), partition.replicas.len());
+            Some((numbers(&partition.replicas), numbers(&partition.isr)))
         }
         _ => None,
     });
-    placed.collect()
+    partitions.collect()
 }
 
 #[test]
-fn what_kafka_refuses() {
-    let none = TestCluster::new();
-    check(&none, &["a 1/1"], &[38]);
+fn invalid_topics_get_kafka_error_codes() {
+    let no_brokers = TestCluster::new();
+    check(&no_brokers, &["a 1/1"], &[38]);
     let fixture = TestCluster::new().brokers(2).topic("old", &[&[1, 2]]);
     for (text, code) in [
         ("a 1/3", 38),
@@ -133,11 +133,11 @@ fn topics_are_evaluated_one_by_one() {
 
 /// All records of a decision can be encoded, for any metadata.version.
 #[test]
-fn topics_are_made_before_directories_were_known() {
+fn topic_records_encode_at_every_metadata_version() {
     for metadata_version in [7, 14, 16, 17, 30] {
-        let mut fixture = TestCluster::at(metadata_version).brokers(2).begin();
-        let answer = fixture.send(&request(&["a 0=2,1"]), 7);
-        assert_eq!(answer.topics[0].error_code, 0, "{metadata_version}");
+        let mut fixture = TestCluster::at_version(metadata_version).brokers(2).clear_records();
+        let response = fixture.send(&request(&["a 0=2,1"]), 7);
+        assert_eq!(response.topics[0].error_code, 0, "{metadata_version}");
         let decision = request(&["b 0=2,1"]).decide(&fixture.ctx(7)).unwrap();
         for record in &decision.records {
             record.encode(metadata_version, &mut bytes::BytesMut::new()).unwrap();
@@ -146,15 +146,15 @@ fn topics_are_made_before_directories_were_known() {
 }
 
 #[test]
-fn an_empty_request_is_never_late() {
-    let late = CreateTopicsRequest::default().with_timeout_ms(0);
-    assert_eq!(late.timeout_ms(), None);
+fn empty_request_never_times_out() {
+    let empty = CreateTopicsRequest::default().with_timeout_ms(0);
+    assert_eq!(empty.timeout_ms(), None);
     assert_eq!(request(&["a 1/1"]).with_timeout_ms(0).timeout_ms(), Some(0));
 }
 
 #[test]
 fn records_come_in_kafkas_order() {
-    let mut fixture = TestCluster::new().brokers(3).begin();
+    let mut fixture = TestCluster::new().brokers(3).clear_records();
     let texts = ["a 2/2 retention.ms=5 min.insync.replicas=2", "b 0=2,1"];
     let decision = request(&texts).decide(&fixture.ctx(7)).unwrap();
     let kinds: Vec<&str> = decision
@@ -162,12 +162,12 @@ fn records_come_in_kafkas_order() {
         .iter()
         .map(|record| match record {
             Record::Topic(_) => "topic",
-            Record::Config(it) => match it.name.as_str() {
+            Record::Config(config) => match config.name.as_str() {
                 "min.insync.replicas" => "min isr",
                 _ => "config",
             },
-            Record::ClearElr(it) => {
-                assert_eq!(it.topic_name, "a");
+            Record::ClearElr(clear_elr) => {
+                assert_eq!(clear_elr.topic_name, "a");
                 "clear elr"
             }
             Record::Partition(_) => "partition",
@@ -177,7 +177,7 @@ fn records_come_in_kafkas_order() {
     let expected =
         ["topic", "min isr", "config", "clear elr", "partition", "partition", "topic", "partition"];
     assert_eq!(kinds, expected);
-    assert_eq!(placed(&decision.records)[2], (vec![2, 1], vec![2, 1]));
+    assert_eq!(replicas_and_isrs(&decision.records)[2], (vec![2, 1], vec![2, 1]));
     fixture.apply(decision);
     assert_eq!(fixture.image.topic_by_name("a").unwrap().partition_count(), 2);
 
@@ -190,29 +190,29 @@ fn records_come_in_kafkas_order() {
 fn fenced_replicas_begin_outside_the_isr() {
     let fixture = TestCluster::new().brokers(3).fenced(&[2]);
     let decision = request(&["a 0=2,1,3", "b 0=2"]).decide(&fixture.ctx(7)).unwrap();
-    assert_eq!(placed(&decision.records), [(vec![2, 1, 3], vec![1, 3])]);
+    assert_eq!(replicas_and_isrs(&decision.records), [(vec![2, 1, 3], vec![1, 3])]);
     assert_eq!(decision.response.topics[1].error_code, 39);
     // Automatic placement uses a fenced broker only if necessary, and never as the leader.
     let decision = request(&["c 30/2", "d 30/3"]).decide(&fixture.ctx(7)).unwrap();
-    for (replicas, isr) in placed(&decision.records) {
+    for (replicas, isr) in replicas_and_isrs(&decision.records) {
         assert!(isr.len() == 2 && !isr.contains(&2), "{isr:?}");
         assert!(replicas.len() == 3 || !replicas.contains(&2), "{replicas:?}");
     }
 }
 
 #[test]
-fn brokers_on_their_way_out_get_no_replicas() {
+fn shutting_down_brokers_get_no_replicas() {
     use crate::rules::SoftStateChange;
     let mut fixture = TestCluster::new().brokers(2);
     let offset = fixture.image.end_offset();
-    fixture.live.apply(SoftStateChange::ShuttingDown { broker: BrokerId(2), offset });
+    fixture.soft_state.apply(SoftStateChange::ShuttingDown { broker: BrokerId(2), offset });
     let decision = request(&["a 20/1"]).decide(&fixture.ctx(7)).unwrap();
-    assert!(placed(&decision.records).iter().all(|(replicas, _)| replicas == &[1]));
+    assert!(replicas_and_isrs(&decision.records).iter().all(|(replicas, _)| replicas == &[1]));
     check(&fixture, &["b 1/2"], &[38]);
 }
 
 #[test]
-fn defaults_are_the_controllers() {
+fn defaults_come_from_controller_settings() {
     let mut fixture = TestCluster::new().brokers(3);
     fixture.settings.num_partitions = 4;
     fixture.settings.default_replication_factor = 2;
@@ -223,7 +223,7 @@ fn defaults_are_the_controllers() {
 }
 
 #[test]
-fn the_answer_tells_every_configuration() {
+fn response_lists_all_topic_configs() {
     let mut fixture = TestCluster::new()
         .brokers(1)
         .config(ConfigResource::cluster(), "message.max.bytes", "7")
@@ -232,7 +232,7 @@ fn the_answer_tells_every_configuration() {
     let result = check(&fixture, &["a 1/1 flush.ms=9"], &[0]).remove(0);
     let configs = result.configs.unwrap();
     assert_eq!(configs.len(), 37);
-    assert!(configs.is_sorted_by(|one, next| one.name.as_str() < next.name.as_str()));
+    assert!(configs.is_sorted_by(|previous, next| previous.name.as_str() < next.name.as_str()));
     let check = |name: &str, value: &str, source: i8| {
         let config = configs.iter().find(|config| &*config.name == name).unwrap();
         assert_eq!(config.value.as_deref(), Some(value), "{name}");
@@ -255,17 +255,17 @@ fn validating_only_writes_nothing() {
     let request = request(&["a 1/1", "b 1/2"]).with_validate_only(true);
     let decision = request.decide(&fixture.ctx(7)).unwrap();
     assert!(decision.records.is_empty());
-    let codes: Vec<i16> = decision.response.topics.iter().map(|it| it.error_code).collect();
+    let codes: Vec<i16> = decision.response.topics.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 38]);
 }
 
 #[test]
 fn huge_requests_are_refused_as_a_whole() {
     let fixture = TestCluster::new().brokers(1);
-    let check = |texts: &[&str], refused: bool| {
+    let check = |texts: &[&str], is_refused: bool| {
         let outcome = request(texts).decide(&fixture.ctx(7));
         let code = outcome.as_ref().err().map(|refusal| refusal.code);
-        assert_eq!(code, refused.then_some(ResponseError::PolicyViolation), "{texts:?}");
+        assert_eq!(code, is_refused.then_some(ResponseError::PolicyViolation), "{texts:?}");
         if let Ok(decision) = outcome {
             assert!(decision.records.len() <= RECORDS_PER_DECISION_MAX);
         }
@@ -277,25 +277,26 @@ fn huge_requests_are_refused_as_a_whole() {
     // Topics that will fail count; omitted ones do not.
     check(&["a 5000/9", "b 5001/1"], true);
     check(&["a 9000/1", "a 9000/1", "b 9000/1"], false);
-    let refused = request(&["a 10001/1"]);
-    let answer = refused.refuse(&refusal::too_many_records());
-    assert_eq!(answer.topics[0].error_code, 44);
+    let oversized = request(&["a 10001/1"]);
+    let response = oversized.refuse(&refusal::too_many_records());
+    assert_eq!(response.topics[0].error_code, 44);
 }
 
 #[test]
 fn creating_topics_above_the_mutation_quota_is_refused_or_throttled() {
     let mut fixture = TestCluster::new().brokers(1).mutation_rate(1.0);
-    let dry = request(&["a 20/1"]).with_validate_only(true);
-    let codes = |answer: &CreateTopicsResponse| -> Vec<(i16, bool)> {
-        let code = |it: &CreatableTopicResult| (it.error_code, it.error_message.is_some());
-        answer.topics.iter().map(code).collect()
+    let dry_run = request(&["a 20/1"]).with_validate_only(true);
+    let codes = |response: &CreateTopicsResponse| -> Vec<(i16, bool)> {
+        let code =
+            |result: &CreatableTopicResult| (result.error_code, result.error_message.is_some());
+        response.topics.iter().map(code).collect()
     };
     // Validation uses the quota, too: it takes 20 of 11 tokens.
-    let answer = fixture.send(&dry, 7);
-    assert_eq!((codes(&answer), answer.throttle_time_ms), (vec![(0, false)], 0));
-    let answer = fixture.send(&request(&["b 1/1", "c 1/1", "d 0/1"]), 7);
-    let refused = vec![(89, false), (89, false), (37, true)];
-    assert_eq!((codes(&answer), answer.throttle_time_ms), (refused, 9_000));
-    let answer = fixture.send(&request(&["b 1/1"]), 5);
-    assert_eq!((codes(&answer), answer.throttle_time_ms), (vec![(0, false)], 10_000));
+    let response = fixture.send(&dry_run, 7);
+    assert_eq!((codes(&response), response.throttle_time_ms), (vec![(0, false)], 0));
+    let response = fixture.send(&request(&["b 1/1", "c 1/1", "d 0/1"]), 7);
+    let expected = vec![(89, false), (89, false), (37, true)];
+    assert_eq!((codes(&response), response.throttle_time_ms), (expected, 9_000));
+    let response = fixture.send(&request(&["b 1/1"]), 5);
+    assert_eq!((codes(&response), response.throttle_time_ms), (vec![(0, false)], 10_000));
 }

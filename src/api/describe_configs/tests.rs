@@ -48,26 +48,26 @@ fn check(kind: i8, name: &str, key: &str, expected: &str) {
     let result = describe(kind, name, &[key]);
     assert_eq!(result.error_code, 0, "{:?}", result.error_message);
     let [entry] = &result.configs[..] else { panic!("{key}: {:?}", result.configs) };
-    let shown = |value: &Option<StrBytes>| value.as_deref().unwrap_or("-").to_owned();
+    let display = |value: &Option<StrBytes>| value.as_deref().unwrap_or("-").to_owned();
     let synonyms: Vec<String> = entry
         .synonyms
         .iter()
-        .map(|it| format!("{}={} {}", it.name, shown(&it.value), it.source))
+        .map(|synonym| format!("{}={} {}", synonym.name, display(&synonym.value), synonym.source))
         .collect();
-    let mut line = format!("{} {} {synonyms:?}", shown(&entry.value), entry.config_source);
+    let mut line = format!("{} {} {synonyms:?}", display(&entry.value), entry.config_source);
     line.push_str(if entry.read_only { " ro" } else { "" });
     line.push_str(if entry.is_sensitive { " secret" } else { "" });
     assert_eq!(line.replace('"', ""), expected, "{key}");
 }
 
 #[track_caller]
-fn refused(kind: i8, name: &str, code: i16) {
+fn check_rejected(kind: i8, name: &str, code: i16) {
     let result = describe(kind, name, &[]);
     assert_eq!((result.error_code, result.configs.len()), (code, 0), "{:?}", result.error_message);
 }
 
 #[test]
-fn topics() {
+fn topic_configs_are_described() {
     check(2, "t", "flush.ms", "9 1 [flush.ms=9 1]");
     check(2, "t", "max.message.bytes", "7 3 [message.max.bytes=7 3, message.max.bytes=1048588 5]");
     // As in Kafka, the list begins with the first value that is set under the first synonym's name.
@@ -75,13 +75,13 @@ fn topics() {
     check(2, "t", "remote.storage.enable", "false 5 []");
     assert_eq!(describe(2, "t", &[]).configs.len(), 37);
     assert_eq!(describe(2, "t", &["no.such.key"]).configs.len(), 0);
-    refused(2, "nosuch", 3);
-    refused(2, "a/b", 17);
-    refused(2, "", 17);
+    check_rejected(2, "nosuch", 3);
+    check_rejected(2, "a/b", 17);
+    check_rejected(2, "", 17);
 }
 
 #[test]
-fn this_node() {
+fn local_node_configs_are_described() {
     let node = &NODE.0.to_string();
     check(4, node, "node.id", "3000 4 [node.id=3000 4] ro");
     check(
@@ -126,7 +126,7 @@ fn this_node() {
 }
 
 #[test]
-fn brokers() {
+fn broker_configs_are_described() {
     check(4, "1", "node.id", "1 4 [node.id=1 4] ro");
     check(4, "1", "broker.rack", "r1 4 [broker.rack=r1 4] ro");
     check(4, "1", "log.retention.ms", "8 2 [log.retention.ms=8 2, log.retention.hours=168 5]");
@@ -141,12 +141,12 @@ fn brokers() {
     check(4, "", "message.max.bytes", "7 3 [message.max.bytes=7 3]");
     // Besides the keys set here, a new cluster sets min.insync.replicas.
     assert_eq!(describe(4, "", &[]).configs.len(), 3);
-    refused(4, "99", 42);
-    refused(4, "one", 42);
+    check_rejected(4, "99", 42);
+    check_rejected(4, "one", 42);
 }
 
 #[test]
-fn groups_and_subscriptions() {
+fn group_and_client_metrics_configs_are_described() {
     check(
         32,
         "g",
@@ -168,20 +168,20 @@ fn groups_and_subscriptions() {
     );
     check(32, "new", "streams.assignor.name", "sticky 5 [group.streams.assignors=sticky 5]");
     check(16, "new", "interval.ms", "300000 5 []");
-    refused(32, "", 42);
-    refused(16, "", 42);
+    check_rejected(32, "", 42);
+    check_rejected(16, "", 42);
 }
 
 #[test]
-fn loggers() {
+fn only_local_loggers_are_described() {
     assert_eq!(describe(8, "3000", &[]).error_code, 0);
-    refused(8, "1", 42);
-    refused(8, "", 42);
-    refused(8, "x", 42);
+    check_rejected(8, "1", 42);
+    check_rejected(8, "", 42);
+    check_rejected(8, "x", 42);
 }
 
 #[test]
-fn an_unknown_type_spoils_the_request() {
+fn unknown_resource_type_fails_whole_request() {
     let resource = |kind| DescribeConfigsResource::default().with_resource_type(kind);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource(2), resource(77)]);
     let results = request.answer(&fixture().ctx(4)).results;
@@ -189,7 +189,7 @@ fn an_unknown_type_spoils_the_request() {
 }
 
 #[test]
-fn a_refusal_without_a_sentence_of_its_own_has_an_empty_one() {
+fn missing_error_message_is_empty_not_null() {
     let result = describe(2, "missing", &[]);
     assert_eq!(result.error_code, 3);
     assert_eq!(result.error_message.as_deref(), Some(""));
@@ -197,8 +197,8 @@ fn a_refusal_without_a_sentence_of_its_own_has_an_empty_one() {
 
 /// Configurations that a broker ignores are in the log all the same, but the description omits them.
 #[test]
-fn what_a_broker_does_not_heed_is_not_described() {
-    let set = |resource: ConfigResource| {
+fn configs_ignored_by_brokers_are_omitted() {
+    let configs_for = |resource: ConfigResource| {
         let keys = [
             "advertised.listeners",
             "cordoned.log.dirs",
@@ -215,20 +215,20 @@ fn what_a_broker_does_not_heed_is_not_described() {
     };
     let described = |resource: ConfigResource| -> Vec<String> {
         let mut fixture = TestCluster::new();
-        for (resource, key) in set(resource.clone()) {
+        for (resource, key) in configs_for(resource.clone()) {
             fixture = fixture.config(resource, key, "7");
         }
-        let asked = DescribeConfigsResource::default()
+        let requested = DescribeConfigsResource::default()
             .with_resource_type(4)
             .with_resource_name(resource.name.into());
-        let request = DescribeConfigsRequest::default().with_resources(vec![asked]);
+        let request = DescribeConfigsRequest::default().with_resources(vec![requested]);
         let result = request.answer(&fixture.ctx(4)).results.remove(0);
         // min.insync.replicas is set for the cluster if eligible leader replicas are enabled.
-        let is_ours = |it: &&DescribeConfigsResourceResult| {
-            [2, 3].contains(&it.config_source) && it.name != *"min.insync.replicas"
+        let is_dynamic = |config: &&DescribeConfigsResourceResult| {
+            [2, 3].contains(&config.config_source) && config.name != *"min.insync.replicas"
         };
-        let set = result.configs.iter().filter(is_ours);
-        set.map(|it| it.name.to_string()).collect()
+        let dynamic = result.configs.iter().filter(is_dynamic);
+        dynamic.map(|config| config.name.to_string()).collect()
     };
     assert_eq!(
         described(ConfigResource::cluster()),
@@ -248,25 +248,28 @@ fn what_a_broker_does_not_heed_is_not_described() {
 }
 
 #[test]
-fn a_topic_has_no_default_that_cannot_be_read() {
+fn unparsable_cluster_default_is_ignored() {
     let fixture = TestCluster::new()
         .topic("t", &[])
         .config(ConfigResource::cluster(), "log.retention.ms", "soon")
         .config(ConfigResource::cluster(), "log.segment.bytes", "2000000");
     let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let asked = DescribeConfigsResource::default()
+    let requested = DescribeConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name(text("t"))
         .with_configuration_keys(Some(["retention.ms", "segment.bytes"].map(text).into()));
-    let request = DescribeConfigsRequest::default().with_resources(vec![asked]);
+    let request = DescribeConfigsRequest::default().with_resources(vec![requested]);
     let result = request.answer(&fixture.ctx(4)).results.remove(0);
-    let told: Vec<_> =
-        result.configs.iter().map(|it| (it.value.as_deref(), it.config_source)).collect();
-    assert_eq!(told, [(Some("604800000"), 5), (Some("2000000"), 3)]);
+    let actual: Vec<_> = result
+        .configs
+        .iter()
+        .map(|config| (config.value.as_deref(), config.config_source))
+        .collect();
+    assert_eq!(actual, [(Some("604800000"), 5), (Some("2000000"), 3)]);
 }
 
 #[test]
-fn an_answer_ends_where_it_has_enough() {
+fn response_size_is_limited() {
     let resource = |name: &'static str| {
         DescribeConfigsResource::default().with_resource_type(4).with_resource_name(name.into())
     };
@@ -274,18 +277,18 @@ fn an_answer_ends_where_it_has_enough() {
         let resources = names.iter().map(|name| resource(name)).collect();
         let request = DescribeConfigsRequest::default().with_resources(resources);
         let request = request.with_include_synonyms(synonyms);
-        results(&request, &fixture().ctx(4), bytes_max).map(|it| it.error_code).collect()
+        results(&request, &fixture().ctx(4), bytes_max).map(|result| result.error_code).collect()
     };
-    let thrice = ["1", "1", ""];
-    assert_eq!(codes(&thrice, true, RESPONSE_BYTES_MAX), [0, 0, 0], "named again or not");
-    assert_eq!(codes(&thrice, true, 1), [0, 44, 44]);
+    let broker_names = ["1", "1", ""];
+    assert_eq!(codes(&broker_names, true, RESPONSE_BYTES_MAX), [0, 0, 0], "named again or not");
+    assert_eq!(codes(&broker_names, true, 1), [0, 44, 44]);
     // Synonyms are a large part of a response.
-    assert_eq!(codes(&thrice, false, 20_000), [0, 0, 44]);
-    assert_eq!(codes(&thrice, true, 20_000), [0, 44, 44]);
+    assert_eq!(codes(&broker_names, false, 20_000), [0, 0, 44]);
+    assert_eq!(codes(&broker_names, true, 20_000), [0, 44, 44]);
 }
 
 #[test]
-fn an_answer_is_encoded_as_it_is_made_and_80_000_topics_fit() {
+fn incremental_encoding_matches_and_80_000_topics_fit() {
     let fixture = fixture();
     let resource = |name: &'static str| {
         DescribeConfigsResource::default().with_resource_type(2).with_resource_name(name.into())
@@ -294,14 +297,14 @@ fn an_answer_is_encoded_as_it_is_made_and_80_000_topics_fit() {
     let request = DescribeConfigsRequest::default().with_resources(resources);
     for version in 1..=4 {
         let view = fixture.ctx(version).view;
-        let (mut expected, mut told) = (BytesMut::new(), BytesMut::new());
+        let (mut expected, mut actual) = (BytesMut::new(), BytesMut::new());
         request.answer(&view).encode(&mut expected, version).expect("it can be said");
-        request.answer_untyped(&view).append_to(&mut told, version).expect("it can be said");
-        assert_eq!(told, expected, "version {version}");
+        request.answer_untyped(&view).append_to(&mut actual, version).expect("it can be said");
+        assert_eq!(actual, expected, "version {version}");
     }
     let view = fixture.ctx(4).view;
     let layers = LazyCell::new(|| effective_layers(&view));
     let entries = super::describe(&view, &layers, &resource("t")).expect("it is there");
-    let bytes: usize = entries.iter().map(|it| it.bytes(false)).sum();
+    let bytes: usize = entries.iter().map(|entry| entry.bytes(false)).sum();
     assert!(bytes * 80_000 < RESPONSE_BYTES_MAX, "{bytes} bytes for each");
 }

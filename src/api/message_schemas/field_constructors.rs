@@ -26,7 +26,7 @@ impl MessageSchema {
 }
 
 impl SchemaField {
-    const fn of(name: &'static str, kind: FieldType) -> Self {
+    const fn new(name: &'static str, kind: FieldType) -> Self {
         Self {
             name,
             kind,
@@ -34,7 +34,7 @@ impl SchemaField {
             until: i16::MAX,
             nullable_since: i16::MAX,
             tag: None,
-            is_one: false,
+            has_no_response_elements: false,
         }
     }
     pub(super) const fn since(self, since: i16) -> Self {
@@ -56,43 +56,43 @@ impl SchemaField {
         Self { tag: Some(tag), ..self }
     }
     pub(super) const fn one(self) -> Self {
-        Self { is_one: true, ..self }
+        Self { has_no_response_elements: true, ..self }
     }
 }
 
 pub(super) const fn boolean(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Bool)
+    SchemaField::new(name, FieldType::Bool)
 }
 pub(super) const fn int8(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Fixed(1))
+    SchemaField::new(name, FieldType::Fixed(1))
 }
 pub(super) const fn int16(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Fixed(2))
+    SchemaField::new(name, FieldType::Fixed(2))
 }
 pub(super) const fn int32(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Fixed(4))
+    SchemaField::new(name, FieldType::Fixed(4))
 }
 pub(super) const fn int64(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Fixed(8))
+    SchemaField::new(name, FieldType::Fixed(8))
 }
 pub(super) const fn float64(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Float)
+    SchemaField::new(name, FieldType::Float)
 }
 pub(super) const fn uuid(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Fixed(16))
+    SchemaField::new(name, FieldType::Fixed(16))
 }
 pub(super) const fn string(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::String)
+    SchemaField::new(name, FieldType::String)
 }
 pub(super) const fn bytes(name: &'static str) -> SchemaField {
-    SchemaField::of(name, FieldType::Bytes)
+    SchemaField::new(name, FieldType::Bytes)
 }
 pub(super) const fn structure(name: &'static str, fields: &'static [SchemaField]) -> SchemaField {
-    SchemaField::of(name, FieldType::Struct(fields))
+    SchemaField::new(name, FieldType::Struct(fields))
 }
 pub(super) const fn array(name: &'static str, item: ElementType) -> SchemaField {
-    SchemaField::of(name, FieldType::Array(item))
+    SchemaField::new(name, FieldType::Array(item))
 }
 pub(super) const fn structs(name: &'static str, fields: &'static [SchemaField]) -> SchemaField {
-    SchemaField::of(name, FieldType::Array(ElementType::Struct(fields)))
+    SchemaField::new(name, FieldType::Array(ElementType::Struct(fields)))
 }

@@ -10,7 +10,7 @@ use crate::ids::ApiKey;
 
 /// Every request that the Kafka listener may receive, ordered by number.
 #[rustfmt::skip] // a field per line would be a thousand lines
-pub(super) static SHAPES: &[MessageSchema] = &[
+pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     MessageSchema::of(ApiKey::Produce, 9, &[
         string("transactional_id").nullable(), int16("acks"), int32("timeout_ms"),
         structs("topic_data", &[

@@ -10,27 +10,32 @@ use std::path::Path;
 use expect_test::{ExpectFile, expect_file};
 use serde_json::Value;
 
-use super::{ANSWERS, ElementType, FieldType, MessageSchema, SHAPES, SchemaField, find};
+use super::{ANSWERS, ElementType, FieldType, MessageSchema, REQUEST_SCHEMAS, SchemaField, find};
 use crate::ids::ApiKey;
 
-const FOLDER: &str = "YAKT_KAFKA_SCHEMAS";
+const SCHEMAS_ENV_VAR: &str = "YAKT_KAFKA_SCHEMAS";
 
 #[test]
-fn the_tables_are_those_of_kafka() {
-    let Ok(folder) = std::env::var(FOLDER) else {
-        eprintln!("not run: {FOLDER} does not name a folder with Kafka's schemas");
+fn schema_tables_match_kafka() {
+    let Ok(folder) = std::env::var(SCHEMAS_ENV_VAR) else {
+        eprintln!("not run: {SCHEMAS_ENV_VAR} does not name a folder with Kafka's schemas");
         return;
     };
     let folder = Path::new(&folder).join("message");
     // The oldest supported versions need no `since`. Newer versions than the supported ones do no harm.
-    check(expect_file!["request_bodies.rs"], SHAPES, &schemas(&folder, "request"), |key, valid| {
-        let supported = crate::api::find(key as i16).map(|row| row.versions.clone());
-        let supported = supported.unwrap_or_else(|| valid.clone());
-        assert!(valid.contains(supported.end()), "{key:?}: Kafka has no version {supported:?}");
-        *supported.start()..=*valid.end()
-    });
+    check(
+        expect_file!["request_bodies.rs"],
+        REQUEST_SCHEMAS,
+        &schemas(&folder, "request"),
+        |key, valid| {
+            let supported = crate::api::find(key as i16).map(|row| row.versions.clone());
+            let supported = supported.unwrap_or_else(|| valid.clone());
+            assert!(valid.contains(supported.end()), "{key:?}: Kafka has no version {supported:?}");
+            *supported.start()..=*valid.end()
+        },
+    );
     check(expect_file!["response_bodies.rs"], ANSWERS, &schemas(&folder, "response"), |key, _| {
-        newest(key)..=newest(key)
+        newest_version(key)..=newest_version(key)
     });
 }
 
@@ -43,36 +48,38 @@ fn check(
 ) {
     let text = file.data();
     let (head, _) = text.split_once("= &[\n").expect("the file has a table");
-    let rows = table.iter().map(|it| {
-        let schema = &schemas[&i64::from(it.key as i16)];
+    let rows = table.iter().map(|entry| {
+        let schema = &schemas[&i64::from(entry.key as i16)];
         let valid = range(&schema["validVersions"]).expect("it has versions");
-        row(it.key, schema, &versions(it.key, valid))
+        row(entry.key, schema, &versions(entry.key, valid))
     });
     file.assert_eq(&format!("{head}= &[\n{}];\n", rows.collect::<String>()));
 }
 
 /// The JSON conversion supports only the newest version, without tagged fields in requests.
 #[test]
-fn requests_that_are_planned_are_simple() {
+fn dry_run_requests_have_no_tagged_fields() {
     fn has_tags(fields: &[SchemaField]) -> bool {
         fields.iter().any(|field| {
             field.tag.is_some()
                 || matches!(field.kind, FieldType::Struct(inner) | FieldType::Array(ElementType::Struct(inner)) if has_tags(inner))
         })
     }
-    for answer in ANSWERS {
-        let shape = find(answer.key).expect("it is a request");
-        assert!(!has_tags(shape.fields), "{:?}", answer.key);
-        assert!(shape.flexible_since.max(answer.flexible_since) <= newest(answer.key));
+    for response in ANSWERS {
+        let request = find(response.key).expect("it is a request");
+        assert!(!has_tags(request.fields), "{:?}", response.key);
+        assert!(
+            request.flexible_since.max(response.flexible_since) <= newest_version(response.key)
+        );
     }
 }
 
-fn newest(key: ApiKey) -> i16 {
+fn newest_version(key: ApiKey) -> i16 {
     *crate::api::find(key as i16).expect("it is answered").versions.end()
 }
 
 /// Lists whose elements have no elements of their own in the response: the schemas do not tell that.
-const WITHOUT_ANSWERS: [(&str, &str); 5] = [
+const WITHOUT_RESPONSE_ELEMENTS: [(&str, &str); 5] = [
     ("CreateTopicsRequest", "broker_ids"),
     ("CreatePartitionsRequest", "broker_ids"),
     ("AlterPartitionReassignmentsRequest", "replicas"),
@@ -85,7 +92,8 @@ const LINE_MAX: usize = 100;
 
 /// A row of [`MessageSchema`] with the fields that these versions have.
 fn row(key: ApiKey, schema: &Value, versions: &RangeInclusive<i16>) -> String {
-    let flexible = schema["flexibleVersions"].as_str().and_then(|it| it.strip_suffix('+'));
+    let flexible =
+        schema["flexibleVersions"].as_str().and_then(|versions| versions.strip_suffix('+'));
     let fields = fields(schema, schema, versions, 8);
     let row = format!(
         "    MessageSchema::of(ApiKey::{key:?}, {}, &[{fields}",
@@ -96,18 +104,18 @@ fn row(key: ApiKey, schema: &Value, versions: &RangeInclusive<i16>) -> String {
 }
 
 /// The fields of a struct, in one line if they fit, otherwise indented by `indent` blanks.
-fn fields(schema: &Value, of: &Value, versions: &RangeInclusive<i16>, indent: usize) -> String {
-    let all = of["fields"].as_array().expect("a struct has fields").iter();
-    let all = all.filter_map(|it| field(schema, it, versions, indent));
-    let all: Vec<String> = all.collect();
-    let line = all.join(", ");
+fn fields(schema: &Value, parent: &Value, versions: &RangeInclusive<i16>, indent: usize) -> String {
+    let rendered = parent["fields"].as_array().expect("a struct has fields").iter();
+    let rendered = rendered.filter_map(|definition| field(schema, definition, versions, indent));
+    let rendered: Vec<String> = rendered.collect();
+    let line = rendered.join(", ");
     // The line also has the name of the struct and its versions.
     if !line.contains('\n') && line.len() + indent + 44 <= LINE_MAX {
         return line;
     }
     let blanks = " ".repeat(indent);
     let (mut text, mut length) = (String::new(), LINE_MAX);
-    for field in all {
+    for field in rendered {
         let first = field.find('\n').unwrap_or(field.len());
         if length + first + 2 > LINE_MAX || field.contains('\n') {
             text += "\n";
@@ -131,18 +139,20 @@ fn field(
     indent: usize,
 ) -> Option<String> {
     let (first, last) = (*versions.start(), *versions.end());
-    let within = |name: &str| {
+    let clamped_range = |name: &str| {
         let range = range(&field[name])?;
         let (since, until) = (first.max(*range.start()), last.min(*range.end()));
         (since <= until).then_some((since, until))
     };
-    let (since, until) = within("versions")?;
+    let (since, until) = clamped_range("versions")?;
     let name = snake_case(field["name"].as_str().expect("a name"));
     let (list, element) = match field["type"].as_str().expect("a type") {
         kind if kind.starts_with("[]") => (true, &kind[2..]),
         kind => (false, kind),
     };
-    let common = || schema["commonStructs"].as_array()?.iter().find(|it| it["name"] == element);
+    let common = || {
+        schema["commonStructs"].as_array()?.iter().find(|definition| definition["name"] == element)
+    };
     let inner = if field["fields"].is_array() { Some(field) } else { common() };
     let mut text = match (element, inner) {
         (_, Some(inner)) => {
@@ -157,14 +167,14 @@ fn field(
         ("uint16", None) => format!("int16(\"{name}\")"),
         (element, None) => format!("{element}(\"{name}\")"),
     };
-    let of = schema["name"].as_str().unwrap_or_default();
-    if WITHOUT_ANSWERS.contains(&(of, &name)) {
+    let message_name = schema["name"].as_str().unwrap_or_default();
+    if WITHOUT_RESPONSE_ELEMENTS.contains(&(message_name, &name)) {
         text += ".one()";
     }
-    match within("nullableVersions") {
+    match clamped_range("nullableVersions") {
         None => {}
         Some((from, to)) => {
-            assert!(to >= until, "{of}: {name} may be null in older versions only");
+            assert!(to >= until, "{message_name}: {name} may be null in older versions only");
             text += &if from <= since {
                 ".nullable()".to_owned()
             } else {
@@ -178,8 +188,12 @@ fn field(
         (false, true) => format!(".until({until})"),
         (true, true) => format!(".between({since}, {until})"),
     };
-    if let Some(tagged) = within("taggedVersions") {
-        assert_eq!(tagged, (since, until), "{of}: {name} is tagged in some versions only");
+    if let Some(tagged) = clamped_range("taggedVersions") {
+        assert_eq!(
+            tagged,
+            (since, until),
+            "{message_name}: {name} is tagged in some versions only"
+        );
         text += &format!(".tag({})", field["tag"]);
     }
     Some(text)
@@ -200,8 +214,8 @@ fn range(text: &Value) -> Option<RangeInclusive<i16>> {
 
 fn snake_case(name: &str) -> String {
     let mut out = String::new();
-    for (place, character) in name.char_indices() {
-        if character.is_ascii_uppercase() && place > 0 {
+    for (index, character) in name.char_indices() {
+        if character.is_ascii_uppercase() && index > 0 {
             out.push('_');
         }
         out.push(character.to_ascii_lowercase());
@@ -210,8 +224,8 @@ fn snake_case(name: &str) -> String {
 }
 
 /// Kafka's schemas of requests or responses, by API key.
-fn schemas(folder: &Path, of: &str) -> BTreeMap<i64, Value> {
-    let mut found = BTreeMap::new();
+fn schemas(folder: &Path, message_type: &str) -> BTreeMap<i64, Value> {
+    let mut by_api_key = BTreeMap::new();
     for entry in fs::read_dir(folder).expect("scripts/setup unpacks Kafka's message schemas") {
         let path = entry.expect("a file").path();
         if path.extension().is_none_or(|extension| extension != "json") {
@@ -221,9 +235,9 @@ fn schemas(folder: &Path, of: &str) -> BTreeMap<i64, Value> {
         let is_comment = |line: &&str| line.trim_start().starts_with("//");
         let json: String = text.lines().filter(|line| !is_comment(line)).collect();
         let schema: Value = serde_json::from_str(&json).expect("a schema is JSON");
-        if schema["type"] == of {
-            found.insert(schema["apiKey"].as_i64().expect("a key"), schema);
+        if schema["type"] == message_type {
+            by_api_key.insert(schema["apiKey"].as_i64().expect("a key"), schema);
         }
     }
-    found
+    by_api_key
 }

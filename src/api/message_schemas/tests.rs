@@ -66,26 +66,26 @@ struct Writer {
 
 impl Writer {
     fn random(
-        shape: &MessageSchema,
+        schema: &MessageSchema,
         version: i16,
         seed: u64,
         elements: RangeInclusive<usize>,
     ) -> Self {
-        let flexible = version >= shape.flexible_since;
+        let flexible = version >= schema.flexible_since;
         let rng = SmallRng::seed_from_u64(seed);
         let (body, lengths) = (Vec::new(), Vec::new());
         let mut writer = Self { rng, version, flexible, elements, body, lengths };
-        writer.fields(shape.fields);
+        writer.fields(schema.fields);
         writer
     }
 
     fn fields(&mut self, fields: &'static [SchemaField]) {
-        let here: Vec<_> = fields.iter().filter(|field| field.is_in(self.version)).collect();
-        here.iter().filter(|field| field.tag.is_none()).for_each(|field| self.field(field));
+        let present: Vec<_> = fields.iter().filter(|field| field.is_in(self.version)).collect();
+        present.iter().filter(|field| field.tag.is_none()).for_each(|field| self.field(field));
         if !self.flexible {
             return;
         }
-        let mut tagged: Vec<_> = here.iter().filter(|field| field.tag.is_some()).collect();
+        let mut tagged: Vec<_> = present.iter().filter(|field| field.tag.is_some()).collect();
         tagged.retain(|_| self.rng.random());
         let unknown = self.rng.random_range(0..2);
         self.varint(tagged.len() as u32 + unknown);
@@ -155,9 +155,9 @@ impl Writer {
         self.body.extend(std::iter::repeat_n(b's', length));
     }
 
-    fn bytes(&mut self, most: usize, width: usize, prefixed_like_a_field: bool) {
-        let length = self.rng.random_range(0..most);
-        match prefixed_like_a_field {
+    fn bytes(&mut self, max_length: usize, width: usize, is_field: bool) {
+        let length = self.rng.random_range(0..max_length);
+        match is_field {
             true => self.length(Some(length), width),
             false => self.varint(length as u32),
         }
@@ -184,98 +184,99 @@ impl Writer {
 }
 
 /// A request in which every list has one element.
-pub(in crate::api) fn one_of_each(key: ApiKey, version: i16) -> Bytes {
-    let shape = find(key).expect("it has a shape");
-    Writer::random(shape, version, 0, 1..=1).body.into()
+pub(in crate::api) fn sample_request(key: ApiKey, version: i16) -> Bytes {
+    let schema = find(key).expect("it has a shape");
+    Writer::random(schema, version, 0, 1..=1).body.into()
 }
 
 /// Calls `check` with every request, version and some random bodies.
-fn for_all(check: impl Fn(&MessageSchema, i16, Writer, &Codec)) {
-    for shape in SHAPES {
-        let codec = codec_of(shape.key);
+fn for_each_random_body(check: impl Fn(&MessageSchema, i16, Writer, &Codec)) {
+    for schema in REQUEST_SCHEMAS {
+        let codec = codec_of(schema.key);
         for version in codec.versions.min..=codec.versions.max {
             for seed in 0..BODIES {
-                check(shape, version, Writer::random(shape, version, seed, 0..=3), &codec);
+                check(schema, version, Writer::random(schema, version, seed, 0..=3), &codec);
             }
         }
     }
 }
 
 #[test]
-fn the_table_is_in_order_and_agrees_about_flexible_versions() {
-    assert!(SHAPES.is_sorted_by_key(|shape| shape.key as i16));
-    for shape in SHAPES {
-        let versions = codec_of(shape.key).versions;
+fn schemas_are_sorted_and_flexible_versions_match() {
+    assert!(REQUEST_SCHEMAS.is_sorted_by_key(|schema| schema.key as i16));
+    for schema in REQUEST_SCHEMAS {
+        let versions = codec_of(schema.key).versions;
         for version in versions.min..=versions.max {
-            let flexible = shape.key.request_header_version(version) == 2;
-            assert_eq!(version >= shape.flexible_since, flexible, "{:?} {version}", shape.key);
+            let flexible = schema.key.request_header_version(version) == 2;
+            assert_eq!(version >= schema.flexible_since, flexible, "{:?} {version}", schema.key);
         }
     }
 }
 
 #[test]
-fn every_row_of_the_api_table_has_a_shape() {
+fn every_supported_api_has_a_schema() {
     for row in crate::api::TABLE {
         assert!(find(row.key).is_some(), "{:?} is answered and has no shape", row.key);
     }
 }
 
 #[test]
-fn what_the_crate_encodes_is_accepted_to_the_last_byte() {
-    for_all(|shape, version, random, codec| {
-        let about = || format!("{:?} {version}: {:02x?}", shape.key, random.body);
-        check_body(shape.key, version, &random.body).unwrap_or_else(|e| panic!("{e}: {}", about()));
-        let (encoded, left) = (codec.recode)(&random.body, version)
-            .unwrap_or_else(|e| panic!("the crate cannot read it: {e}: {}", about()));
-        assert_eq!(left, 0, "the crate stopped early: {}", about());
-        check_body(shape.key, version, &encoded).unwrap_or_else(|e| panic!("{e}: {}", about()));
-        let (again, _) = (codec.recode)(&encoded, version).unwrap();
-        assert_eq!(again, encoded, "{}", about());
+fn encoded_requests_are_accepted_and_round_trip() {
+    for_each_random_body(|schema, version, random, codec| {
+        let context = || format!("{:?} {version}: {:02x?}", schema.key, random.body);
+        check_body(schema.key, version, &random.body)
+            .unwrap_or_else(|e| panic!("{e}: {}", context()));
+        let (encoded, remaining) = (codec.recode)(&random.body, version)
+            .unwrap_or_else(|e| panic!("the crate cannot read it: {e}: {}", context()));
+        assert_eq!(remaining, 0, "the crate stopped early: {}", context());
+        check_body(schema.key, version, &encoded).unwrap_or_else(|e| panic!("{e}: {}", context()));
+        let (reencoded, _) = (codec.recode)(&encoded, version).unwrap();
+        assert_eq!(reencoded, encoded, "{}", context());
     });
 }
 
 #[test]
-fn what_is_cut_off_is_refused_and_what_is_added_is_ignored() {
-    for_all(|shape, version, random, codec| {
+fn truncation_is_rejected_and_trailing_bytes_ignored() {
+    for_each_random_body(|schema, version, random, codec| {
         let (encoded, _) = (codec.recode)(&random.body, version).unwrap();
         for end in 0..encoded.len() {
-            let cut = &encoded[..end];
+            let truncated = &encoded[..end];
             assert!(
-                check_body(shape.key, version, cut).is_err(),
-                "{:?} {version} {cut:x?}",
-                shape.key
+                check_body(schema.key, version, truncated).is_err(),
+                "{:?} {version} {truncated:x?}",
+                schema.key
             );
         }
         let longer = [&encoded[..], &[0]].concat();
         assert_eq!(
-            check_body(shape.key, version, &longer),
-            check_body(shape.key, version, &encoded)
+            check_body(schema.key, version, &longer),
+            check_body(schema.key, version, &encoded)
         );
     });
 }
 
 #[test]
-fn lengths_that_claim_too_much_are_refused() {
-    const COMPACT: [&[u8]; 4] = [
+fn oversized_lengths_are_rejected() {
+    const COMPACT_LENGTHS: [&[u8]; 4] = [
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
         &[0xff, 0xff, 0xff, 0xff, 0xff],
         &[0x80, 0x80, 0x80, 0x80, 0x10],
         &[0xff, 0xff, 0x03],
     ];
-    const FOUR: [&[u8]; 3] = [&[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0, 1, 0, 0]];
-    const TWO: [&[u8]; 2] = [&[0x7f, 0xff], &[0x80, 0]];
-    for_all(|shape, version, random, _| {
+    const INT32_LENGTHS: [&[u8]; 3] = [&[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0, 1, 0, 0]];
+    const INT16_LENGTHS: [&[u8]; 2] = [&[0x7f, 0xff], &[0x80, 0]];
+    for_each_random_body(|schema, version, random, _| {
         for (start, width) in &random.lengths {
-            let claims: &[&[u8]] = match (random.flexible, width) {
-                (true, _) => &COMPACT,
-                (false, 2) => &TWO,
-                (false, _) => &FOUR,
+            let bad_lengths: &[&[u8]] = match (random.flexible, width) {
+                (true, _) => &COMPACT_LENGTHS,
+                (false, 2) => &INT16_LENGTHS,
+                (false, _) => &INT32_LENGTHS,
             };
-            for claim in claims {
+            for bad_length in bad_lengths {
                 let (head, tail) = (&random.body[..*start], &random.body[start + width..]);
-                let body = [head, claim, tail].concat();
-                let refused = check_body(shape.key, version, &body);
-                assert!(refused.is_err(), "{:?} {version} {body:x?}", shape.key);
+                let body = [head, bad_length, tail].concat();
+                let result = check_body(schema.key, version, &body);
+                assert!(result.is_err(), "{:?} {version} {body:x?}", schema.key);
             }
         }
     });
@@ -283,37 +284,37 @@ fn lengths_that_claim_too_much_are_refused() {
 
 /// If the check accepted a false count, kafka-protocol would reserve gigabytes here and abort.
 #[test]
-fn whatever_is_accepted_can_be_decoded_safely() {
+fn accepted_bodies_decode_safely() {
     let mut accepted = 0;
-    for_all(|shape, version, mut random, codec| {
+    for_each_random_body(|schema, version, mut random, codec| {
         for _ in 0..8 {
             let mut body = random.body.clone();
             for _ in 0..random.rng.random_range(1..4) {
-                let Some(place) =
+                let Some(index) =
                     (0..body.len()).collect::<Vec<_>>().choose(&mut random.rng).copied()
                 else {
                     continue;
                 };
-                body[place] = *[0, 1, 2, 3, 0x7f, 0x80, 0xff].choose(&mut random.rng).unwrap();
+                body[index] = *[0, 1, 2, 3, 0x7f, 0x80, 0xff].choose(&mut random.rng).unwrap();
             }
-            if let Ok((decoded, end)) = walk_to_end(shape.key, version, &body) {
+            if let Ok((decoded, end)) = walk_to_end(schema.key, version, &body) {
                 // At worst, every byte is an element, or one of the three bytes of an unknown tagged field.
-                let each = STRUCT_BYTES + ANSWER_BYTES;
-                assert!(decoded <= STRUCT_BYTES + body.len() * each, "{body:x?}");
+                let element_bytes = STRUCT_BYTES + RESPONSE_ELEMENT_BYTES;
+                assert!(decoded <= STRUCT_BYTES + body.len() * element_bytes, "{body:x?}");
                 // The decoder must not read beyond the checked bytes.
-                if let Ok((_, left)) = (codec.recode)(&body, version) {
-                    assert_eq!(body.len() - left, end, "{:?} {version}", shape.key);
+                if let Ok((_, remaining)) = (codec.recode)(&body, version) {
+                    assert_eq!(body.len() - remaining, end, "{:?} {version}", schema.key);
                 }
             }
         }
     });
-    let garbage = (0..200_000).map(SmallRng::seed_from_u64);
-    for mut rng in garbage {
-        let shape = SHAPES.choose(&mut rng).unwrap();
-        let codec = codec_of(shape.key);
+    let rngs = (0..200_000).map(SmallRng::seed_from_u64);
+    for mut rng in rngs {
+        let schema = REQUEST_SCHEMAS.choose(&mut rng).unwrap();
+        let codec = codec_of(schema.key);
         let version = rng.random_range(codec.versions.min..=codec.versions.max);
         let body: Vec<u8> = (0..rng.random_range(0..24)).map(|_| rng.random::<u8>() >> 3).collect();
-        if check_body(shape.key, version, &body).is_ok() {
+        if check_body(schema.key, version, &body).is_ok() {
             accepted += 1;
             let _ = (codec.recode)(&body, version);
         }
@@ -322,12 +323,15 @@ fn whatever_is_accepted_can_be_decoded_safely() {
 }
 
 #[test]
-fn refusals_name_the_field_and_the_place() {
-    let check = |key, version, body: &[u8], field, offset, what| {
-        assert_eq!(check_body(key, version, body), Err(MalformedBody { field, offset, what }));
+fn errors_report_field_and_offset() {
+    let check = |key, version, body: &[u8], field, offset, violation| {
+        assert_eq!(
+            check_body(key, version, body),
+            Err(MalformedBody { field, offset, what: violation })
+        );
     };
-    let five = [0x7f, 0xff, 0xff, 0xff, 0];
-    check(ApiKey::Metadata, 1, &five, "topics", 4, SchemaViolation::TooShort);
+    let huge_count = [0x7f, 0xff, 0xff, 0xff, 0];
+    check(ApiKey::Metadata, 1, &huge_count, "topics", 4, SchemaViolation::TooShort);
     check(ApiKey::Metadata, 0, &[0xff; 4], "topics", 4, SchemaViolation::Null);
     check(
         ApiKey::CreateTopics,
@@ -362,11 +366,11 @@ fn refusals_name_the_field_and_the_place() {
 }
 
 #[test]
-fn a_large_alter_partition_fits_the_memory_budget_and_a_huge_elect_leaders_does_not() {
+fn memory_estimate_admits_large_but_not_huge_requests() {
     use alter_partition_request::{BrokerState, PartitionData, TopicData};
     use elect_leaders_request::TopicPartitions;
 
-    fn taken<R: Request>(request: &R, version: i16) -> usize {
+    fn memory_bytes<R: Request>(request: &R, version: i16) -> usize {
         let mut body = BytesMut::new();
         Encodable::encode(request, &mut body, version).unwrap();
         let key = ApiKey::try_from(R::KEY).unwrap();
@@ -375,20 +379,22 @@ fn a_large_alter_partition_fits_the_memory_budget_and_a_huge_elect_leaders_does_
     let partition =
         PartitionData::default().with_new_isr_with_epochs(vec![BrokerState::default(); 3]);
     let topic = TopicData::default().with_partitions(vec![partition; 500_000]);
-    assert!(taken(&AlterPartitionRequest::default().with_topics(vec![topic]), 3) < BIG_BYTES_MAX);
+    assert!(
+        memory_bytes(&AlterPartitionRequest::default().with_topics(vec![topic]), 3) < BIG_BYTES_MAX
+    );
     // As many partitions as fit into a frame; the response has an element for each.
     let topic = TopicPartitions::default().with_partitions(vec![0; 25_000_000]);
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
-    assert!(taken(&request, 2) > BIG_BYTES_MAX);
+    assert!(memory_bytes(&request, 2) > BIG_BYTES_MAX);
 }
 
 #[test]
-fn a_heartbeat_beyond_the_crate_is_one_it_can_read() {
+fn heartbeat_v2_decodes_as_v1() {
     // Version 2 with cordoned_log_dirs = [] (tag 1), which version 1 decodes as an unknown tagged field.
     let body = [&[0; 22][..], &[1, 1, 1, 1]].concat();
     assert!(check_body(ApiKey::BrokerHeartbeat, 2, &body).is_ok());
     let mut bytes = Bytes::from(body);
-    let read = BrokerHeartbeatRequest::decode(&mut bytes, 1).unwrap();
+    let decoded = BrokerHeartbeatRequest::decode(&mut bytes, 1).unwrap();
     assert!(bytes.is_empty());
-    assert_eq!(read.unknown_tagged_fields.get(&1), Some(&Bytes::from_static(&[1])));
+    assert_eq!(decoded.unknown_tagged_fields.get(&1), Some(&Bytes::from_static(&[1])));
 }

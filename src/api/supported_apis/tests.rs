@@ -35,10 +35,10 @@ const OPERATIONS: [AclOperation; 13] = [
 
 thread_local! {
     /// One cluster for each operation and resource.
-    static SCENES: Vec<(AclOperation, AclResource<'static>, TestCluster)> =
+    static FIXTURES: Vec<(AclOperation, AclResource<'static>, TestCluster)> =
         [TOPIC, GROUP, TRANSACTION, USER, CLUSTER]
             .into_iter()
-            .flat_map(|it| OPERATIONS.map(|operation| (operation, it, fixture(operation, it))))
+            .flat_map(|resource| OPERATIONS.map(|operation| (operation, resource, fixture(operation, resource))))
             .collect();
 }
 
@@ -71,7 +71,7 @@ fn fixture(operation: AclOperation, resource: AclResource<'_>) -> TestCluster {
 }
 
 /// The response as text; empty if another module handles the request.
-fn answer<R: Request>(fixture: &TestCluster, request: &R, version: i16) -> String
+fn response_text<R: Request>(fixture: &TestCluster, request: &R, version: i16) -> String
 where
     R::Response: std::fmt::Debug,
 {
@@ -79,11 +79,11 @@ where
     let mut body = BytesMut::new();
     request.encode(&mut body, version).expect("the request can be said");
     let (body, ctx) = (body.freeze(), fixture.ctx(version));
-    let answer = match (row.kind, row.check(&ctx)) {
+    let response = match (row.kind, row.check(&ctx)) {
         (ApiHandler::Write(decode), _) => {
             let write = decode(body, version).expect("it can be read");
-            let decided = write.decide(&ctx);
-            decided.map_or_else(|refusal| write.refuse(&refusal), |decision| decision.response)
+            let result = write.decide(&ctx);
+            result.map_or_else(|refusal| write.refuse(&refusal), |decision| decision.response)
         }
         (_, Err(refusal)) => row.refuse(body, version, &refusal).expect("it can be refused"),
         (ApiHandler::Read(decode), Ok(())) => {
@@ -94,14 +94,14 @@ where
         }
     };
     let mut bytes = BytesMut::new();
-    answer.append_to(&mut bytes, version).expect("the answer can be said");
-    let answer = R::Response::decode(&mut bytes.freeze(), version).expect("and read by a client");
-    format!("{answer:?}")
+    response.append_to(&mut bytes, version).expect("the answer can be said");
+    let response = R::Response::decode(&mut bytes.freeze(), version).expect("and read by a client");
+    format!("{response:?}")
 }
 
-fn is_denied(answer: &str, code: i16) -> bool {
-    let ends = [",", " }"];
-    ends.iter().any(|end| answer.contains(&format!("error_code: {code}{end}")))
+fn is_denied(response: &str, code: i16) -> bool {
+    let suffixes = [",", " }"];
+    suffixes.iter().any(|end| response.contains(&format!("error_code: {code}{end}")))
 }
 
 /// Checks that callers with one of these permissions are allowed, and that all others get this error code.
@@ -109,7 +109,7 @@ fn is_denied(answer: &str, code: i16) -> bool {
 fn check_in<R: Request>(
     version: i16,
     code: i16,
-    rights: &[(AclOperation, AclResource<'_>)],
+    permissions: &[(AclOperation, AclResource<'_>)],
     request: R,
 ) where
     R::Response: std::fmt::Debug,
@@ -123,24 +123,24 @@ fn check_in<R: Request>(
     };
     for resource in [TOPIC, GROUP, TRANSACTION, USER, CLUSTER] {
         for operation in OPERATIONS {
-            let answer = answer(&fixture(operation, resource), &request, version);
-            let expected = rights
-                .iter()
-                .any(|(needed, on)| *on == resource && implied_by(*needed).contains(&operation));
-            let denied = [29, 30, 31, 53, 65].into_iter().find(|code| is_denied(&answer, *code));
+            let response = response_text(&fixture(operation, resource), &request, version);
+            let expected = permissions.iter().any(|(required, target)| {
+                *target == resource && implied_by(*required).contains(&operation)
+            });
+            let denied = [29, 30, 31, 53, 65].into_iter().find(|code| is_denied(&response, *code));
             let expected = (!expected).then_some(code);
-            assert_eq!(denied, expected, "{operation:?} on {resource:?}: {answer}");
+            assert_eq!(denied, expected, "{operation:?} on {resource:?}: {response}");
         }
     }
 }
 
 #[track_caller]
-fn check<R: Request>(code: i16, rights: &[(AclOperation, AclResource<'_>)], request: R)
+fn check<R: Request>(code: i16, permissions: &[(AclOperation, AclResource<'_>)], request: R)
 where
     R::Response: std::fmt::Debug,
 {
     let newest = *find(R::KEY).expect("the API is in the table").versions.end();
-    check_in(newest.min(R::VERSIONS.max), code, rights, request);
+    check_in(newest.min(R::VERSIONS.max), code, permissions, request);
 }
 
 fn text<T: From<StrBytes>>(text: &'static str) -> T {
@@ -148,7 +148,7 @@ fn text<T: From<StrBytes>>(text: &'static str) -> T {
 }
 
 #[test]
-fn whole_requests_are_for_those_who_may_do_that_with_the_cluster() {
+fn cluster_apis_require_cluster_acls() {
     let action = [(ClusterAction, CLUSTER)];
     check(31, &action, FetchRequest::default());
     check(31, &action, FetchSnapshotRequest::default());
@@ -190,18 +190,18 @@ fn whole_requests_are_for_those_who_may_do_that_with_the_cluster() {
 }
 
 #[test]
-fn topics_are_for_those_who_may_do_that_with_them() {
+fn topic_apis_require_topic_acls() {
     let topic = CreatableTopic::default().with_name(text("t")).with_num_partitions(1);
     let create = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let rights = [(AclOperation::Create, CLUSTER), (AclOperation::Create, TOPIC)];
-    check_in(4, 29, &rights, create);
-    let rights = [(AclOperation::Delete, CLUSTER), (AclOperation::Delete, TOPIC)];
+    let permissions = [(AclOperation::Create, CLUSTER), (AclOperation::Create, TOPIC)];
+    check_in(4, 29, &permissions, create);
+    let permissions = [(AclOperation::Delete, CLUSTER), (AclOperation::Delete, TOPIC)];
     let by_name = DeleteTopicsRequest::default().with_topic_names(vec![text("t")]);
-    check_in(5, 29, &rights, by_name);
+    check_in(5, 29, &permissions, by_name);
     let by_id = delete_topics_request::DeleteTopicState::default()
         .with_name(None)
         .with_topic_id(topic_id("t"));
-    check(29, &rights, DeleteTopicsRequest::default().with_topics(vec![by_id]));
+    check(29, &permissions, DeleteTopicsRequest::default().with_topics(vec![by_id]));
     let partitions = create_partitions_request::CreatePartitionsTopic::default()
         .with_name(text("t"))
         .with_count(2);
@@ -218,7 +218,7 @@ fn topics_are_for_those_who_may_do_that_with_them() {
 }
 
 #[test]
-fn configurations_are_for_those_who_may_do_that_with_whose_they_are() {
+fn config_apis_require_resource_acls() {
     let kinds =
         [(2, "t", 29, TOPIC), (32, "g", 30, GROUP), (4, "1", 31, CLUSTER), (16, "s", 31, CLUSTER)];
     for (kind, name, code, owner) in kinds {
@@ -245,7 +245,7 @@ fn configurations_are_for_those_who_may_do_that_with_whose_they_are() {
 }
 
 #[test]
-fn coordinators_producers_and_tokens_are_for_those_who_may_ask_for_them() {
+fn coordinator_producer_and_token_apis_require_acls() {
     let find = |kind, key| {
         FindCoordinatorRequest::default().with_key_type(kind).with_coordinator_keys(vec![text(key)])
     };
@@ -256,8 +256,8 @@ fn coordinators_producers_and_tokens_are_for_those_who_may_ask_for_them() {
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1)
         .with_transactional_id(None);
-    let rights = [(AclOperation::IdempotentWrite, CLUSTER), (AclOperation::Write, TOPIC)];
-    check_in(5, 31, &rights, producer.clone());
+    let permissions = [(AclOperation::IdempotentWrite, CLUSTER), (AclOperation::Write, TOPIC)];
+    check_in(5, 31, &permissions, producer.clone());
     let producer = producer.with_transactional_id(Some(text("x")));
     check_in(5, 53, &[(AclOperation::Write, TRANSACTION)], producer);
     let token = CreateDelegationTokenRequest::default()
@@ -267,7 +267,7 @@ fn coordinators_producers_and_tokens_are_for_those_who_may_ask_for_them() {
 }
 
 #[test]
-fn what_brokers_have_is_for_those_who_may_ask_brokers_for_it() {
+fn broker_only_apis_require_same_acls_as_brokers() {
     let partitions = vec![produce_request::PartitionProduceData::default()];
     let topic = produce_request::TopicProduceData::default()
         .with_name(text("t"))
@@ -316,9 +316,9 @@ fn whole_requests_can_be_refused_in_every_version() {
     fn check<R: RefusableRequest + Default>() {
         let row = find(R::KEY).expect("the API is in the table");
         for version in row.versions.clone() {
-            let answer = R::default().error_response(&CLUSTER.refusal(), version);
-            let said = AnyResponse::append_to(&answer, &mut BytesMut::new(), version);
-            said.unwrap_or_else(|error| panic!("{:?} v{version}: {error}", row.key));
+            let response = R::default().error_response(&CLUSTER.refusal(), version);
+            let encoded = AnyResponse::append_to(&response, &mut BytesMut::new(), version);
+            encoded.unwrap_or_else(|error| panic!("{:?} v{version}: {error}", row.key));
         }
     }
     check::<AddRaftVoterRequest>();
@@ -340,43 +340,44 @@ fn whole_requests_can_be_refused_in_every_version() {
 
 /// Names and existence of topics are hidden from callers who may not describe them.
 #[test]
-fn names_and_existence_are_hidden() {
+fn unauthorized_topic_names_and_existence_are_hidden() {
     let fixture = fixture(AclOperation::Read, AclResource::Topic("other"));
     let by_id = metadata_request::MetadataRequestTopic::default().with_name(None);
-    let asked = |topic| MetadataRequest::default().with_topics(Some(vec![topic]));
-    let told = answer(&fixture, &asked(by_id.clone().with_topic_id(topic_id("t"))), 12);
-    assert!(is_denied(&told, 29) && told.contains("name: None"), "{told}");
+    let request_for = |topic| MetadataRequest::default().with_topics(Some(vec![topic]));
+    let response =
+        response_text(&fixture, &request_for(by_id.clone().with_topic_id(topic_id("t"))), 12);
+    assert!(is_denied(&response, 29) && response.contains("name: None"), "{response}");
     let by_name = |name| by_id.clone().with_name(Some(text(name)));
-    let [there, missing] = ["t", "s"].map(|name| {
-        let told = answer(&fixture, &asked(by_name(name)), 12);
-        told.replace(&format!("\"{name}\""), "NAME")
+    let [existing, missing] = ["t", "s"].map(|name| {
+        let response = response_text(&fixture, &request_for(by_name(name)), 12);
+        response.replace(&format!("\"{name}\""), "NAME")
     });
-    assert_eq!(there, missing);
-    let told = answer(&fixture, &MetadataRequest::default().with_topics(None), 12);
-    assert!(!told.contains("\"t\""), "{told}");
+    assert_eq!(existing, missing);
+    let response = response_text(&fixture, &MetadataRequest::default().with_topics(None), 12);
+    assert!(!response.contains("\"t\""), "{response}");
 
     let delete = |name: Option<&'static str>, id| {
         let topic = delete_topics_request::DeleteTopicState::default();
         let topic = topic.with_name(name.map(text)).with_topic_id(id);
-        answer(&fixture, &DeleteTopicsRequest::default().with_topics(vec![topic]), 6)
+        response_text(&fixture, &DeleteTopicsRequest::default().with_topics(vec![topic]), 6)
     };
-    let told = delete(None, topic_id("t"));
-    assert!(is_denied(&told, 29) && told.contains("name: None"), "{told}");
-    let [there, missing] = ["t", "s"]
+    let response = delete(None, topic_id("t"));
+    assert!(is_denied(&response, 29) && response.contains("name: None"), "{response}");
+    let [existing, missing] = ["t", "s"]
         .map(|name| delete(Some(name), Uuid::nil()).replace(&format!("\"{name}\""), "NAME"));
-    assert_eq!(there, missing);
+    assert_eq!(existing, missing);
 }
 
 /// The response to a created topic shows its configurations only to callers who may describe them.
 #[test]
-fn a_new_topic_tells_its_configurations_to_those_who_may_see_them() {
+fn created_topic_configs_require_describe_configs() {
     let topic = CreatableTopic::default()
         .with_name(text("new"))
         .with_num_partitions(1)
         .with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let told = answer(&fixture(AclOperation::Create, CLUSTER), &request, 7);
+    let response = response_text(&fixture(AclOperation::Create, CLUSTER), &request, 7);
     let expected = "error_code: 0, error_message: None, topic_config_error_code: 29, num_partitions: -1, \
                     replication_factor: -1, configs: Some([])";
-    assert!(told.contains(expected), "{told}");
+    assert!(response.contains(expected), "{response}");
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
-use super::change_policy::guarded;
+use super::change_policy::apply_policy;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
 use crate::image::PartitionView;
 use crate::refusal::{self, Refusal};
@@ -35,7 +35,7 @@ impl ChangeReplicas {
         let records = change.into_iter().map(Into::into).collect();
         let decision = Decision::write(records, YaktResponse::Partition { index: self.index });
         let size = reassignment::target_of(view).len();
-        Ok(guarded(
+        Ok(apply_policy(
             ctx,
             |guard| guard.check_replicas(view.topic_name(), size, target.len()),
             decision,
@@ -45,10 +45,11 @@ impl ChangeReplicas {
     /// The requested partition.
     fn partition<'a>(&self, ctx: &DecisionContext<'a>) -> Result<PartitionView<'a>, Refusal> {
         let Some(topic_id) = self.topic_id else {
-            let mut found = ctx.image.topics().filter_map(|topic| topic.partition(self.index));
-            let first =
-                found.next().ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
-            return match found.next() {
+            let mut matches = ctx.image.topics().filter_map(|topic| topic.partition(self.index));
+            let first = matches
+                .next()
+                .ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
+            return match matches.next() {
                 None => Ok(first),
                 Some(second) => Err(refusal::invalid_request(format!(
                     "Both {} and {} have a partition {}: say which by topicUUID.",
@@ -70,19 +71,19 @@ impl ChangeReplicas {
         partition: PartitionView<'_>,
     ) -> Result<Vec<BrokerId>, Refusal> {
         let mut target = reassignment::target_of(partition);
-        let no = |text: String| Err(new_partitions::assignment(text));
+        let invalid = |text: String| Err(new_partitions::assignment(text));
         if self.adding.is_empty() && self.removing.is_empty() {
-            return no("There is nothing to add or remove.".to_owned());
+            return invalid("There is nothing to add or remove.".to_owned());
         }
         for id in self.removing.iter().copied().map(BrokerId) {
-            let Some(place) = target.iter().position(|replica| *replica == id) else {
-                return no(format!("Broker {} is not a replica.", id.0));
+            let Some(position) = target.iter().position(|replica| *replica == id) else {
+                return invalid(format!("Broker {} is not a replica.", id.0));
             };
-            target.remove(place);
+            target.remove(position);
         }
         for id in self.adding.iter().copied().map(BrokerId) {
             if target.contains(&id) {
-                return no(format!("Broker {} is a replica already.", id.0));
+                return invalid(format!("Broker {} is a replica already.", id.0));
             }
             target.push(id);
         }

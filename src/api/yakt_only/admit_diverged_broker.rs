@@ -32,8 +32,8 @@ impl AdmitDivergedBroker {
     ) -> Result<Decision<YaktResponse>, Refusal> {
         let broker = BrokerId(self.broker_id);
         let strays = strays(ctx.image, broker, &self.holds);
-        let may_be_admitted = match &self.agreed {
-            Some(agreed) if *agreed != strays => return Err(changed_since()),
+        let admission = match &self.agreed {
+            Some(confirmed) if *confirmed != strays => return Err(stray_list_changed()),
             Some(_) => Some(SoftStateChange::DivergedBrokerAdmitted {
                 broker,
                 directory_id: self.directory_id,
@@ -41,12 +41,12 @@ impl AdmitDivergedBroker {
             None => None,
         };
         let decision = Decision::answer(YaktResponse::StrayReplicas { strays });
-        Ok(may_be_admitted.into_iter().fold(decision, Decision::with_live))
+        Ok(admission.into_iter().fold(decision, Decision::with_live))
     }
 }
 
 /// The list of replicas has changed since the operator confirmed it.
-fn changed_since() -> Refusal {
+fn stray_list_changed() -> Refusal {
     Refusal::new(
         ResponseError::InvalidRequest,
         "The replicas that the broker would lose have changed since they were listed. Run `yakt \
@@ -60,37 +60,42 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn a_broker_comes_in_with_what_was_shown_and_nothing_else() {
-        let fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).begin();
+    fn admission_requires_confirmed_stray_list() {
+        let fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).clear_records();
         let id = fixture.image.topic_by_name("a").expect("the fixture has it").id();
-        let held = |name: &str, topic_id, partitions: &[i32]| ReplicasOnDisk {
+        let on_disk = |name: &str, topic_id, partitions: &[i32]| ReplicasOnDisk {
             name: name.to_owned(),
             topic_id,
             partitions: partitions.to_vec(),
         };
-        let gone = held("b", Uuid::from_u128(99), &[0, 3]);
-        let holds = vec![held("a", id, &[0, 1, 2]), gone.clone(), held("a", Uuid::nil(), &[0])];
-        let ask = |agreed| AdmitDivergedBroker {
+        let deleted_topic = on_disk("b", Uuid::from_u128(99), &[0, 3]);
+        let replicas = vec![
+            on_disk("a", id, &[0, 1, 2]),
+            deleted_topic.clone(),
+            on_disk("a", Uuid::nil(), &[0]),
+        ];
+        let request = |confirmed| AdmitDivergedBroker {
             broker_id: 1,
             directory_id: Uuid::from_u128(5),
-            holds: holds.clone(),
-            agreed,
+            holds: replicas.clone(),
+            agreed: confirmed,
         };
-        let decide = |agreed| ask(agreed).decide(&fixture.ctx(0));
+        let decide = |confirmed| request(confirmed).decide(&fixture.ctx(0));
         // Of topic `a`, the broker keeps the partition that has it as a replica.
-        let strays = vec![held("a", id, &[1, 2]), gone.clone(), held("a", Uuid::nil(), &[0])];
-        let shown = decide(None).expect("it is only shown");
+        let strays =
+            vec![on_disk("a", id, &[1, 2]), deleted_topic.clone(), on_disk("a", Uuid::nil(), &[0])];
+        let preview = decide(None).expect("it is only shown");
         assert_eq!(
-            (&shown.response, shown.soft_state_changes.as_slice()),
+            (&preview.response, preview.soft_state_changes.as_slice()),
             (&YaktResponse::StrayReplicas { strays: strays.clone() }, &[][..])
         );
-        let agreed = decide(Some(strays)).expect("agreed");
-        let let_in = SoftStateChange::DivergedBrokerAdmitted {
+        let confirmed = decide(Some(strays)).expect("agreed");
+        let admitted = SoftStateChange::DivergedBrokerAdmitted {
             broker: BrokerId(1),
             directory_id: Uuid::from_u128(5),
         };
-        assert_eq!(agreed.soft_state_changes, [let_in]);
-        let refused = decide(Some(vec![gone])).expect_err("something else was shown");
-        assert_eq!(refused, changed_since());
+        assert_eq!(confirmed.soft_state_changes, [admitted]);
+        let refusal = decide(Some(vec![deleted_topic])).expect_err("something else was shown");
+        assert_eq!(refusal, stray_list_changed());
     }
 }

@@ -164,7 +164,7 @@ impl MovesRequest {
                 add_factors(&mut intent, image, topics, *factor, *allows_fewer_racks)?;
             }
             MovesAction::CancelReplicationFactor(topics) => {
-                if let Some(name) = topics.iter().find(|it| !intent.factors.contains_key(*it)) {
+                if let Some(name) = topics.iter().find(|name| !intent.factors.contains_key(*name)) {
                     return Err(invalid_request(format!(
                         "The replication factor of {name} is not being changed."
                     )));
@@ -203,7 +203,9 @@ impl MovesRequest {
             }
             let names: BTreeSet<_> = topics.iter().collect();
             records.extend(
-                names.into_iter().filter_map(|it| throttles::unmark_internal_topic(ctx.image, it)),
+                names
+                    .into_iter()
+                    .filter_map(|name| throttles::unmark_internal_topic(ctx.image, name)),
             );
         }
         if self.is_dry_run || self.is_read() {
@@ -237,7 +239,7 @@ fn set_rebalance(
         return Err(invalid_request(format!("A rebalance can name at most {TOPICS_MAX} topics.")));
     }
     topics.iter().chain(excluded).try_for_each(|name| find_topic(image, name).map(drop))?;
-    if let Some(name) = topics.iter().find(|it| excluded.contains(it)) {
+    if let Some(name) = topics.iter().find(|name| excluded.contains(name)) {
         return Err(invalid_request(format!(
             "Topic {name} cannot be both rebalanced and excluded."
         )));
@@ -256,7 +258,7 @@ fn add_factors(
     allows_fewer_racks: bool,
 ) -> Result<(), Refusal> {
     let brokers = image.brokers().count();
-    let factor = usize::try_from(factor).ok().filter(|it| (1..=brokers).contains(it)).ok_or_else(|| {
+    let factor = usize::try_from(factor).ok().filter(|factor| (1..=brokers).contains(factor)).ok_or_else(|| {
         let text = format!(
             "The replication factor is {factor}. It must be at least 1, and at most the number of registered brokers, which is {brokers}."
         );
@@ -284,13 +286,17 @@ fn check_factor(
     let (layers, after) = (ConfigLayers::of(ctx), usize::try_from(factor).unwrap_or(0));
     for name in topics.iter().collect::<BTreeSet<_>>() {
         let partitions = find_topic(ctx.image, name)?.partitions();
-        let count = |it: PartitionView<'_>| {
-            if it.is_reassigning() { target_of(it).len() } else { it.replica_count() }
+        let count = |partition: PartitionView<'_>| {
+            if partition.is_reassigning() {
+                target_of(partition).len()
+            } else {
+                partition.replica_count()
+            }
         };
         let counts: BTreeSet<_> = partitions.map(count).collect();
         let min_isr = layers
             .min_insync_replicas(&overrides(ctx.image, &ConfigResource::topic(name.as_str())));
-        if i32::from(factor) < min_isr && counts.last().is_some_and(|it| *it > after) {
+        if i32::from(factor) < min_isr && counts.last().is_some_and(|count| *count > after) {
             let text = format!(
                 "Topic {name} has min.insync.replicas={min_isr}, so its replication factor cannot be lowered to {factor}. \
                  Lower that setting first."
@@ -308,7 +314,7 @@ fn add_decommissions(
     brokers: &[i32],
     options: Decommission,
 ) -> Result<(), Refusal> {
-    let unknown = |id: BrokerId| {
+    let not_registered = |id: BrokerId| {
         Refusal::new(
             ResponseError::BrokerIdNotRegistered,
             format!("Broker {} is not registered.", id.0),
@@ -317,7 +323,7 @@ fn add_decommissions(
     for id in brokers.iter().copied().map(BrokerId) {
         // A broker that was unregistered with replicas is still in their lists.
         if image.broker(id).is_none() && image.replica_count(id) == 0 {
-            return Err(unknown(id));
+            return Err(not_registered(id));
         }
         intent.decommissions.insert(id, options);
     }
@@ -332,7 +338,7 @@ fn add_decommissions(
         )));
     }
     match options.to {
-        Some(to) if image.broker(to).is_none() => Err(unknown(to)),
+        Some(to) if image.broker(to).is_none() => Err(not_registered(to)),
         Some(to) if intent.is_leaving(to) => Err(invalid_request(format!(
             "Broker {} cannot be the replacement, because it is decommissioned itself.",
             to.0

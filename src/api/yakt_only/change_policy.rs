@@ -139,11 +139,11 @@ fn replace(view: &ReadContext<'_>, entries: PolicyEntries) -> KeyChanges {
 }
 
 fn protect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
-    if let Some(topic) = topics.iter().find(|it| view.image.topic_by_name(it).is_none()) {
+    if let Some(topic) = topics.iter().find(|name| view.image.topic_by_name(name).is_none()) {
         return Err(unknown_topic(topic));
     }
-    let all = policy::protected_by_name(view.image).chain(topics.iter().map(String::as_str));
-    if all.collect::<BTreeSet<_>>().len() > PROTECTED_MAX {
+    let protected = policy::protected_by_name(view.image).chain(topics.iter().map(String::as_str));
+    if protected.collect::<BTreeSet<_>>().len() > PROTECTED_MAX {
         return Err(invalid_request(format!(
             "At most {PROTECTED_MAX} topics can be protected by name: use a rule with protect=true."
         )));
@@ -184,7 +184,7 @@ fn unknown_topic(topic: &str) -> Refusal {
 
 /// The decision of one of YAKt's own requests if the rules allow it. A refusal is a response here, not an error, so that
 /// the controller logs and counts its violations.
-pub(super) fn guarded<'a>(
+pub(super) fn apply_policy<'a>(
     ctx: &DecisionContext<'a>,
     check: impl FnOnce(&mut PolicyGuard<'a>) -> Result<(), Refusal>,
     decision: Decision<YaktResponse>,

@@ -4,7 +4,7 @@
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
-use super::change_policy::guarded;
+use super::change_policy::apply_policy;
 use super::{YaktResponse, ids};
 use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
 use crate::records::PartitionRecord;
@@ -48,7 +48,11 @@ impl CreateOnePartition {
         let record = record.ok_or_else(|| new_partitions::none_active_by_hand(index))?;
         let record = self.with_isr_and_leader(ctx, record)?;
         let decision = Decision::write(vec![record.into()], YaktResponse::Partition { index });
-        Ok(guarded(ctx, |guard| guard.check_partitions(topic, 1, self.replicas.len()), decision))
+        Ok(apply_policy(
+            ctx,
+            |guard| guard.check_partitions(topic, 1, self.replicas.len()),
+            decision,
+        ))
     }
 
     /// The record with the requested ISR and leader.
@@ -57,18 +61,18 @@ impl CreateOnePartition {
         ctx: &DecisionContext<'_>,
         mut record: PartitionRecord,
     ) -> Result<PartitionRecord, Refusal> {
-        let no = |text: String| Err(new_partitions::assignment(text));
+        let invalid = |text: String| Err(new_partitions::assignment(text));
         if !self.isr.is_empty() {
             let isr = ids(&self.isr);
-            for (place, id) in isr.iter().enumerate() {
-                if !record.replicas.contains(id) || isr[..place].contains(id) {
-                    return no(format!(
+            for (position, id) in isr.iter().enumerate() {
+                if !record.replicas.contains(id) || isr[..position].contains(id) {
+                    return invalid(format!(
                         "The ISR includes {}, which is not a replica, or twice.",
                         id.0
                     ));
                 }
                 if !is_active(ctx, *id) {
-                    return no(format!("The ISR includes broker {}, which is fenced.", id.0));
+                    return invalid(format!("The ISR includes broker {}, which is fenced.", id.0));
                 }
             }
             record.leader = Demotions::of(ctx.image).first_choice(&isr).unwrap_or(isr[0]);
@@ -76,7 +80,7 @@ impl CreateOnePartition {
         }
         if let Some(leader) = self.leader.map(BrokerId) {
             if !record.isr.contains(&leader) {
-                return no(format!("The leader {} is not in the ISR.", leader.0));
+                return invalid(format!("The leader {} is not in the ISR.", leader.0));
             }
             record.leader = leader;
         }

@@ -56,42 +56,43 @@ impl DryRunRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let request = self.request().ok_or_else(|| {
+        let request = self.decode_request().ok_or_else(|| {
             refusal::unsupported_version("The leader does not plan this request in this version.")
         })?;
         let view = ReadContext { version: self.version, ..ctx.view };
         let decision = match request.decide(&DecisionContext { view, ..*ctx }) {
             // Without permission for the request, the caller gets no more information than from the real one.
-            Err(refusal) if is_about_rights(&refusal) => return Err(refusal),
+            Err(refusal) if is_authorization_error(&refusal) => return Err(refusal),
             Err(refusal) => Decision::answer(request.refuse(&refusal)),
             Ok(decision) => decision,
         };
         let Decision { mut records, plan, response, .. } = decision;
-        let is_whole = plan.is_none();
+        let is_complete = plan.is_none();
         records.extend(plan.into_iter().flat_map(|plan| plan.last));
-        let mut answer = BytesMut::new();
-        response.append_to(&mut answer, self.version).map_err(|_| refusal::internal())?;
-        let batch = (!records.is_empty()).then(|| batch(ctx, &records)).transpose()?;
-        let planned = DryRunResult { answer: STANDARD.encode(answer), batch, is_whole };
-        Ok(Decision::answer(YaktResponse::Planned(planned)))
+        let mut encoded = BytesMut::new();
+        response.append_to(&mut encoded, self.version).map_err(|_| refusal::internal())?;
+        let batch = (!records.is_empty()).then(|| encode_batch(ctx, &records)).transpose()?;
+        let result =
+            DryRunResult { answer: STANDARD.encode(encoded), batch, is_whole: is_complete };
+        Ok(Decision::answer(YaktResponse::Planned(result)))
     }
 
-    fn request(&self) -> Option<Box<dyn AnyWriteRequest>> {
+    fn decode_request(&self) -> Option<Box<dyn AnyWriteRequest>> {
         let row = find(self.api).filter(|row| row.versions.contains(&self.version))?;
         let ApiHandler::Write(decode) = row.kind else { return None };
-        ANSWERS.iter().find(|answer| answer.key == row.key)?;
+        ANSWERS.iter().find(|schema| schema.key == row.key)?;
         let body = STANDARD.decode(&self.body).ok()?;
         let decoded = message_schemas::check_body(row.key, self.version, &body).ok()?;
         (decoded <= DECODED_BYTES_MAX).then(|| decode(body.into(), self.version).ok())?
     }
 }
 
-fn is_about_rights(refusal: &Refusal) -> bool {
+fn is_authorization_error(refusal: &Refusal) -> bool {
     use ResponseError::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
     [ClusterAuthorizationFailed, TopicAuthorizationFailed].contains(&refusal.code)
 }
 
-fn batch(ctx: &DecisionContext<'_>, records: &[Record]) -> Result<String, Refusal> {
+fn encode_batch(ctx: &DecisionContext<'_>, records: &[Record]) -> Result<String, Refusal> {
     let image = ctx.image;
     let version = image.features().metadata_version().unwrap_or(METADATA_VERSION_MIN);
     let batch = Batch::build(image.end_offset(), image.last_epoch(), ctx.now, version, records);

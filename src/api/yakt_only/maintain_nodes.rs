@@ -21,7 +21,7 @@ use crate::rules::maintenance::unresponsive_brokers;
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
 /// Most nodes in one request.
-const NAMED_NODES_MAX: usize = 1_000;
+const NODES_PER_REQUEST_MAX: usize = 1_000;
 
 /// A request about the maintenance of nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -89,9 +89,10 @@ impl MaintenanceRequest {
             _ => return None,
         };
         let unresponsive = super::ids(&liveness.unresponsive);
-        let (nodes, began) = (&nodes, liveness.now);
+        let (nodes, start_time) = (&nodes, liveness.now);
         Some(
-            StopCheck { nodes, unresponsive: &unresponsive, demoted: &demoted, began }.report(view),
+            StopCheck { nodes, unresponsive: &unresponsive, demoted: &demoted, began: start_time }
+                .report(view),
         )
     }
 
@@ -124,9 +125,9 @@ impl MaintenanceRequest {
     }
 
     fn check_nodes(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
-        if !(1..=NAMED_NODES_MAX).contains(&self.nodes.len()) {
+        if !(1..=NODES_PER_REQUEST_MAX).contains(&self.nodes.len()) {
             return Err(invalid_request(format!(
-                "A request must name 1 to {NAMED_NODES_MAX} nodes."
+                "A request must name 1 to {NODES_PER_REQUEST_MAX} nodes."
             )));
         }
         let (image, demotions) = (view.image, Demotions::of(view.image));

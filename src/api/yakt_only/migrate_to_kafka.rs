@@ -28,7 +28,7 @@ use crate::rules::{Decision, DecisionContext, moves, policy};
 /// Most controllers in a request.
 const NEW_CONTROLLERS_MAX: usize = 15;
 /// A controller is up to date if it had the whole log within this time; it fetches twice a second.
-const LEVEL_WITHIN_MS: Millis = 3_000;
+const CATCH_UP_TIMEOUT_MS: Millis = 3_000;
 
 /// The request: the new controllers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub struct NewController {
 
 impl MigrateToKafka {
     pub(super) fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<YaktResponse> {
-        let mut obstacles = self.obstacles_to_all(ctx);
+        let mut obstacles = self.general_obstacles(ctx);
         let mut successors = Vec::new();
         let mut voters = Vec::new();
         for id in self.to.iter().copied().take(NEW_CONTROLLERS_MAX) {
@@ -62,7 +62,7 @@ impl MigrateToKafka {
             successors.push(candidate.describe(ctx));
             match candidate.to_voter(ctx) {
                 Ok(voter) => voters.push(voter),
-                Err(why) => obstacles.push(format!("controller {id} {why}")),
+                Err(reason) => obstacles.push(format!("controller {id} {reason}")),
             }
         }
         let is_done = self.is_agreed && obstacles.is_empty();
@@ -83,13 +83,13 @@ impl MigrateToKafka {
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }
 
-    fn obstacles_to_all(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
+    fn general_obstacles(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
         let mut obstacles = Vec::new();
-        let is_twice = |(at, id)| self.to.iter().take(at).any(|before| before == id);
+        let is_duplicate = |(index, id)| self.to.iter().take(index).any(|earlier| earlier == id);
         if self.to.is_empty() || self.to.len() > NEW_CONTROLLERS_MAX {
             obstacles.push(format!("1 to {NEW_CONTROLLERS_MAX} controllers have to be named"));
         }
-        if self.to.iter().enumerate().any(is_twice) {
+        if self.to.iter().enumerate().any(is_duplicate) {
             obstacles.push("a controller is named twice".to_owned());
         }
         if !ctx.soft_state.broker_logs.supports_handover {
@@ -112,30 +112,32 @@ struct ControllerCandidate<'a> {
 
 impl<'a> ControllerCandidate<'a> {
     fn find(ctx: &DecisionContext<'a>, id: BrokerId) -> Self {
-        let followers = ctx.soft_state.broker_logs.followers.iter().filter(|it| it.id == id);
+        let followers =
+            ctx.soft_state.broker_logs.followers.iter().filter(|replica| replica.id == id);
         // Another directory id belongs to a previous data directory of the controller.
-        let follower = followers.max_by_key(|it| it.last_fetch_ms);
+        let follower = followers.max_by_key(|replica| replica.last_fetch_ms);
         Self { id, registration: ctx.image.controller(id), follower }
     }
 
     fn endpoints(&self, ctx: &DecisionContext<'_>) -> Vec<Endpoint> {
         let default = ctx.settings.controller_listener_names.first();
         let default = default.map_or("CONTROLLER", String::as_str);
-        let registered = self.registration.iter().flat_map(|it| &it.end_points);
-        let endpoint = registered.map(|it| Endpoint {
-            name: it.name.to_ascii_uppercase(),
-            host: it.host.clone(),
-            port: it.port,
+        let registered = self.registration.iter().flat_map(|registration| &registration.end_points);
+        let endpoint = registered.map(|listener| Endpoint {
+            name: listener.name.to_ascii_uppercase(),
+            host: listener.host.clone(),
+            port: listener.port,
         });
         let mut endpoints: Vec<_> = endpoint.collect();
-        endpoints.sort_by_key(|it| !it.name.eq_ignore_ascii_case(default));
+        endpoints.sort_by_key(|listener| !listener.name.eq_ignore_ascii_case(default));
         endpoints
     }
 
     fn describe(&self, ctx: &DecisionContext<'_>) -> NewController {
         let endpoint = self.endpoints(ctx).into_iter().next();
-        let (host, port) = endpoint.map_or_else(Default::default, |it| (it.host, it.port));
-        let lag = self.follower.map(|it| (ctx.image.end_offset() - it.end_offset).max(0));
+        let (host, port) =
+            endpoint.map_or_else(Default::default, |listener| (listener.host, listener.port));
+        let lag = self.follower.map(|replica| (ctx.image.end_offset() - replica.end_offset).max(0));
         NewController { id: self.id.0, host, port, lag }
     }
 
@@ -155,7 +157,7 @@ impl<'a> ControllerCandidate<'a> {
                         controller.quorum.bootstrap.servers, and start it"
                 .to_owned());
         };
-        if ctx.now - follower.last_caught_up_ms > LEVEL_WITHIN_MS {
+        if ctx.now - follower.last_caught_up_ms > CATCH_UP_TIMEOUT_MS {
             return Err("has not caught up yet: wait".to_owned());
         }
         if follower.directory_id.is_nil() {
@@ -198,12 +200,12 @@ mod tests {
 
     /// A cluster with broker 1 and the observers 41 to 43.
     fn fixture() -> TestCluster {
-        let mut fixture = TestCluster::new().brokers(1).begin();
-        fixture.live.broker_logs.supports_handover = true;
+        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        fixture.soft_state.broker_logs.supports_handover = true;
         for id in [41, 42, 43] {
             register(&mut fixture, id, 30);
             let end_offset = fixture.image.end_offset();
-            fixture.live.broker_logs.followers.push(ReplicaState {
+            fixture.soft_state.broker_logs.followers.push(ReplicaState {
                 id: BrokerId(id),
                 directory_id: Uuid::from_u128(id as u128),
                 end_offset,
@@ -281,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_in_the_way_is_named_and_nothing_is_done() {
+    fn obstacles_are_reported_and_block_migration() {
         check(&[], |_| {}, "have to be named");
         check(&[41, 41], |_| {}, "named twice");
         check(&[41, 1], |_| {}, "controller 1 has the id of a broker");
@@ -289,16 +291,16 @@ mod tests {
         check(&[41, 44], |_| {}, "controller 44 does not follow");
         check(
             &[41],
-            |fixture| fixture.live.broker_logs.supports_handover = false,
+            |fixture| fixture.soft_state.broker_logs.supports_handover = false,
             "does not support the migration",
         );
         check(&[41], |fixture| fixture.now += 3_001, "controller 41 has not caught up yet");
         check(&[42], |fixture| register(fixture, 42, 29), "metadata.version is at level 30");
         let without_directory = |fixture: &mut TestCluster| {
-            fixture.live.broker_logs.followers[0].directory_id = Uuid::nil()
+            fixture.soft_state.broker_logs.followers[0].directory_id = Uuid::nil()
         };
         check(&[41], without_directory, "Kafka 3.9");
-        let at_3_6 = |fixture: &mut TestCluster| fixture.image = TestCluster::at(14).image;
+        let at_3_6 = |fixture: &mut TestCluster| fixture.image = TestCluster::at_version(14).image;
         check(&[41], at_3_6, "below metadata.version 3.7-IV0");
     }
 }

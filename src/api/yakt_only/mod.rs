@@ -240,14 +240,15 @@ impl YaktRequest {
                 Ok(request.decide(ctx)?.map(|_| YaktResponse::Unregistered))
             }
             Self::AllocateProducerIds { incarnation_id } => {
-                let closed = |refusal: Refusal| match refusal.code {
+                let map_closed_error = |refusal: Refusal| match refusal.code {
                     ResponseError::InvalidRequest => Refusal::new(
                         ResponseError::StaleBrokerEpoch,
                         "The broker is CLOSED: producers cannot be registered with it.",
                     ),
                     _ => refusal,
                 };
-                let (_, broker) = registered_broker(ctx, *incarnation_id).map_err(closed)?;
+                let (_, broker) =
+                    registered_broker(ctx, *incarnation_id).map_err(map_closed_error)?;
                 let request = AllocateProducerIdsRequest::default()
                     .with_broker_id(broker.id)
                     .with_broker_epoch(broker.epoch);
@@ -276,7 +277,7 @@ impl AnyWriteRequest for YaktRequest {
     /// Authorizes the request here, against the state on which it is decided, whichever node received it.
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Box<dyn AnyResponse>>, Refusal> {
         self.check(&ctx.view)?;
-        Ok(self.decide(ctx)?.map(|done| Box::new(done) as Box<dyn AnyResponse>))
+        Ok(self.decide(ctx)?.map(|response| Box::new(response) as Box<dyn AnyResponse>))
     }
     fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(YaktResponse::refused(refusal))
@@ -288,9 +289,9 @@ impl AnyWriteRequest for YaktRequest {
 
 impl YaktResponse {
     /// Converts the result of a [`YaktRequest`] into its response or its error.
-    pub fn of(answered: ApiResult) -> Result<Self, Refusal> {
-        let answer = answered.map_err(|(refusal, _)| refusal)?;
-        match *answer.into_any().downcast().map_err(|_| refusal::internal())? {
+    pub fn of(result: ApiResult) -> Result<Self, Refusal> {
+        let response = result.map_err(|(refusal, _)| refusal)?;
+        match *response.into_any().downcast().map_err(|_| refusal::internal())? {
             Self::Refused { code, text } => {
                 let code = ResponseError::try_from_code(code);
                 Err(Refusal {
@@ -298,7 +299,7 @@ impl YaktResponse {
                     text: text.into(),
                 })
             }
-            done => Ok(done),
+            other => Ok(other),
         }
     }
 
@@ -322,10 +323,10 @@ fn registered_broker<'a>(
     ctx: &DecisionContext<'a>,
     incarnation_id: Uuid,
 ) -> Result<(&'a Incarnation, &'a BrokerRegistration), Refusal> {
-    let life = ctx.image.incarnation(incarnation_id);
-    let life = life.ok_or_else(|| refusal::no_incarnation(incarnation_id))?;
-    match ctx.image.broker(life.broker_id) {
-        Some(broker) if broker.incarnation_id == life.id => Ok((life, broker)),
+    let incarnation = ctx.image.incarnation(incarnation_id);
+    let incarnation = incarnation.ok_or_else(|| refusal::no_incarnation(incarnation_id))?;
+    match ctx.image.broker(incarnation.broker_id) {
+        Some(broker) if broker.incarnation_id == incarnation.id => Ok((incarnation, broker)),
         _ => Err(refusal::invalid_request("The broker is CLOSED; register it again.")),
     }
 }

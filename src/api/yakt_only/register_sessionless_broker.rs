@@ -55,9 +55,9 @@ impl RegisterSessionlessBroker {
             log_dirs: log_dirs(ctx, broker_id),
             ..RegisterBrokerRecord::default()
         };
-        let done =
+        let response =
             YaktResponse::Broker { incarnation_id: record.incarnation_id, broker_id: broker_id.0 };
-        decide_registration(ctx, record, done)
+        decide_registration(ctx, record, response)
     }
 }
 
@@ -68,8 +68,10 @@ fn log_dirs(ctx: &DecisionContext<'_>, broker: BrokerId) -> Vec<Uuid> {
         return Vec::new();
     }
     let closed = ctx.image.closed_brokers();
-    let before = closed.filter(|(life, _)| life.broker_id == broker && life.sessionless).last();
-    match before {
+    let previous = closed
+        .filter(|(incarnation, _)| incarnation.broker_id == broker && incarnation.sessionless)
+        .last();
+    match previous {
         Some((_, registration)) if !registration.log_dirs.is_empty() => {
             registration.log_dirs.clone()
         }
@@ -92,7 +94,7 @@ fn supported_features() -> Vec<BrokerFeature> {
 pub(super) fn decide_registration(
     ctx: &DecisionContext<'_>,
     record: RegisterBrokerRecord,
-    done: YaktResponse,
+    response: YaktResponse,
 ) -> Result<Decision<YaktResponse>, Refusal> {
     let broker = record.broker_id;
     let sessionless = vec![broker];
@@ -103,13 +105,14 @@ pub(super) fn decide_registration(
         .apply_records(image.end_offset(), image.last_epoch(), ctx.now, &records, &sessionless)
         .map_err(|error| refusal::invalid_registration(error.to_string()))?;
 
-    let mut decision = Decision { sessionless, ..Decision::write(records, done) }
+    let mut decision = Decision { sessionless, ..Decision::write(records, response) }
         .with_live(SoftStateChange::Forgotten { broker });
     if let Some(registered) = image.broker(broker).filter(|_| unfenced) {
         let mut plan = BrokerChangePlan::unfence(registered);
         plan.last.clear();
-        let behind = DecisionContext { view: ReadContext { image: &image, ..ctx.view }, ..*ctx };
-        decision = broker_changes::add_plan(decision, &behind, plan);
+        let updated_ctx =
+            DecisionContext { view: ReadContext { image: &image, ..ctx.view }, ..*ctx };
+        decision = broker_changes::add_plan(decision, &updated_ctx, plan);
     }
     Ok(decision)
 }

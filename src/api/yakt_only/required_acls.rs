@@ -15,7 +15,7 @@ impl YaktRequest {
             // A dry run is authorized like its request, when that is decided.
             Self::Nothing | Self::Ready | Self::DryRun(_) => Ok(()),
             Self::RegisterBroker(_) => cluster(ApiKey::BrokerRegistration, ClusterAction),
-            Self::ChangeBroker(it) if it.status != Some(SessionlessStatus::Closed) => {
+            Self::ChangeBroker(request) if request.status != Some(SessionlessStatus::Closed) => {
                 cluster(ApiKey::BrokerRegistration, ClusterAction)
             }
             Self::AllocateProducerIds { .. } => cluster(ApiKey::AllocateProducerIds, ClusterAction),
@@ -25,25 +25,27 @@ impl YaktRequest {
             // The same permission as for changing the voters one by one.
             Self::MigrateToKafka(_) => cluster(ApiKey::AddRaftVoter, Alter),
             Self::MoveReplicas(_) => cluster(ApiKey::AlterPartitionReassignments, Alter),
-            Self::Moves(it) if it.is_read() => {
+            Self::Moves(request) if request.is_read() => {
                 cluster(ApiKey::ListPartitionReassignments, Describe)
             }
             // Moves are reassignments with throttles.
             Self::Moves(_) => cluster(ApiKey::AlterPartitionReassignments, Alter)
                 .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
-            Self::Policy(it) if it.action == PolicyAction::Show => {
+            Self::Policy(request) if request.action == PolicyAction::Show => {
                 cluster(ApiKey::DescribeCluster, Describe)
             }
             // AlterConfigs alone would let everyone who tunes brokers end a protection.
             Self::Policy(_) => cluster(ApiKey::IncrementalAlterConfigs, Alter)
                 .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
-            Self::Maintenance(it) if it.is_read() => cluster(ApiKey::DescribeCluster, Describe),
+            Self::Maintenance(request) if request.is_read() => {
+                cluster(ApiKey::DescribeCluster, Describe)
+            }
             // A demotion is a configuration with elections.
             Self::Maintenance(_) => cluster(ApiKey::ElectLeaders, Alter)
                 .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
-            Self::CreateTopic(it) => {
+            Self::CreateTopic(request) => {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::CreateTopics);
                 match authorizer.may_also(Create, AclResource::Cluster) {
                     true => Ok(()),
@@ -51,20 +53,24 @@ impl YaktRequest {
                         view,
                         ApiKey::CreateTopics,
                         Create,
-                        AclResource::Topic(&it.name),
+                        AclResource::Topic(&request.name),
                     ),
                 }
             }
-            Self::CreatePartition(it) => {
+            Self::CreatePartition(request) => {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::CreatePartitions);
-                let name = view.image.topic(it.topic_id).map_or("", |topic| topic.name());
+                let name = view.image.topic(request.topic_id).map_or("", |topic| topic.name());
                 if authorizer.may(Alter, AclResource::Topic(name)) {
                     return Ok(());
                 }
                 // If the caller may not describe the topic, the error shows neither its name nor its
                 // existence.
                 let is_known = authorizer.may_also(Describe, AclResource::Topic(name));
-                Err(lacking(view, Alter, AclResource::Topic(if is_known { name } else { "" })))
+                Err(missing_acl_error(
+                    view,
+                    Alter,
+                    AclResource::Topic(if is_known { name } else { "" }),
+                ))
             }
         }
     }
@@ -79,19 +85,23 @@ pub fn check_permission(
 ) -> Result<(), Refusal> {
     match RequestAuthorizer::of(view, api).may(operation, resource) {
         true => Ok(()),
-        false => Err(lacking(view, operation, resource)),
+        false => Err(missing_acl_error(view, operation, resource)),
     }
 }
 
-fn lacking(view: &ReadContext<'_>, operation: AclOperation, resource: AclResource<'_>) -> Refusal {
-    let who = &view.caller.principal;
-    let what = match resource {
+fn missing_acl_error(
+    view: &ReadContext<'_>,
+    operation: AclOperation,
+    resource: AclResource<'_>,
+) -> Refusal {
+    let principal = &view.caller.principal;
+    let resource_name = match resource {
         AclResource::Topic("") => "that topic".to_owned(),
         AclResource::Topic(name) => format!("topic {name}"),
         _ => "the cluster".to_owned(),
     };
     let text = format!(
-        "{who} may not do this: it takes an ACL that allows {who} the operation {operation:?} on {what}, or {who} in \
+        "{principal} may not do this: it takes an ACL that allows {principal} the operation {operation:?} on {resource_name}, or {principal} in \
          super.users of all controllers."
     );
     Refusal::new(resource.refusal().code, text)

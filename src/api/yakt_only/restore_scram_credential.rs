@@ -33,14 +33,14 @@ impl fmt::Debug for RestoreScramCredential {
 }
 
 impl From<UserScramCredentialRecord> for RestoreScramCredential {
-    fn from(it: UserScramCredentialRecord) -> Self {
+    fn from(record: UserScramCredentialRecord) -> Self {
         Self {
-            name: it.name,
-            mechanism: it.mechanism,
-            salt: it.salt.0,
-            stored_key: it.stored_key.0,
-            server_key: it.server_key.0,
-            iterations: it.iterations,
+            name: record.name,
+            mechanism: record.mechanism,
+            salt: record.salt.0,
+            stored_key: record.stored_key.0,
+            server_key: record.server_key.0,
+            iterations: record.iterations,
         }
     }
 }
@@ -57,8 +57,8 @@ impl RestoreScramCredential {
             ));
         }
         let is_known = ScramHash::from_code(mechanism).is_some();
-        let is_whole = !name.is_empty() && !stored_key.is_empty() && !server_key.is_empty();
-        if !is_known || !is_whole || !ITERATIONS.contains(&iterations) {
+        let is_complete = !name.is_empty() && !stored_key.is_empty() && !server_key.is_empty();
+        if !is_known || !is_complete || !ITERATIONS.contains(&iterations) {
             let text = format!("The SCRAM credential for {name} is invalid.");
             return Err(Refusal::new(ResponseError::UnacceptableCredential, text));
         }
@@ -80,22 +80,22 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn a_user_has_the_same_credential_again() {
-        let mut fixture = TestCluster::new().begin();
+    fn scram_credential_is_validated_and_restored() {
+        let mut fixture = TestCluster::new().clear_records();
         let credential = ScramHash::Sha256.credential("alice", vec![1; 8], b"salted", 4_096);
         let request = RestoreScramCredential::from(credential.clone());
         assert_eq!(format!("{request:?}"), r#"SetUser("alice")"#);
         let decision = request.decide(&fixture.ctx(0)).expect("it may");
         fixture.apply(decision);
-        let found = fixture.image.scram_credential(credential.mechanism, "alice");
-        assert_eq!(found.map(|it| &it.value), Some(&credential));
-        for wrong in [
+        let stored = fixture.image.scram_credential(credential.mechanism, "alice");
+        assert_eq!(stored.map(|entry| &entry.value), Some(&credential));
+        for invalid in [
             RestoreScramCredential { mechanism: 7, ..request.clone() },
             RestoreScramCredential { iterations: 1, ..request.clone() },
             RestoreScramCredential { stored_key: Vec::new(), ..request.clone() },
             RestoreScramCredential::default(),
         ] {
-            let refusal = wrong.decide(&fixture.ctx(0)).expect_err("it is refused");
+            let refusal = invalid.decide(&fixture.ctx(0)).expect_err("it is refused");
             assert_eq!(refusal.code, ResponseError::UnacceptableCredential);
         }
     }

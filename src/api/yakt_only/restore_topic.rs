@@ -30,7 +30,7 @@ use crate::rules::{Decision, DecisionContext, new_partitions};
 
 /// The restored epochs are this much higher than the last known ones. The replicas may have seen later
 /// epochs, and would refuse to replicate from a leader with an older epoch.
-const EPOCHS_LEFT_OUT: Epoch = 1_000;
+const EPOCH_GAP: Epoch = 1_000;
 
 /// The topic to restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,13 +67,13 @@ impl RestoreTopic {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let there = ctx.image.topic(self.topic_id);
+        let existing = ctx.image.topic(self.topic_id);
         let is_missing = |partition: &&RestoredPartition| {
-            there.is_none_or(|topic| topic.partition(partition.index).is_none())
+            existing.is_none_or(|topic| topic.partition(partition.index).is_none())
         };
         let missing: Vec<_> = self.partitions.iter().filter(is_missing).collect();
-        let has_records = missing.iter().any(|it| !it.holders.is_empty());
-        let mut records = match there {
+        let has_records = missing.iter().any(|partition| !partition.holders.is_empty());
+        let mut records = match existing {
             Some(topic) if topic.name() == self.name => Vec::new(),
             Some(topic) => {
                 return Err(refusal::invalid_request(format!(
@@ -82,21 +82,21 @@ impl RestoreTopic {
                     topic.name()
                 )));
             }
-            None => self.topic(ctx)?,
+            None => self.topic_records(ctx)?,
         };
         if has_records {
-            records.extend(self.disable_unclean_elections(ctx, there.is_some()));
+            records.extend(self.disable_unclean_elections(ctx, existing.is_some()));
         }
-        let mut made = BTreeSet::new();
+        let mut created = BTreeSet::new();
         for partition in missing {
-            if !made.insert(partition.index) {
+            if !created.insert(partition.index) {
                 let text = format!("Partition {} is named twice.", partition.index);
                 return Err(refusal::invalid_request(text));
             }
             records.push(partition.record(ctx, self.topic_id)?.into());
         }
         check_records(&records)?;
-        let partitions = made.into_iter().collect();
+        let partitions = created.into_iter().collect();
         Ok(Decision::write(records, YaktResponse::RestoredTopic { partitions }))
     }
 
@@ -117,7 +117,7 @@ impl RestoreTopic {
     }
 
     /// The records for the topic itself.
-    fn topic(&self, ctx: &DecisionContext<'_>) -> Result<Vec<Record>, Refusal> {
+    fn topic_records(&self, ctx: &DecisionContext<'_>) -> Result<Vec<Record>, Refusal> {
         let (name, topic_id) = (self.name.clone(), self.topic_id);
         if topic_id.is_nil() || topic_id == METADATA_TOPIC_ID {
             return Err(refusal::invalid_request("No topic of a broker has this id."));
@@ -167,16 +167,16 @@ impl RestoredPartition {
             )));
         }
         if isr.is_empty() {
-            if let Some(away) = replicas.iter().find(|id| !is_active(ctx, **id)) {
-                return Err(may_have_records(*away, index));
+            if let Some(inactive) = replicas.iter().find(|id| !is_active(ctx, **id)) {
+                return Err(inactive_replica_error(*inactive, index));
             }
             isr.clone_from(&replicas);
         }
         let active: Vec<BrokerId> = isr.iter().copied().filter(|id| is_active(ctx, *id)).collect();
         let leader = active.first().copied().unwrap_or(NO_BROKER);
-        let later = |epoch: i32| {
-            let later = epoch.checked_add(EPOCHS_LEFT_OUT).filter(|_| epoch >= 0);
-            later.ok_or_else(|| {
+        let bump_epoch = |epoch: i32| {
+            let bumped = epoch.checked_add(EPOCH_GAP).filter(|_| epoch >= 0);
+            bumped.ok_or_else(|| {
                 refusal::invalid_request(format!("No partition is in epoch {epoch}."))
             })
         };
@@ -187,19 +187,19 @@ impl RestoredPartition {
             last_known_elr: isr.first().filter(|_| is_waiting).map(|holder| vec![*holder]),
             isr: if active.is_empty() { isr } else { active },
             leader,
-            leader_epoch: later(self.leader_epoch)?,
-            partition_epoch: later(self.partition_epoch)?,
+            leader_epoch: bump_epoch(self.leader_epoch)?,
+            partition_epoch: bump_epoch(self.partition_epoch)?,
             ..new_partitions::placed(ctx, topic_id, index, replicas)
         })
     }
 }
 
 /// The absent broker might have records, and would truncate them to follow a leader without any.
-fn may_have_records(away: BrokerId, index: PartitionIndex) -> Refusal {
+fn inactive_replica_error(inactive: BrokerId, index: PartitionIndex) -> Refusal {
     new_partitions::assignment(format!(
         "Broker {} is not running. It may still have records of partition {index}, and would \
          delete them: start it first, or unregister it.",
-        away.0
+        inactive.0
     ))
 }
 
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    fn back(name: &str, partitions: Vec<RestoredPartition>) -> RestoreTopic {
+    fn restore_request(name: &str, partitions: Vec<RestoredPartition>) -> RestoreTopic {
         let configs = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
         RestoreTopic { name: name.to_owned(), topic_id: topic_id("old"), configs, partitions }
     }
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn keys_that_kafka_has_removed_do_not_prevent_a_restore() {
         let mut fixture = TestCluster::new().brokers(1);
-        let mut topic = back("old", vec![partition(0, &[1], &[])]);
+        let mut topic = restore_request("old", vec![partition(0, &[1], &[])]);
         topic.configs.insert("message.format.version".to_owned(), "0.10.2".to_owned());
         let decision = topic.decide(&fixture.ctx(0)).expect("the topic is restored");
         fixture.apply(decision);
@@ -239,21 +239,21 @@ mod tests {
 
     /// Leader, ISR and both epochs of a partition.
     fn state(fixture: &TestCluster, index: i32) -> (Option<i32>, Vec<i32>, i32, i32) {
-        let found =
+        let partition =
             fixture.image.partition(topic_id("old"), index).expect("it is there").to_owned();
-        let isr = found.isr.iter().map(|id| id.0).collect();
-        (found.leader.map(|id| id.0), isr, found.leader_epoch, found.partition_epoch)
+        let isr = partition.isr.iter().map(|id| id.0).collect();
+        (partition.leader.map(|id| id.0), isr, partition.leader_epoch, partition.partition_epoch)
     }
 
     #[test]
-    fn a_topic_comes_back_under_its_id_behind_all_epochs_that_brokers_know() {
+    fn restored_topic_keeps_id_and_bumps_epochs() {
         let mut fixture = TestCluster::new().brokers(3).fenced(&[3]);
         let partitions = vec![
             partition(0, &[1, 2], &[]),
             partition(2, &[1, 2], &[2]),
             partition(1, &[1, 3], &[3]),
         ];
-        let decision = back("old", partitions).decide(&fixture.ctx(0)).expect("it may");
+        let decision = restore_request("old", partitions).decide(&fixture.ctx(0)).expect("it may");
         assert_eq!(
             fixture.apply(decision),
             YaktResponse::RestoredTopic { partitions: vec![0, 1, 2] }
@@ -266,8 +266,9 @@ mod tests {
         assert_eq!(fixture.image.config_value(&retention, "retention.ms"), Some("5"));
 
         // Another broker has another partition of the topic.
-        let more = vec![partition(0, &[3], &[3]), partition(5, &[2], &[])];
-        let decision = back("old", more).decide(&fixture.ctx(0)).expect("it may");
+        let more_partitions = vec![partition(0, &[3], &[3]), partition(5, &[2], &[])];
+        let decision =
+            restore_request("old", more_partitions).decide(&fixture.ctx(0)).expect("it may");
         assert_eq!(fixture.apply(decision), YaktResponse::RestoredTopic { partitions: vec![5] });
         assert_eq!(state(&fixture, 0).1, [1, 2], "what is there stays as it is");
     }
@@ -275,24 +276,37 @@ mod tests {
     #[test]
     fn names_ids_and_brokers_are_checked() {
         let fixture = TestCluster::new().brokers(2).topic("a", &[&[1]]).topic("old", &[&[1]]);
-        let away = TestCluster::new().brokers(2).fenced(&[2]);
+        let with_fenced = TestCluster::new().brokers(2).fenced(&[2]);
         let fresh = TestCluster::new().brokers(2).topic("a", &[&[1]]);
-        let one = || vec![partition(0, &[1], &[])];
+        let one_partition = || vec![partition(0, &[1], &[])];
         let epoch = |leader_epoch| RestoredPartition { leader_epoch, ..partition(0, &[1], &[]) };
-        let nil = RestoreTopic { topic_id: TopicId::nil(), ..back("b", one()) };
+        let nil =
+            RestoreTopic { topic_id: TopicId::nil(), ..restore_request("b", one_partition()) };
         let assignment = ResponseError::InvalidReplicaAssignment;
         for (fixture, request, code) in [
-            (&fresh, back("a", one()), ResponseError::TopicAlreadyExists),
-            (&fresh, back("no name", one()), ResponseError::InvalidTopicException),
-            (&fixture, back("b", one()), ResponseError::InvalidRequest),
+            (&fresh, restore_request("a", one_partition()), ResponseError::TopicAlreadyExists),
+            (
+                &fresh,
+                restore_request("no name", one_partition()),
+                ResponseError::InvalidTopicException,
+            ),
+            (&fixture, restore_request("b", one_partition()), ResponseError::InvalidRequest),
             (&fresh, nil, ResponseError::InvalidRequest),
-            (&fresh, back("b", [one(), one()].concat()), ResponseError::InvalidRequest),
-            (&fresh, back("b", vec![partition(-1, &[1], &[])]), ResponseError::InvalidRequest),
-            (&fresh, back("b", vec![epoch(-1)]), ResponseError::InvalidRequest),
-            (&fresh, back("b", vec![epoch(i32::MAX)]), ResponseError::InvalidRequest),
-            (&fresh, back("b", vec![partition(0, &[1, 9], &[])]), assignment),
-            (&fresh, back("b", vec![partition(0, &[1], &[2])]), assignment),
-            (&away, back("b", vec![partition(0, &[1, 2], &[])]), assignment),
+            (
+                &fresh,
+                restore_request("b", [one_partition(), one_partition()].concat()),
+                ResponseError::InvalidRequest,
+            ),
+            (
+                &fresh,
+                restore_request("b", vec![partition(-1, &[1], &[])]),
+                ResponseError::InvalidRequest,
+            ),
+            (&fresh, restore_request("b", vec![epoch(-1)]), ResponseError::InvalidRequest),
+            (&fresh, restore_request("b", vec![epoch(i32::MAX)]), ResponseError::InvalidRequest),
+            (&fresh, restore_request("b", vec![partition(0, &[1, 9], &[])]), assignment),
+            (&fresh, restore_request("b", vec![partition(0, &[1], &[2])]), assignment),
+            (&with_fenced, restore_request("b", vec![partition(0, &[1, 2], &[])]), assignment),
         ] {
             let refusal = request.decide(&fixture.ctx(0)).expect_err("it is refused");
             assert_eq!(refusal.code, code, "{refusal}");
@@ -303,8 +317,8 @@ mod tests {
     fn a_topic_with_records_allows_no_unclean_elections() {
         let key = UNCLEAN_LEADER_ELECTION_ENABLE;
         let restore = |cluster: &mut TestCluster, index, holders: &[i32]| {
-            let decision =
-                back("old", vec![partition(index, &[1, 2], holders)]).decide(&cluster.ctx(0));
+            let decision = restore_request("old", vec![partition(index, &[1, 2], holders)])
+                .decide(&cluster.ctx(0));
             cluster.apply(decision.expect("it may"));
             cluster.image.config_value(&ConfigResource::topic("old"), key).map(str::to_owned)
         };
@@ -318,9 +332,9 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_is_led_by_the_holder_that_comes() {
+    fn replica_with_data_leads_once_unfenced() {
         let mut fixture = TestCluster::new().brokers(2).fenced(&[1]);
-        let request = back("old", vec![partition(0, &[1, 2], &[1])]);
+        let request = restore_request("old", vec![partition(0, &[1, 2], &[1])]);
         let decision = request.decide(&fixture.ctx(0)).expect("it may");
         fixture.apply(decision);
         assert_eq!(state(&fixture, 0).0, None);

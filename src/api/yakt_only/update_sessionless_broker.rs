@@ -42,8 +42,8 @@ impl UpdateSessionlessBroker {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let (life, broker) = registered_broker(ctx, self.incarnation_id)?;
-        if !life.sessionless {
+        let (incarnation, broker) = registered_broker(ctx, self.incarnation_id)?;
+        if !incarnation.sessionless {
             return Err(refusal::invalid_request(
                 "The broker registered itself and sends heartbeats: only these change its state.",
             ));
@@ -51,11 +51,12 @@ impl UpdateSessionlessBroker {
         if ctx.soft_state.is_busy(broker.id) {
             return Err(refusal::broker_is_busy(broker.id));
         }
-        let done = YaktResponse::Broker { incarnation_id: life.id, broker_id: broker.id.0 };
+        let response =
+            YaktResponse::Broker { incarnation_id: incarnation.id, broker_id: broker.id.0 };
         let fenced = match self.status {
             Some(SessionlessStatus::Closed) => {
                 return Ok(broker_changes::add_plan(
-                    Decision::answer(done),
+                    Decision::answer(response),
                     ctx,
                     BrokerChangePlan::unregister(broker),
                 ));
@@ -70,46 +71,47 @@ impl UpdateSessionlessBroker {
             } else {
                 BrokerChangePlan::unfence(broker)
             };
-            return Ok(broker_changes::add_plan(Decision::answer(done), ctx, plan));
+            return Ok(broker_changes::add_plan(Decision::answer(response), ctx, plan));
         }
-        self.move_and_set_status(ctx, broker, fenced, done)
+        self.update_address_and_status(ctx, broker, fenced, response)
     }
 
     /// Only a whole registration can change the address, so one is written with the same incarnation and
     /// epoch.
-    fn move_and_set_status(
+    fn update_address_and_status(
         &self,
         ctx: &DecisionContext<'_>,
         broker: &BrokerRegistration,
         fenced: bool,
-        done: YaktResponse,
+        response: YaktResponse,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let now = broker.end_points.first();
-        let host = self.host.as_deref().or_else(|| now.map(|it| &*it.host));
-        let port = self.port.or_else(|| now.map(|it| it.port));
-        let of_now = || now.map(|it| it.security_protocol);
-        let security_protocol = self.security_protocol.or_else(of_now).unwrap_or_default();
+        let current = broker.end_points.first();
+        let host = self.host.as_deref().or_else(|| current.map(|endpoint| &*endpoint.host));
+        let port = self.port.or_else(|| current.map(|endpoint| endpoint.port));
+        let current_protocol = || current.map(|endpoint| endpoint.security_protocol);
+        let security_protocol =
+            self.security_protocol.or_else(current_protocol).unwrap_or_default();
         let record = RegisterBrokerRecord {
             end_points: end_points(host, port, security_protocol)?,
             fenced,
             ..broker.to_record()
         };
         if broker.fenced || !fenced {
-            return decide_registration(ctx, record, done);
+            return decide_registration(ctx, record, response);
         }
         // Fencing first moves its leaderships; the registration is the last record.
         let sessionless = vec![broker.id];
         let mut plan = BrokerChangePlan::fence(broker);
         plan.last = vec![record.clone().into()];
-        let decision = Decision { sessionless, ..Decision::answer(done.clone()) };
+        let decision = Decision { sessionless, ..Decision::answer(response.clone()) };
         let decision = broker_changes::add_plan(decision, ctx, plan);
         if decision.plan.is_none() {
             return Ok(decision);
         }
         // This is too much for one batch, and the extra state must change with the registration. So the
         // address changes first, and fencing follows as a separate change in several batches.
-        let moved =
-            decide_registration(ctx, RegisterBrokerRecord { fenced: false, ..record }, done)?;
-        Ok(broker_changes::add_plan(moved, ctx, BrokerChangePlan::fence(broker)))
+        let address_change =
+            decide_registration(ctx, RegisterBrokerRecord { fenced: false, ..record }, response)?;
+        Ok(broker_changes::add_plan(address_change, ctx, BrokerChangePlan::fence(broker)))
     }
 }

@@ -7,12 +7,12 @@ use crate::rules::moves::report::{
 use crate::rules::moves::summary::MoveSummary;
 use crate::time_and_random::utc;
 
-/// The response to this action, with at most `listed` partitions.
+/// The response to this action, with at most `limit` partitions.
 pub(super) fn format_response(
     action: &MovesAction,
     report: &MovesReport,
     is_plan: bool,
-    listed: usize,
+    limit: usize,
 ) -> String {
     let mut lines = Vec::new();
     match action {
@@ -41,36 +41,51 @@ pub(super) fn format_response(
     let last = report.last.iter().filter(|_| report.state == MoveState::Empty && !is_plan);
     lines.extend(last.flat_map(format_summary));
     lines.push(String::new());
-    let head = ["Broker", "Rack", "Replicas", "Leaders", "Size", "Decommission"];
-    lines.extend(format_table(head, report.brokers.iter().map(|it| broker_row(it, is_plan))));
+    let header = ["Broker", "Rack", "Replicas", "Leaders", "Size", "Decommission"];
+    lines.extend(format_table(
+        header,
+        report.brokers.iter().map(|broker| broker_row(broker, is_plan)),
+    ));
     if !report.moves.is_empty() {
         lines.push(String::new());
-        let rows = report.moves.iter().take(listed).map(partition_row);
+        let rows = report.moves.iter().take(limit).map(partition_row);
         lines.extend(format_table(["Partition", "From", "To", "Size", "Left", "State"], rows));
-        let more = report.partitions_left.saturating_sub(report.moves.len().min(listed));
+        let more = report.partitions_left.saturating_sub(report.moves.len().min(limit));
         lines.extend((more > 0).then(|| format!("and {more} more")));
     }
-    let empty =
-        report.brokers.iter().filter(|it| !is_plan && it.decommission == Some(MoveState::Empty));
-    lines.extend(empty.map(|it| {
+    let empty = report
+        .brokers
+        .iter()
+        .filter(|broker| !is_plan && broker.decommission == Some(MoveState::Empty));
+    lines.extend(empty.map(|broker| {
         format!(
             "\nBroker {} is empty and can be stopped. It is unregistered when it has stopped.",
-            it.id
+            broker.id
         )
     }));
     lines.join("\n") + if is_plan { "\n" } else { "" }
 }
 
-fn format_summary(it: &MoveSummary) -> Vec<String> {
-    let result = if it.is_cancelled { "was cancelled" } else { "was completed" };
-    let mut parts = vec![format!("{} moved", count_text(it.partitions_moved, "partition"))];
-    parts.extend((it.leader_changes > 0).then(|| count_text(it.leader_changes, "leader change")));
-    parts
-        .extend(it.bytes_copied.filter(|it| *it > 0).map(|it| format!("{} copied", size_text(it))));
-    let since = if it.is_partial { " since the active controller changed" } else { "" };
-    let head = format!("Last operation: the {} {result} at {}.", it.operation, utc(it.ended_ms));
-    let figures = format!("  {} in {}{since}.", parts.join(", "), format_seconds(it.seconds));
-    [head, figures].into_iter().chain(it.notes.iter().map(|text| format!("  {text}."))).collect()
+fn format_summary(summary: &MoveSummary) -> Vec<String> {
+    let result = if summary.is_cancelled { "was cancelled" } else { "was completed" };
+    let mut parts = vec![format!("{} moved", count_text(summary.partitions_moved, "partition"))];
+    parts.extend(
+        (summary.leader_changes > 0).then(|| count_text(summary.leader_changes, "leader change")),
+    );
+    parts.extend(
+        summary
+            .bytes_copied
+            .filter(|bytes| *bytes > 0)
+            .map(|bytes| format!("{} copied", size_text(bytes))),
+    );
+    let since = if summary.is_partial { " since the active controller changed" } else { "" };
+    let header =
+        format!("Last operation: the {} {result} at {}.", summary.operation, utc(summary.ended_ms));
+    let figures = format!("  {} in {}{since}.", parts.join(", "), format_seconds(summary.seconds));
+    [header, figures]
+        .into_iter()
+        .chain(summary.notes.iter().map(|text| format!("  {text}.")))
+        .collect()
 }
 
 /// What is left to do. A plan has no figures of what was done before.
@@ -92,8 +107,8 @@ pub(super) fn format_totals(report: &MovesReport, is_plan: bool) -> String {
         parts.extend(
             report
                 .bytes_done
-                .filter(|it| *it > 0 && !is_plan)
-                .map(|it| format!("{} done", size_text(it))),
+                .filter(|bytes| *bytes > 0 && !is_plan)
+                .map(|bytes| format!("{} done", size_text(bytes))),
         );
         parts.extend(
             report
@@ -118,38 +133,43 @@ fn format_seconds(seconds: u64) -> String {
     }
 }
 
-fn broker_row(it: &BrokerMoves, is_plan: bool) -> [String; 6] {
-    let change =
-        |now: String, after: String| if now == after { now } else { format!("{now} -> {after}") };
-    let state = it.decommission.map(|state| match state {
+fn broker_row(broker: &BrokerMoves, is_plan: bool) -> [String; 6] {
+    let change = |current: String, after: String| {
+        if current == after { current } else { format!("{current} -> {after}") }
+    };
+    let state = broker.decommission.map(|state| match state {
         MoveState::Moving if is_plan => MoveState::Planned.name(),
         state => state.name(),
     });
     [
-        it.id.to_string(),
-        it.rack.clone().unwrap_or_else(|| "-".to_owned()),
-        change(it.replicas.to_string(), it.replicas_after.to_string()),
-        change(it.leaders.to_string(), it.leaders_after.to_string()),
-        change(optional_size(it.bytes), optional_size(it.bytes_after)),
+        broker.id.to_string(),
+        broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+        change(broker.replicas.to_string(), broker.replicas_after.to_string()),
+        change(broker.leaders.to_string(), broker.leaders_after.to_string()),
+        change(optional_size(broker.bytes), optional_size(broker.bytes_after)),
         state.unwrap_or_default().to_owned(),
     ]
 }
 
-fn partition_row(it: &PartitionMove) -> [String; 6] {
+fn partition_row(partition: &PartitionMove) -> [String; 6] {
     let ids = |list: &[i32]| list.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-    let copies = it.to.iter().any(|broker| !it.from.contains(broker));
+    let copies = partition.to.iter().any(|broker| !partition.from.contains(broker));
     let size = |bytes| if copies { optional_size(bytes) } else { "-".to_owned() };
-    let state = match it.to.first() {
-        _ if it.to.len() < it.from.len() => format!("{} (fewer replicas)", it.state.name()),
-        Some(leader) if !copies => format!("{} (broker {leader} becomes leader)", it.state.name()),
-        _ => it.state.name().to_owned(),
+    let state = match partition.to.first() {
+        _ if partition.to.len() < partition.from.len() => {
+            format!("{} (fewer replicas)", partition.state.name())
+        }
+        Some(leader) if !copies => {
+            format!("{} (broker {leader} becomes leader)", partition.state.name())
+        }
+        _ => partition.state.name().to_owned(),
     };
     [
-        format!("{}-{}", it.topic, it.partition),
-        ids(&it.from),
-        if it.to == it.from { "same".to_owned() } else { ids(&it.to) },
-        size(it.bytes),
-        size(it.bytes_left),
+        format!("{}-{}", partition.topic, partition.partition),
+        ids(&partition.from),
+        if partition.to == partition.from { "same".to_owned() } else { ids(&partition.to) },
+        size(partition.bytes),
+        size(partition.bytes_left),
         state,
     ]
 }
@@ -159,10 +179,10 @@ fn optional_size(bytes: Option<u64>) -> String {
 }
 
 fn format_table<const N: usize>(
-    head: [&str; N],
+    header: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> Vec<String> {
-    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
+    let rows: Vec<_> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
     let width =
         |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths: [usize; N] = std::array::from_fn(width);
@@ -180,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_separates_copies_removals_and_leader_changes() {
+    fn plan_separates_copies_removals_and_leader_changes() {
         let planned = |partition, from: &[i32], to: &[i32]| PartitionMove {
             topic: "a".to_owned(),
             partition,

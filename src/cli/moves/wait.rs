@@ -15,24 +15,24 @@ use crate::rules::moves::report::{MoveState, MovesReport};
 
 /// Exit status if the moves have not reached their goal; 1 means that no controller answered.
 const EXIT_INCOMPLETE: u8 = 2;
-const POLL_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Most requests in a row that may fail, as during an election or a restart of the controllers.
 const FAILURES_MAX: usize = 60;
 /// Blocked or paused moves rest if nothing has moved in this many reports in a row.
-const RESTING_REPORTS: usize = 3;
+const STALLED_REPORTS: usize = 3;
 /// Without a terminal, a line is printed for a new state, and for one of this many reports.
 const REPORTS_PER_LINE: usize = 10;
 const BAR_WIDTH: usize = 20;
 
 /// Follows the moves from this report on. Returns the last report, and the exit status.
-pub(super) async fn until_end(
+pub(super) async fn wait_for_completion(
     controllers: &BootstrapControllers,
     mut report: MovesReport,
 ) -> anyhow::Result<(MovesReport, ExitCode)> {
     let (is_terminal, mut outcome) = (io::stderr().is_terminal(), WaitOutcome::default());
     let (mut printed_state, mut reports) = (None, 0);
     let is_complete = loop {
-        if let Some(is_complete) = outcome.after(&report) {
+        if let Some(is_complete) = outcome.update(&report) {
             break is_complete;
         }
         if is_terminal {
@@ -65,7 +65,7 @@ async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<Moves
     };
     let mut failures = 0;
     loop {
-        tokio::time::sleep(POLL_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         match node::change_moves(controllers, request.clone()).await {
             Ok((report, _)) => return Ok(report),
             Err(_) if failures < FAILURES_MAX => failures += 1,
@@ -83,24 +83,22 @@ struct WaitOutcome {
     /// Whether the newest summary is of an operation that ended during the wait.
     has_summary: bool,
     was_cancelled: bool,
-    resting: usize,
+    stalled_reports: usize,
     /// Whether an operation has ended without a summary.
     is_unknown: bool,
 }
 
 impl WaitOutcome {
     /// `None` to go on; else whether the moves are complete.
-    fn after(&mut self, report: &MovesReport) -> Option<bool> {
+    fn update(&mut self, report: &MovesReport) -> Option<bool> {
         let previous = self.previous.replace(report.clone());
-        if let Some(last) = report
-            .last
-            .as_ref()
-            .filter(|it| previous.as_ref().is_some_and(|old| old.last.as_ref() != Some(it)))
-        {
+        if let Some(last) = report.last.as_ref().filter(|summary| {
+            previous.as_ref().is_some_and(|old| old.last.as_ref() != Some(summary))
+        }) {
             self.has_summary = true;
             self.was_cancelled |= last.is_cancelled;
         }
-        let is_moving = report.moves.iter().any(|it| it.state == MoveState::Moving)
+        let is_moving = report.moves.iter().any(|partition| partition.state == MoveState::Moving)
             || previous.as_ref().is_some_and(|old| old.partitions_left != report.partitions_left);
         match report.state {
             MoveState::Empty => return Some(!self.was_cancelled),
@@ -108,19 +106,20 @@ impl WaitOutcome {
                 self.is_unknown = previous.is_some() && !self.has_summary;
                 return Some(!self.was_cancelled && !self.is_unknown);
             }
-            MoveState::Blocked | MoveState::Paused if !is_moving => self.resting += 1,
-            _ => self.resting = 0,
+            MoveState::Blocked | MoveState::Paused if !is_moving => self.stalled_reports += 1,
+            _ => self.stalled_reports = 0,
         }
-        (self.resting >= RESTING_REPORTS).then_some(false)
+        (self.stalled_reports >= STALLED_REPORTS).then_some(false)
     }
 }
 
 /// The part that is done: of the bytes, or of the partitions if there is nothing to copy or the sizes are unknown.
 fn format_bar(report: &MovesReport) -> String {
-    let bytes = report.bytes_done.zip(report.bytes_left).filter(|(_, left)| *left > 0);
-    let (done, left) =
+    let bytes = report.bytes_done.zip(report.bytes_left).filter(|(_, remaining)| *remaining > 0);
+    let (done, remaining) =
         bytes.unwrap_or((report.partitions_done as u64, report.partitions_left as u64));
-    let percent = (u128::from(done) * 100 / (u128::from(done) + u128::from(left)).max(1)) as usize;
+    let percent =
+        (u128::from(done) * 100 / (u128::from(done) + u128::from(remaining)).max(1)) as usize;
     let bar = "#".repeat(percent * BAR_WIDTH / 100);
     format!(
         "[{bar:-<BAR_WIDTH$}] {percent:3}% {}: {}",
@@ -135,16 +134,16 @@ mod tests {
     use crate::rules::moves::summary::MoveSummary;
 
     #[test]
-    fn the_wait_ends_with_the_result_of_its_own_operation() {
+    fn wait_returns_result_of_its_operation() {
         use MoveState::*;
         // Each report has a state, and the end and the result of the last operation.
         let outcome = |reports: &[(MoveState, i64, bool)]| {
             let mut outcome = WaitOutcome::default();
-            let each = reports.iter().map(|&(state, ended_ms, is_cancelled)| {
+            let results = reports.iter().map(|&(state, ended_ms, is_cancelled)| {
                 let last = Some(MoveSummary { ended_ms, is_cancelled, ..MoveSummary::default() });
-                outcome.after(&MovesReport { state, last, ..MovesReport::default() })
+                outcome.update(&MovesReport { state, last, ..MovesReport::default() })
             });
-            each.last().flatten()
+            results.last().flatten()
         };
         assert_eq!(outcome(&[(Idle, 1, true)]), Some(true));
         assert_eq!(outcome(&[(Moving, 1, true), (Waiting, 1, true)]), None);
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bar_shows_bytes_or_else_partitions() {
+    fn progress_bar_shows_bytes_or_partitions() {
         let report = MovesReport {
             state: MoveState::Moving,
             partitions_done: 1,

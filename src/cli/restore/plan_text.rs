@@ -15,9 +15,10 @@ const SHOWN_MAX: usize = 50;
 /// Which brokers still have records of deleted topics, for how long, and how to save them.
 pub(super) fn records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
     let mut topics: Vec<_> = topics.iter().collect();
-    topics.sort_by_key(|it| it.left_ms.unwrap_or(Millis::MAX));
+    topics.sort_by_key(|topic| topic.remaining_ms.unwrap_or(Millis::MAX));
     let mut lines = Vec::new();
-    for RecordsToSave { name, topic_id, running, stopped, left_ms } in topics.iter().take(SHOWN_MAX)
+    for RecordsToSave { name, topic_id, running, stopped, remaining_ms: left_ms } in
+        topics.iter().take(SHOWN_MAX)
     {
         lines.push(match left_ms {
             Some(0) => format!("Brokers are deleting the records of {name} now. To save what is left:"),
@@ -29,14 +30,14 @@ pub(super) fn records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
             None => format!("Brokers may still have records of {name}. To save them:"),
         });
         if !running.is_empty() {
-            let now = if left_ms.is_some() { " now" } else { "" };
-            lines.push(format!("  Stop {}{now}.", brokers(running)));
+            let urgency = if left_ms.is_some() { " now" } else { "" };
+            lines.push(format!("  Stop {}{urgency}.", format_brokers(running)));
         }
-        let is_unique = topics.iter().filter(|it| it.name == *name).count() == 1;
+        let is_unique = topics.iter().filter(|topic| topic.name == *name).count() == 1;
         let topic = if is_unique { name.clone() } else { base64(*topic_id).to_string() };
         lines.push(format!(
             "  Before you start {}, run there: yakt strays -c server.properties --topic {topic}",
-            brokers(&(running | stopped))
+            format_brokers(&(running | stopped))
         ));
     }
     if topics.len() > SHOWN_MAX {
@@ -48,7 +49,7 @@ pub(super) fn records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
     lines
 }
 
-fn brokers(ids: &BTreeSet<BrokerId>) -> String {
+fn format_brokers(ids: &BTreeSet<BrokerId>) -> String {
     format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids::listed(ids.iter().copied()))
 }
 
@@ -56,56 +57,64 @@ fn brokers(ids: &BTreeSet<BrokerId>) -> String {
 fn time_left(ms: Millis) -> String {
     let units = [("hour", 3_600_000), ("minute", 60_000)];
     let (unit, unit_ms) =
-        units.into_iter().find(|(_, it)| ms >= 2 * it).unwrap_or(("second", 1_000));
+        units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("second", 1_000));
     many(usize::try_from(ms / unit_ms).unwrap_or(0), unit)
 }
 
 /// The plan, and the other differences from a backup.
 pub(super) fn format_plan(
     backup: Option<&Image>,
-    now: &Image,
-    wanted: &RestoreSelection,
+    current: &Image,
+    selection: &RestoreSelection,
     plan: &RestorePlan,
 ) -> Vec<String> {
-    let mut restored: Vec<_> = plan.topics.iter().map(|it| topic_text(it, now)).collect();
+    let mut restored: Vec<_> = plan.topics.iter().map(|topic| topic_text(topic, current)).collect();
     let (mut other, mut new) = (Vec::new(), Vec::new());
-    let planned: BTreeSet<_> = plan.topics.iter().map(|it| &it.name).collect();
-    let acls = backup.iter().flat_map(|it| it.acls()).filter(|it| wanted.has_acl(it));
-    let acls: BTreeSet<_> = acls.map(|it| base64(it.id).to_string()).collect();
-    let changes = backup.map(|then| diff_states(now, then)).unwrap_or_default();
-    for change in changes.iter().filter(|it| wanted.covers(it.topic.as_deref())) {
+    let planned: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
+    let acls =
+        backup.iter().flat_map(|image| image.acls()).filter(|image| selection.has_acl(image));
+    let acls: BTreeSet<_> = acls.map(|acl| base64(acl.id).to_string()).collect();
+    let changes = backup.map(|image| diff_states(current, image)).unwrap_or_default();
+    for change in changes.iter().filter(|change| selection.covers(change.topic.as_deref())) {
         let ChangeDescription { action, key, text, .. } = change;
-        let without = |prefix| text.strip_prefix(prefix).unwrap_or(text).to_owned();
+        let strip_prefix = |prefix| text.strip_prefix(prefix).unwrap_or(text).to_owned();
         match *action {
             "topic.create" if planned.contains(key) => {}
-            "topic.create" => other.push(without("created ")),
+            "topic.create" => other.push(strip_prefix("created ")),
             "acl.add" if acls.contains(key) => restored.push(text.clone()),
-            "config.set" if wanted.configs => restored.push(values_text(change, "becomes")),
-            "quota.set" if wanted.users => restored.push(values_text(change, "becomes")),
-            "credential.set" if wanted.users => restored.push(text.clone()),
+            "config.set" if selection.configs => restored.push(values_text(change, "becomes")),
+            "quota.set" if selection.users => restored.push(values_text(change, "becomes")),
+            "credential.set" if selection.users => restored.push(text.clone()),
             "config.set" | "quota.set" => other.push(values_text(change, "in the backup")),
-            "topic.protect" if wanted.configs && wanted.covers(None) => restored.push(text.clone()),
+            "topic.protect" if selection.configs && selection.covers(None) => {
+                restored.push(text.clone())
+            }
             "acl.add" | "credential.set" | "topic.protect" | "broker.demote" => {
                 other.push(text.clone())
             }
-            "topic.delete" => new.push(without("deleted ")),
-            "acl.remove" => new.push(without("deleted ACL: ")),
+            "topic.delete" => new.push(strip_prefix("deleted ")),
+            "acl.remove" => new.push(strip_prefix("deleted ACL: ")),
             _ => {}
         }
     }
     let mut lines = Vec::new();
-    for (title, things) in [
+    for (title, items) in [
         ("To be restored:", &restored),
         ("Different from the backup, and not restored:", &other),
         ("Not possible:", &plan.obstacles),
         ("Created since the backup, and kept:", &new),
     ] {
-        if !things.is_empty() {
-            lines.extend(listed(title, things));
+        if !items.is_empty() {
+            lines.extend(format_list(title, items));
         }
     }
-    if plan.topics.iter().flat_map(|it| &it.partitions).any(|it| it.holders.is_empty()) {
-        lines.push(empty_topics(wanted, plan).to_owned());
+    if plan
+        .topics
+        .iter()
+        .flat_map(|partition| &partition.partitions)
+        .any(|partition| partition.holders.is_empty())
+    {
+        lines.push(empty_topics(selection, plan).to_owned());
     }
     lines.extend(holders(&plan.holders));
     if plan.may_delete_records() {
@@ -117,8 +126,8 @@ pub(super) fn format_plan(
     lines
 }
 
-fn empty_topics(wanted: &RestoreSelection, plan: &RestorePlan) -> &'static str {
-    match (wanted.is_empty_accepted, plan.holders.is_empty()) {
+fn empty_topics(selection: &RestoreSelection, plan: &RestorePlan) -> &'static str {
+    match (selection.is_empty_accepted, plan.holders.is_empty()) {
         (true, _) => "Restored topics are empty.",
         (false, false) => "Partitions that none of these brokers has are restored empty.",
         (false, true) => {
@@ -130,13 +139,13 @@ fn empty_topics(wanted: &RestoreSelection, plan: &RestorePlan) -> &'static str {
 
 fn topic_text(
     RestoreTopic { name, topic_id, configs, partitions }: &RestoreTopic,
-    now: &Image,
+    current: &Image,
 ) -> String {
     let count = many(partitions.len(), "partition");
-    if now.topic(*topic_id).is_some() {
+    if current.topic(*topic_id).is_some() {
         return format!("{name}: {count} that an earlier restore left out");
     }
-    let replicas = partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
+    let replicas = partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
     let configs: String = configs.iter().map(|(key, value)| format!(", {key} = {value}")).collect();
     format!("{name}: {count}, {} each{configs}", many(replicas, "replica"))
 }
@@ -149,9 +158,9 @@ fn values_text(
     let first = values.keys().next().and_then(|name| text.split_once(&format!(": {name}")));
     let Some((subject, _)) = first else { return text.clone() };
     let value = |(name, value): (&String, &Option<String>)| {
-        let now = before.get(name).and_then(Option::as_deref).unwrap_or("not set");
+        let current = before.get(name).and_then(Option::as_deref).unwrap_or("not set");
         match value {
-            Some(value) => format!("{name} now {now}, {verb} {value}"),
+            Some(value) => format!("{name} now {current}, {verb} {value}"),
             None => format!("{name} (secret)"),
         }
     };
@@ -162,12 +171,12 @@ fn values_text(
 fn holders(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
     let line = |(broker, holder): (&BrokerId, &RecordHolder)| {
         let topics: Vec<_> = holder.topics.iter().take(SHOWN_MAX).map(String::as_str).collect();
-        let before = match holder.has_strays {
+        let hint = match holder.has_strays {
             true => " Before you start it, run `yakt strays` on its host.",
             false => "",
         };
         format!(
-            "Broker {} may still have records of {}: restored partitions have no leader until it starts.{before}",
+            "Broker {} may still have records of {}: restored partitions have no leader until it starts.{hint}",
             broker.0,
             topics.join(", ")
         )
@@ -184,11 +193,11 @@ fn holders(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
 }
 
 /// A title and the first of these lines below it.
-pub(super) fn listed(title: &str, things: &[String]) -> Vec<String> {
+pub(super) fn format_list(title: &str, items: &[String]) -> Vec<String> {
     let mut lines = vec![title.to_owned()];
-    lines.extend(things.iter().take(SHOWN_MAX).map(|thing| format!("  {}", escape_line(thing))));
-    if things.len() > SHOWN_MAX {
-        lines.push(format!("  and {} more", things.len() - SHOWN_MAX));
+    lines.extend(items.iter().take(SHOWN_MAX).map(|item| format!("  {}", escape_line(item))));
+    if items.len() > SHOWN_MAX {
+        lines.push(format!("  and {} more", items.len() - SHOWN_MAX));
     }
     lines
 }

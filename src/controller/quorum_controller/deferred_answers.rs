@@ -10,18 +10,18 @@ use crate::ids::Offset;
 use crate::refusal::{self, Refusal};
 
 /// The responses that wait for one proposal.
-pub(super) struct DeferredAnswers {
+pub(super) struct DeferredResponses {
     pub(super) ticket: u64,
-    pub(super) ended: bool,
-    pub(super) end: Offset,
+    pub(super) has_outcome: bool,
+    pub(super) end_offset: Offset,
     /// Whether the proposal contains a slice of a multi-batch operation.
     pub(super) has_slice: bool,
-    pub(super) answers: Vec<(WaitingRequest, Decided)>,
+    pub(super) responses: Vec<(WaitingRequest, DecisionResult)>,
 }
 
 /// The result of a request, sent when its proposal is committed. A refusal waits too, because it can depend
 /// on uncommitted records.
-pub(in crate::controller) type Decided = Result<Box<dyn AnyResponse>, Refusal>;
+pub(in crate::controller) type DecisionResult = Result<Box<dyn AnyResponse>, Refusal>;
 
 /// The callback for the response, and the request, which can create an error response.
 pub(in crate::controller) struct WaitingRequest {
@@ -30,32 +30,32 @@ pub(in crate::controller) struct WaitingRequest {
 }
 
 impl From<QueuedRequest> for WaitingRequest {
-    fn from(ask: QueuedRequest) -> Self {
-        Self { request: ask.request, reply: ask.reply }
+    fn from(queued: QueuedRequest) -> Self {
+        Self { request: queued.request, reply: queued.reply }
     }
 }
 
 impl WaitingRequest {
     pub(super) fn release(
         self,
-        decided: Decided,
+        result: DecisionResult,
         offset: Offset,
     ) -> (ReplyCallback, RequestResult) {
-        match decided {
-            Ok(answer) => (
+        match result {
+            Ok(response) => (
                 self.reply,
-                RequestResult { result: Ok(answer), offset, times: RequestTimes::default() },
+                RequestResult { result: Ok(response), offset, times: RequestTimes::default() },
             ),
             Err(refusal) => self.refuse(refusal),
         }
     }
 
     pub(super) fn refuse(self, refusal: Refusal) -> (ReplyCallback, RequestResult) {
-        let answer = self.request.refuse(&refusal);
+        let response = self.request.refuse(&refusal);
         (
             self.reply,
             RequestResult {
-                result: Err((refusal, answer)),
+                result: Err((refusal, response)),
                 offset: 0,
                 times: RequestTimes::default(),
             },
@@ -68,25 +68,25 @@ impl QuorumController {
     pub(super) fn defer(
         &mut self,
         waiting: WaitingRequest,
-        decided: Decided,
+        result: DecisionResult,
         effects: &mut StepEffects,
     ) {
-        let Some(lead) = &mut self.lead else { return };
-        match lead.parked.back_mut() {
-            Some(parked) => parked.answers.push((waiting, decided)),
-            None => effects.replies.push(waiting.release(decided, lead.ahead.end_offset())),
+        let Some(leader) = &mut self.leader else { return };
+        match leader.deferred.back_mut() {
+            Some(deferred) => deferred.responses.push((waiting, result)),
+            None => effects.replies.push(waiting.release(result, leader.ahead.end_offset())),
         }
     }
 
     /// Creates the list of responses that will wait for the next proposal.
-    pub(super) fn park_answers_of_next(&mut self) {
-        let Some(lead) = &mut self.lead else { return };
-        lead.parked.push_back(DeferredAnswers {
+    pub(super) fn push_deferred_responses(&mut self) {
+        let Some(leader) = &mut self.leader else { return };
+        leader.deferred.push_back(DeferredResponses {
             ticket: self.next_ticket,
-            ended: false,
-            end: lead.ahead.end_offset(),
+            has_outcome: false,
+            end_offset: leader.ahead.end_offset(),
             has_slice: false,
-            answers: Vec::new(),
+            responses: Vec::new(),
         });
         self.next_ticket += 1;
     }
@@ -98,27 +98,27 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        let Some(lead) = &mut self.lead else { return };
+        let Some(leader) = &mut self.leader else { return };
         // Tickets have no gaps, so the index follows from the first one. A missing ticket is of an earlier
         // leadership of this node, whose responses are already sent.
-        let first = lead.parked.front().map_or(ticket, |parked| parked.ticket);
-        let place = ticket.checked_sub(first).and_then(|place| usize::try_from(place).ok());
-        let Some(parked) = place.and_then(|place| lead.parked.get_mut(place)) else {
+        let first = leader.deferred.front().map_or(ticket, |deferred| deferred.ticket);
+        let index = ticket.checked_sub(first).and_then(|index| usize::try_from(index).ok());
+        let Some(deferred) = index.and_then(|index| leader.deferred.get_mut(index)) else {
             return;
         };
-        parked.ended = true;
-        let end = parked.end;
-        for (waiting, decided) in std::mem::take(&mut parked.answers) {
+        deferred.has_outcome = true;
+        let end_offset = deferred.end_offset;
+        for (waiting, result) in std::mem::take(&mut deferred.responses) {
             effects.replies.push(match outcome {
-                ProposalOutcome::Applied => waiting.release(decided, end),
+                ProposalOutcome::Applied => waiting.release(result, end_offset),
                 ProposalOutcome::Void | ProposalOutcome::NotAppended => {
                     waiting.refuse(refusal::not_controller(None))
                 }
                 ProposalOutcome::Unknown => waiting.refuse(refusal::outcome_unknown()),
             });
         }
-        while lead.parked.front().is_some_and(|parked| parked.ended) {
-            lead.parked.pop_front();
+        while leader.deferred.front().is_some_and(|deferred| deferred.has_outcome) {
+            leader.deferred.pop_front();
         }
         if outcome != ProposalOutcome::Applied {
             self.begin_resync(now);

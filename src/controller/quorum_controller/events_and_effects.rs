@@ -165,8 +165,9 @@ impl ElectionCounts {
         let leader = BrokerId(change.leader);
         // A leader elected from the eligible leader replicas is removed from them, so the record contains
         // that field.
-        let costs = change.eligible_leader_replicas.is_some() || change.leader_recovery_state == 1;
-        if leader.0 < 0 || !costs {
+        let may_be_outside_isr =
+            change.eligible_leader_replicas.is_some() || change.leader_recovery_state == 1;
+        if leader.0 < 0 || !may_be_outside_isr {
             return;
         }
         let Some(before) = image.partition(change.topic_id, change.partition_id) else {

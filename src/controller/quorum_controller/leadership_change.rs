@@ -28,37 +28,37 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        self.drop_lead(effects);
+        self.drop_leader_state(effects);
         if image.features().handed_over_by().is_some() {
-            return self.stop_after_transfer();
+            return self.stop_after_migration();
         }
-        operator_log::leads(epoch, image.last_time().saturating_sub(now.millis));
+        operator_log::log_leading(epoch, image.last_time().saturating_sub(now.millis));
         self.node.quorum.epoch = epoch;
         self.node.quorum.leader = Some(self.node.settings.node_id);
         self.node.quorum.active = true;
-        let live = LeaderSoftState::begin(&image, now.ticks);
-        self.lead = Some(LeaderState {
+        let soft_state = LeaderSoftState::begin(&image, now.ticks);
+        self.leader = Some(LeaderState {
             epoch,
             run: 1,
             ahead: image,
-            draft: None,
-            live,
-            parked: VecDeque::new(),
-            plans: MultiBatchOperations::default(),
+            batch: None,
+            soft_state,
+            deferred: VecDeque::new(),
+            operations: MultiBatchOperations::default(),
             schedule: TaskSchedule::new(&self.node.settings, now.ticks),
             pending_resync: None,
             last_step: now.ticks,
             tasks_paused_until: now.ticks,
-            refused: RefusalLog::default(),
+            refusal_log: RefusalLog::default(),
         });
         self.begin_term(now, effects);
     }
 
     /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
     pub(super) fn begin_term(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &mut self.lead else { return };
-        lead.schedule.restart_demotions(&lead.ahead, now.ticks);
-        if lead.ahead.last_epoch() == lead.epoch {
+        let Some(leader) = &mut self.leader else { return };
+        leader.schedule.restart_demotions(&leader.ahead, now.ticks);
+        if leader.ahead.last_epoch() == leader.epoch {
             self.write_voters(now, effects);
         } else {
             self.propose_leader_change(now, effects);
@@ -68,7 +68,7 @@ impl QuorumController {
 
     /// Proposes the first batch of a term: LeaderChange, and the voter set if the log does not have it yet.
     pub(super) fn propose_leader_change(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &self.lead else { return };
+        let Some(leader) = &self.leader else { return };
         let voters = self.node.quorum.voters.as_ref();
         let mut records = vec![ControlRecord::LeaderChange {
             leader: self.node.settings.node_id,
@@ -76,7 +76,7 @@ impl QuorumController {
             // openraft does not tell which voters granted their vote, so the record names all of them.
             granting_voters: voters.iter().map(|voter| voter.id).collect(),
         }];
-        records.extend(self.unwritten_voters(&lead.ahead));
+        records.extend(self.unwritten_voters(&leader.ahead));
         self.propose_control(&records, now, effects);
     }
 
@@ -92,25 +92,25 @@ impl QuorumController {
 
     /// Proposes the last batch of this quorum: the old controllers, this leader first, and the new Kafka
     /// controllers. Nothing else is decided until a barrier has told whether it was committed.
-    pub(super) fn transfer_quorum_to(
+    pub(super) fn propose_migration_to_kafka(
         &mut self,
-        successors: Vec<Voter>,
+        new_controllers: Vec<Voter>,
         now: StepTime,
         effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
         let mut old_voters = self.node.quorum.voters.to_vec();
         old_voters.sort_by_key(|voter| voter.id != self.node.settings.node_id);
         let records =
-            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(successors)];
+            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)];
         self.propose_control(&records, now, effects);
         let is_proposed =
-            self.ahead().is_some_and(|ahead| ahead.features().handed_over_by().is_some());
+            self.ahead().is_some_and(|image| image.features().handed_over_by().is_some());
         self.begin_resync(now);
         if is_proposed { Ok(()) } else { Err(refusal::internal()) }
     }
 
     /// Stops deciding, because the new Kafka controllers have taken over.
-    pub(super) fn stop_after_transfer(&mut self) {
+    pub(super) fn stop_after_migration(&mut self) {
         tracing::warn!(
             "controllers migrated to Kafka: this node only redirects brokers and can be stopped"
         );
@@ -126,13 +126,14 @@ impl QuorumController {
         effects: &mut StepEffects,
     ) {
         self.submit_batch(now, effects);
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.pending_resync.is_none()) else {
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.pending_resync.is_none())
+        else {
             return;
         };
-        match batch_accumulator::control(&mut lead.ahead, lead.epoch, now.millis, records) {
-            Ok(written) => {
-                self.park_answers_of_next();
-                self.submit(written, now, effects);
+        match batch_accumulator::control(&mut leader.ahead, leader.epoch, now.millis, records) {
+            Ok(accumulated) => {
+                self.push_deferred_responses();
+                self.submit(accumulated, now, effects);
             }
             Err(Rejected::Unencodable(error)) => {
                 tracing::error!(%error, "a control batch could not be written");
@@ -144,8 +145,12 @@ impl QuorumController {
     /// Proposes the first records of a log without metadata.version, and aborts a metadata transaction that a
     /// failed leader left open (`ActivationRecordsGenerator`, 4.3.1).
     pub(super) fn propose_bootstrap(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &self.lead else { return };
-        let records = activation_records::activation(&lead.ahead, &self.seeds, &self.node.settings);
+        let Some(leader) = &self.leader else { return };
+        let records = activation_records::activation(
+            &leader.ahead,
+            &self.bootstrap_records,
+            &self.node.settings,
+        );
         if records.is_empty() {
             return;
         }
@@ -172,9 +177,9 @@ impl QuorumController {
 
     /// Writes the committed voter set to the log if it changed.
     pub(super) fn write_voters(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &self.lead else { return };
-        let records = self.unwritten_voters(&lead.ahead);
-        if lead.pending_resync.is_none() && !records.is_empty() {
+        let Some(leader) = &self.leader else { return };
+        let records = self.unwritten_voters(&leader.ahead);
+        if leader.pending_resync.is_none() && !records.is_empty() {
             self.propose_control(&records, now, effects);
         }
     }
@@ -185,9 +190,9 @@ impl QuorumController {
         leader: Option<BrokerId>,
         effects: &mut StepEffects,
     ) {
-        self.drop_lead(effects);
+        self.drop_leader_state(effects);
         if leader != Some(self.node.settings.node_id) {
-            operator_log::follows(epoch, leader);
+            operator_log::log_following(epoch, leader);
         }
         self.node.quorum.epoch = epoch;
         self.node.quorum.leader = leader;
@@ -195,11 +200,11 @@ impl QuorumController {
     }
 
     /// Discards `ahead` and all waiting requests. Their proposals may still be committed.
-    pub(super) fn drop_lead(&mut self, effects: &mut StepEffects) {
-        let Some(mut lead) = self.lead.take() else {
+    pub(super) fn drop_leader_state(&mut self, effects: &mut StepEffects) {
+        let Some(mut leader) = self.leader.take() else {
             return;
         };
-        for waiting in lead.take_waiting() {
+        for waiting in leader.take_waiting() {
             effects.refuse(waiting, refusal::outcome_unknown());
         }
     }

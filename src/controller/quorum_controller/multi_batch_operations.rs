@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::QueuedRequest;
-use super::deferred_answers::{Decided, WaitingRequest};
+use super::deferred_answers::{DecisionResult, WaitingRequest};
 use crate::controller::RecordOrigin;
 use crate::ids::BrokerId;
 use crate::rules::broker_changes::{PlanSlice, RECORDS_PER_SLICE_MAX, slice};
@@ -31,9 +31,9 @@ pub(super) struct MultiBatchOperation {
     pub(super) plan: BrokerChangePlan,
     pub(super) origin: RecordOrigin,
     /// The response, sent with the last slice.
-    pub(super) answer: Option<(WaitingRequest, Decided)>,
+    pub(super) response: Option<(WaitingRequest, DecisionResult)>,
     /// Requests of the broker that arrived meanwhile.
-    pub(super) held: Vec<QueuedRequest>,
+    pub(super) held_requests: Vec<QueuedRequest>,
     /// Whether it has been the oldest operation.
     is_running: bool,
 }
@@ -43,9 +43,9 @@ impl MultiBatchOperation {
     pub(super) fn new(
         plan: BrokerChangePlan,
         origin: RecordOrigin,
-        answer: Option<(WaitingRequest, Decided)>,
+        response: Option<(WaitingRequest, DecisionResult)>,
     ) -> Self {
-        Self { plan, origin, answer, held: Vec::new(), is_running: false }
+        Self { plan, origin, response, held_requests: Vec::new(), is_running: false }
     }
 
     /// Decides the next slice.
@@ -56,8 +56,12 @@ impl MultiBatchOperation {
 
 impl MultiBatchOperations {
     /// Puts a new operation at the end of the queue, and one that was taken back at its front.
-    pub(super) fn push(&mut self, plan: MultiBatchOperation) {
-        if plan.is_running { self.0.push_front(plan) } else { self.0.push_back(plan) }
+    pub(super) fn push(&mut self, operation: MultiBatchOperation) {
+        if operation.is_running {
+            self.0.push_front(operation)
+        } else {
+            self.0.push_back(operation)
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -66,31 +70,31 @@ impl MultiBatchOperations {
 
     /// Removes the oldest operation, to decide its next slice.
     pub(super) fn take(&mut self) -> Option<MultiBatchOperation> {
-        self.0.pop_front().map(|it| MultiBatchOperation { is_running: true, ..it })
+        self.0.pop_front().map(|operation| MultiBatchOperation { is_running: true, ..operation })
     }
 
     /// Holds back a request of a leaving broker until the operation ends. Returns it if too many are held.
     pub(super) fn hold_request(
         &mut self,
         broker: BrokerId,
-        ask: QueuedRequest,
+        queued: QueuedRequest,
     ) -> Option<QueuedRequest> {
-        match self.0.iter_mut().find(|active| active.plan.broker == broker) {
-            Some(active) if active.held.len() < HELD_MAX => {
-                active.held.push(ask);
+        match self.0.iter_mut().find(|operation| operation.plan.broker == broker) {
+            Some(operation) if operation.held_requests.len() < HELD_MAX => {
+                operation.held_requests.push(queued);
                 None
             }
-            _ => Some(ask),
+            _ => Some(queued),
         }
     }
 
     /// Drops all operations and returns the requests that waited for them.
-    pub(super) fn cancel_all(&mut self, live: &mut LeaderSoftState) -> Vec<WaitingRequest> {
+    pub(super) fn cancel_all(&mut self, soft_state: &mut LeaderSoftState) -> Vec<WaitingRequest> {
         let mut waiting = Vec::new();
-        for active in self.0.drain(..) {
-            live.apply(SoftStateChange::PlanOver { broker: active.plan.broker });
-            waiting.extend(active.answer.map(|(waiting, _)| waiting));
-            waiting.extend(active.held.into_iter().map(WaitingRequest::from));
+        for operation in self.0.drain(..) {
+            soft_state.apply(SoftStateChange::PlanOver { broker: operation.plan.broker });
+            waiting.extend(operation.response.map(|(waiting, _)| waiting));
+            waiting.extend(operation.held_requests.into_iter().map(WaitingRequest::from));
         }
         waiting
     }

@@ -18,25 +18,26 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.pending_resync.is_none()) else {
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.pending_resync.is_none())
+        else {
             return Err(refusal::not_controller(None));
         };
         let mut elections = effects.elections;
-        records.iter().for_each(|record| elections.count(&lead.ahead, record));
-        let begun = lead.draft.take();
-        let mut draft =
-            begun.unwrap_or_else(|| BatchAccumulator::begin(&lead.ahead, lead.epoch, now.millis));
-        let is_first = draft.is_empty();
-        match draft.add(records, sessionless, origin, &mut lead.ahead) {
+        records.iter().for_each(|record| elections.count(&leader.ahead, record));
+        let open_batch = leader.batch.take();
+        let mut batch = open_batch
+            .unwrap_or_else(|| BatchAccumulator::begin(&leader.ahead, leader.epoch, now.millis));
+        let is_first = batch.is_empty();
+        match batch.add(records, sessionless, origin, &mut leader.ahead) {
             Ok(()) => {
-                operator_log::brokers(records, origin.source);
+                operator_log::log_broker_changes(records, origin.source);
                 records.iter().for_each(|record| effects.fences.count(record, origin.source));
-                operator_log::own_passwords(records, &self.node.settings);
+                operator_log::warn_outdated_passwords(records, &self.node.settings);
                 if records.iter().any(is_demotion_record) {
-                    lead.schedule.restart_demotions(&lead.ahead, now.ticks);
+                    leader.schedule.restart_demotions(&leader.ahead, now.ticks);
                 }
-                if records.iter().any(unfences) {
-                    lead.schedule.unfenced(now.ticks);
+                if records.iter().any(is_unfence_record) {
+                    leader.schedule.note_unfenced(now.ticks);
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
@@ -44,7 +45,7 @@ impl QuorumController {
             }
             Err(Rejected::Unencodable(_)) => {
                 // The decision may fit into a batch of its own.
-                lead.draft = Some(draft);
+                leader.batch = Some(batch);
                 self.submit_batch(now, effects);
                 return self.propose(records, sessionless, origin, now, effects);
             }
@@ -53,10 +54,10 @@ impl QuorumController {
                 return Err(refusal::internal());
             }
         }
-        let is_complete = draft.is_complete();
-        lead.draft = Some(draft);
+        let is_complete = batch.is_complete();
+        leader.batch = Some(batch);
         if is_first {
-            self.park_answers_of_next();
+            self.push_deferred_responses();
         }
         effects.elections = elections;
         if is_complete {
@@ -67,56 +68,56 @@ impl QuorumController {
 
     /// Proposes the batch of this step.
     pub(super) fn submit_batch(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &mut self.lead else { return };
-        let Some(draft) = lead.draft.take() else {
+        let Some(leader) = &mut self.leader else { return };
+        let Some(batch) = leader.batch.take() else {
             return;
         };
-        match draft.finish() {
-            Ok(written) => self.submit(written, now, effects),
+        match batch.finish() {
+            Ok(accumulated) => self.submit(accumulated, now, effects),
             Err(error) => self.abort_batch(true, &error, now, effects),
         }
     }
 
-    /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `parked`.
+    /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `deferred`.
     pub(super) fn submit(
         &mut self,
-        written: AccumulatedBatch,
+        accumulated: AccumulatedBatch,
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        let Some(lead) = &mut self.lead else { return };
-        let Some(parked) = lead.parked.back_mut() else {
+        let Some(leader) = &mut self.leader else { return };
+        let Some(deferred) = leader.deferred.back_mut() else {
             return;
         };
-        parked.end = lead.ahead.end_offset();
-        lead.schedule.note_write(now.ticks);
+        deferred.end_offset = leader.ahead.end_offset();
+        leader.schedule.note_write(now.ticks);
         effects.proposals.push(Proposal {
-            ticket: parked.ticket,
-            epoch: lead.epoch,
-            run: lead.run,
-            batch: written.batch,
-            sessionless: written.sessionless,
-            origins: written.origins,
-            after: lead.ahead.clone(),
+            ticket: deferred.ticket,
+            epoch: leader.epoch,
+            run: leader.run,
+            batch: accumulated.batch,
+            sessionless: accumulated.sessionless,
+            origins: accumulated.origins,
+            after: leader.ahead.clone(),
         });
     }
 
     /// Discards the batch after a decision was encoded that cannot be decoded or applied, which is a bug.
     /// `ahead` then holds a state that will never exist. All requests with records in the batch
-    /// (`has_answers`) fail.
+    /// (`has_responses`) fail.
     pub(super) fn abort_batch(
         &mut self,
-        has_answers: bool,
+        has_responses: bool,
         error: &str,
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        let Some(lead) = &mut self.lead else { return };
+        let Some(leader) = &mut self.leader else { return };
         tracing::error!(%error, "a request produced records that cannot be applied; they are dropped");
-        if has_answers && let Some(parked) = lead.parked.pop_back() {
+        if has_responses && let Some(deferred) = leader.deferred.pop_back() {
             // It was not proposed, so its ticket can be used again.
-            self.next_ticket = parked.ticket;
-            for (waiting, _) in parked.answers {
+            self.next_ticket = deferred.ticket;
+            for (waiting, _) in deferred.responses {
                 effects.refuse(waiting, refusal::internal());
             }
         }
@@ -124,12 +125,12 @@ impl QuorumController {
     }
 }
 
-fn unfences(record: &Record) -> bool {
-    matches!(record, Record::BrokerRegistrationChange(it) if it.fenced == -1)
+fn is_unfence_record(record: &Record) -> bool {
+    matches!(record, Record::BrokerRegistrationChange(change) if change.fenced == -1)
 }
 
 /// The request needs a record that brokers could not read (a string longer than 32,767 bytes, or a batch over
 /// 8 MiB).
-fn unencodable(why: &str) -> Refusal {
-    refusal::invalid_request(format!("The change cannot be written: {why}."))
+fn unencodable(reason: &str) -> Refusal {
+    refusal::invalid_request(format!("The change cannot be written: {reason}."))
 }

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::deferred_answers::{Decided, WaitingRequest};
+use super::deferred_answers::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
 use super::{LeaderState, QueuedRequest, QuorumController, StepEffects, StepTime};
 use crate::controller::{ChangeSource, RecordOrigin};
@@ -13,72 +13,73 @@ use crate::rules::{Decision, SoftStateChange};
 impl QuorumController {
     pub(super) fn on_request(
         &mut self,
-        ask: QueuedRequest,
+        queued: QueuedRequest,
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        let lead = match self.leader_state_for(&ask, now) {
-            Ok(lead) => lead,
-            Err(refusal) => return effects.refuse(ask.into(), refusal),
+        let leader = match self.leader_state_for(&queued, now) {
+            Ok(leader) => leader,
+            Err(refusal) => return effects.refuse(queued.into(), refusal),
         };
-        match ask.request.broker() {
-            Some(broker) if lead.live.is_busy(broker) => {
-                if let Some(ask) = lead.plans.hold_request(broker, ask) {
-                    effects.refuse(ask.into(), refusal::overloaded());
+        match queued.request.broker() {
+            Some(broker) if leader.soft_state.is_busy(broker) => {
+                if let Some(queued) = leader.operations.hold_request(broker, queued) {
+                    effects.refuse(queued.into(), refusal::overloaded());
                 }
             }
-            _ => self.decide(ask, now, effects),
+            _ => self.decide(queued, now, effects),
         }
     }
 
     /// The leader's state, if this node can decide the request now and the client still waits for it.
     fn leader_state_for(
         &mut self,
-        ask: &QueuedRequest,
+        queued: &QueuedRequest,
         now: StepTime,
     ) -> Result<&mut LeaderState, Refusal> {
-        let Some(lead) = &mut self.lead else {
+        let Some(leader) = &mut self.leader else {
             return Err(refusal::not_controller(self.node.quorum.leader));
         };
-        if lead.pending_resync.is_some() {
+        if leader.pending_resync.is_some() {
             return Err(refusal::not_controller(None));
         }
-        match ask.request.timeout_ms() {
+        match queued.request.timeout_ms() {
             Some(ms)
-                if ask.arrived.plus_ms(i64::from(ms)) <= now.ticks && ask.request.can_be_late() =>
+                if queued.arrived.plus_ms(i64::from(ms)) <= now.ticks
+                    && queued.request.can_be_late() =>
             {
                 Err(refusal::timed_out())
             }
-            _ => Ok(lead),
+            _ => Ok(leader),
         }
     }
 
-    fn decide(&mut self, ask: QueuedRequest, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &mut self.lead else { return };
-        let ctx = self.node.ctx(lead, &ask.caller, ask.version, now);
-        let Some(decided) = unless_it_panics(ask.source, || ask.request.decide(&ctx)) else {
-            return effects.refuse(ask.into(), refusal::internal());
+    fn decide(&mut self, queued: QueuedRequest, now: StepTime, effects: &mut StepEffects) {
+        let Some(leader) = &mut self.leader else { return };
+        let ctx = self.node.ctx(leader, &queued.caller, queued.version, now);
+        let Some(result) = catch_panic(queued.source, || queued.request.decide(&ctx)) else {
+            return effects.refuse(queued.into(), refusal::internal());
         };
-        if let (Some(broker), ChangeSource::Kafka(api)) = (ask.request.broker(), ask.source) {
-            match &decided {
-                Ok(_) => lead.refused.forget(broker, api as i16),
+        if let (Some(broker), ChangeSource::Kafka(api)) = (queued.request.broker(), queued.source) {
+            match &result {
+                Ok(_) => leader.refusal_log.forget(broker, api as i16),
                 Err(refusal) => {
-                    let shown = format_args!("broker {} at {}", broker.0, ask.caller.host);
-                    lead.refused.note(broker, api as i16, shown, refusal);
+                    let requester = format_args!("broker {} at {}", broker.0, queued.caller.host);
+                    leader.refusal_log.note(broker, api as i16, requester, refusal);
                 }
             }
         }
-        match decided {
-            Err(refusal) => self.defer(ask.into(), Err(refusal), effects),
+        match result {
+            Err(refusal) => self.defer(queued.into(), Err(refusal), effects),
             Ok(decision) => {
                 let origin = RecordOrigin {
-                    principal: ask.caller.principal.clone(),
-                    client_id: ask.caller.client_id.clone().unwrap_or_default(),
-                    host: ask.caller.host.as_str().into(),
-                    source: ask.source,
+                    principal: queued.caller.principal.clone(),
+                    client_id: queued.caller.client_id.clone().unwrap_or_default(),
+                    host: queued.caller.host.as_str().into(),
+                    source: queued.source,
                 };
-                let waiting = WaitingRequest { request: ask.request, reply: ask.reply };
-                let decision = decision.map(|answer| Some((waiting, Ok(answer))));
+                let waiting = WaitingRequest { request: queued.request, reply: queued.reply };
+                let decision = decision.map(|response| Some((waiting, Ok(response))));
                 self.propose_decision(decision, origin, now, effects);
             }
         }
@@ -88,7 +89,7 @@ impl QuorumController {
     /// the records could not be encoded; then nothing has changed.
     pub(super) fn propose_decision(
         &mut self,
-        decision: Decision<Option<(WaitingRequest, Decided)>>,
+        decision: Decision<Option<(WaitingRequest, DecisionResult)>>,
         origin: RecordOrigin,
         now: StepTime,
         effects: &mut StepEffects,
@@ -96,10 +97,10 @@ impl QuorumController {
         let Decision {
             mut records,
             sessionless,
-            soft_state_changes: live,
+            soft_state_changes,
             plan,
-            new_controllers: successors,
-            response: mut answer,
+            new_controllers,
+            mut response,
         } = decision;
         if records.is_empty() && !sessionless.is_empty() {
             // Sessionless brokers are extra state, which takes no metadata offset. The NoOp record takes one,
@@ -110,15 +111,15 @@ impl QuorumController {
             && let Err(refusal) = self.propose(&records, &sessionless, &origin, now, effects)
         {
             // The decision failed, so its changes of soft state are dropped too.
-            if let Some((waiting, _)) = answer {
+            if let Some((waiting, _)) = response {
                 effects.refuse(waiting, refusal);
             }
             return false;
         }
-        let Some(lead) = &mut self.lead else {
+        let Some(leader) = &mut self.leader else {
             return false;
         };
-        for change in live {
+        for change in soft_state_changes {
             match &change {
                 SoftStateChange::Mutations { owner, bucket } => {
                     effects.mutations.push((owner.clone(), *bucket));
@@ -127,27 +128,28 @@ impl QuorumController {
                     effects.admitted_brokers.push((*broker, *directory_id));
                 }
                 SoftStateChange::PolicyViolated(violations) => {
-                    let violations = violations.iter().map(|it| (origin.clone(), it.clone()));
+                    let violations =
+                        violations.iter().map(|violation| (origin.clone(), violation.clone()));
                     effects.policy_violations.extend(violations);
                 }
                 _ => {}
             }
-            lead.live.apply(change);
+            leader.soft_state.apply(change);
         }
         if let Some(plan) = plan {
             // The response is sent with the last slice.
-            lead.plans.push(MultiBatchOperation::new(plan, origin, answer.take()));
+            leader.operations.push(MultiBatchOperation::new(plan, origin, response.take()));
         }
-        if !successors.is_empty()
-            && let Err(refusal) = self.transfer_quorum_to(successors, now, effects)
+        if !new_controllers.is_empty()
+            && let Err(refusal) = self.propose_migration_to_kafka(new_controllers, now, effects)
         {
-            if let Some((waiting, _)) = answer {
+            if let Some((waiting, _)) = response {
                 effects.refuse(waiting, refusal);
             }
             return false;
         }
-        if let Some((waiting, decided)) = answer {
-            self.defer(waiting, decided, effects);
+        if let Some((waiting, result)) = response {
+            self.defer(waiting, result, effects);
         }
         true
     }
@@ -155,10 +157,10 @@ impl QuorumController {
 
 /// Runs a decision and returns `None` if it panics. Decisions change nothing, so a panic fails only this
 /// request and not the node.
-pub(super) fn unless_it_panics<T>(source: ChangeSource, decide: impl FnOnce() -> T) -> Option<T> {
-    let decided = catch_unwind(AssertUnwindSafe(decide)).ok();
-    if decided.is_none() {
+pub(super) fn catch_panic<T>(source: ChangeSource, decide: impl FnOnce() -> T) -> Option<T> {
+    let result = catch_unwind(AssertUnwindSafe(decide)).ok();
+    if result.is_none() {
         tracing::error!(?source, "a request panicked; its changes are dropped");
     }
-    decided
+    result
 }

@@ -12,39 +12,39 @@ const BARRIER_RETRY_MS: i64 = 20;
 
 /// The state of a leader that has stopped deciding.
 pub(super) struct Resync {
-    pub(super) barrier_asked: bool,
+    pub(super) barrier_requested: bool,
     pub(super) retry_at: Ticks,
     pub(super) resign_at: Ticks,
     /// Whether the time limit has passed once. Leadership was offered to other voters then, and requests no
     /// longer wait.
-    pub(super) given_up: bool,
+    pub(super) timed_out: bool,
 }
 
 impl QuorumController {
     /// Stops deciding until the committed image is known.
     pub(super) fn begin_resync(&mut self, now: StepTime) {
-        let Some(lead) = &mut self.lead else { return };
-        if lead.pending_resync.is_none() {
+        let Some(leader) = &mut self.leader else { return };
+        if leader.pending_resync.is_none() {
             let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
-            lead.pending_resync = Some(Resync {
-                barrier_asked: false,
+            leader.pending_resync = Some(Resync {
+                barrier_requested: false,
                 retry_at: now.ticks,
                 resign_at: now.ticks.plus_ms(time_limit_ms),
-                given_up: false,
+                timed_out: false,
             });
         }
     }
 
     /// Asks for a barrier once no proposal is in flight.
     pub(super) fn continue_resync(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &mut self.lead else { return };
-        if let Some(pending_resync) = &mut lead.pending_resync
-            && lead.parked.is_empty()
-            && !pending_resync.barrier_asked
+        let Some(leader) = &mut self.leader else { return };
+        if let Some(pending_resync) = &mut leader.pending_resync
+            && leader.deferred.is_empty()
+            && !pending_resync.barrier_requested
             && pending_resync.retry_at <= now.ticks
         {
-            pending_resync.barrier_asked = true;
-            effects.barrier = Some(lead.epoch);
+            pending_resync.barrier_requested = true;
+            effects.barrier = Some(leader.epoch);
         }
     }
 
@@ -55,45 +55,45 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        let Some(lead) = &mut self.lead else { return };
-        if lead.epoch != epoch || lead.pending_resync.is_none() {
+        let Some(leader) = &mut self.leader else { return };
+        if leader.epoch != epoch || leader.pending_resync.is_none() {
             return;
         }
         let Some(image) = image else {
             // No majority responded. Retry after a pause; after the time limit, leadership is offered to
             // other voters.
-            if let Some(pending_resync) = &mut lead.pending_resync {
-                pending_resync.barrier_asked = false;
+            if let Some(pending_resync) = &mut leader.pending_resync {
+                pending_resync.barrier_requested = false;
                 pending_resync.retry_at = now.ticks.plus_ms(BARRIER_RETRY_MS);
             }
             return;
         };
         if image.features().handed_over_by().is_some() {
-            self.drop_lead(effects);
-            return self.stop_after_transfer();
+            self.drop_leader_state(effects);
+            return self.stop_after_migration();
         }
-        let was_given_up =
-            lead.pending_resync.take().is_some_and(|pending_resync| pending_resync.given_up);
-        lead.run += 1;
-        lead.ahead = image;
+        let had_timed_out =
+            leader.pending_resync.take().is_some_and(|pending_resync| pending_resync.timed_out);
+        leader.run += 1;
+        leader.ahead = image;
         // Multi-batch operations begin again from the committed image: the broker is still silent, or repeats
         // its request.
-        for waiting in lead.plans.cancel_all(&mut lead.live) {
+        for waiting in leader.operations.cancel_all(&mut leader.soft_state) {
             effects.refuse(waiting, refusal::outcome_unknown());
         }
         // Soft state can depend on records that were not committed, such as a registration or a block of
         // producer ids. Heartbeats remain valid, unless this node has sent brokers to other controllers
         // meanwhile.
-        lead.live = if was_given_up {
-            LeaderSoftState::begin(&lead.ahead, now.ticks)
+        leader.soft_state = if had_timed_out {
+            LeaderSoftState::begin(&leader.ahead, now.ticks)
         } else {
-            lead.live.resync(&lead.ahead, now.ticks)
+            leader.soft_state.resync(&leader.ahead, now.ticks)
         };
         // The dropped operations may have left partitions without a leader.
-        lead.schedule.elected_leaderless(Some(PartitionCursor::default()), now.ticks);
+        leader.schedule.note_leaderless_elections(Some(PartitionCursor::default()), now.ticks);
         tracing::warn!(
             epoch,
-            run = lead.run,
+            run = leader.run,
             "resynchronized with the committed log; accepting requests again"
         );
         self.begin_term(now, effects);
@@ -106,12 +106,12 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) {
-        if self.lead.as_ref().is_none_or(|lead| lead.epoch != epoch) {
+        if self.leader.as_ref().is_none_or(|leader| leader.epoch != epoch) {
             return;
         }
         self.begin_resync(now);
-        if let Some(LeaderState { pending_resync: Some(pending_resync), .. }) = &mut self.lead
-            && !pending_resync.given_up
+        if let Some(LeaderState { pending_resync: Some(pending_resync), .. }) = &mut self.leader
+            && !pending_resync.timed_out
         {
             pending_resync.resign_at = now.ticks;
             self.resign_if_stuck(now, effects);
@@ -121,17 +121,17 @@ impl QuorumController {
     /// If the resync exceeds its time limit, offers leadership to other voters and fails all waiting requests
     /// with an unknown outcome.
     pub(super) fn resign_if_stuck(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(lead) = &mut self.lead else { return };
+        let Some(leader) = &mut self.leader else { return };
         let Some(pending_resync) =
-            lead.pending_resync.as_mut().filter(|it| it.resign_at <= now.ticks)
+            leader.pending_resync.as_mut().filter(|resync| resync.resign_at <= now.ticks)
         else {
             return;
         };
         let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
         pending_resync.resign_at = now.ticks.plus_ms(time_limit_ms);
-        pending_resync.given_up = true;
-        effects.resign = Some(lead.epoch);
-        for waiting in lead.take_waiting() {
+        pending_resync.timed_out = true;
+        effects.resign = Some(leader.epoch);
+        for waiting in leader.take_waiting() {
             effects.refuse(waiting, refusal::outcome_unknown());
         }
     }

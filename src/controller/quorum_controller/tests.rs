@@ -29,11 +29,11 @@ const EPOCH: Epoch = 3;
 
 /// A leader whose proposals are applied only when the test says so.
 struct Leader {
-    core: QuorumController,
+    controller: QuorumController,
     now: StepTime,
     proposed: Vec<Proposal>,
     effects: StepEffects,
-    answers: Arc<Mutex<Vec<Result<(), Refusal>>>>,
+    results: Arc<Mutex<Vec<Result<(), Refusal>>>>,
 }
 
 impl Leader {
@@ -42,7 +42,7 @@ impl Leader {
         let settings = Settings::default();
         let now = StepTime { millis: 1_000, ticks: Ticks(1_000_000) };
         let mut leader = Self {
-            core: QuorumController::new(
+            controller: QuorumController::new(
                 Arc::new(settings),
                 default_seeds(30),
                 RandomSource::seeded(1),
@@ -50,31 +50,31 @@ impl Leader {
             now,
             proposed: Vec::new(),
             effects: StepEffects::default(),
-            answers: Arc::default(),
+            results: Arc::default(),
         };
         if !voters.is_empty() {
-            leader.hear(QuorumEvent::Voters(voters));
+            leader.on_quorum_event(QuorumEvent::Voters(voters));
         }
         let epoch = EPOCH;
-        leader.hear(QuorumEvent::Leading { epoch, image });
+        leader.on_quorum_event(QuorumEvent::Leading { epoch, image });
         leader
     }
 
-    fn hear(&mut self, event: QuorumEvent) {
+    fn on_quorum_event(&mut self, event: QuorumEvent) {
         self.step(ControllerEvent::Quorum(event));
     }
 
     fn step(&mut self, event: ControllerEvent) {
-        let mut effects = self.core.step(event, self.now);
+        let mut effects = self.controller.step(event, self.now);
         self.proposed.append(&mut effects.proposals);
-        for (reply, replied) in effects.replies.drain(..) {
-            reply(replied);
+        for (reply, response) in effects.replies.drain(..) {
+            reply(response);
         }
         self.effects = effects;
     }
 
     fn outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
-        self.hear(QuorumEvent::Outcome { ticket, outcome });
+        self.on_quorum_event(QuorumEvent::Outcome { ticket, outcome });
     }
 
     /// Applies all proposals.
@@ -88,17 +88,17 @@ impl Leader {
         }
     }
 
-    fn pass_ms(&mut self, ms: i64) {
+    fn advance_ms(&mut self, ms: i64) {
         self.now.millis += ms;
         self.now.ticks = self.now.ticks.plus_ms(ms);
     }
 
     /// Sends a request for producer ids, which writes a record.
     fn request(&mut self, request: Box<dyn AnyWriteRequest>) {
-        let answers = Arc::clone(&self.answers);
-        let reply = Box::new(move |replied: RequestResult| {
-            let said = replied.result.map(drop).map_err(|(refusal, _answer)| refusal);
-            answers.lock().unwrap().push(said);
+        let results = Arc::clone(&self.results);
+        let reply = Box::new(move |response: RequestResult| {
+            let result = response.result.map(drop).map_err(|(refusal, _response)| refusal);
+            results.lock().unwrap().push(result);
         });
         self.step(ControllerEvent::Requests(vec![QueuedRequest {
             request,
@@ -110,14 +110,14 @@ impl Leader {
         }]));
     }
 
-    fn answers(&self) -> Vec<Result<(), Refusal>> {
-        std::mem::take(&mut *self.answers.lock().unwrap())
+    fn take_results(&self) -> Vec<Result<(), Refusal>> {
+        std::mem::take(&mut *self.results.lock().unwrap())
     }
 
     /// The control records of each proposed batch.
-    fn control(&self) -> Vec<Vec<ControlRecord>> {
-        let batches = self.proposed.iter().filter(|it| it.batch.is_control());
-        batches.map(|it| it.batch.decode_control().unwrap()).collect()
+    fn control_records(&self) -> Vec<Vec<ControlRecord>> {
+        let batches = self.proposed.iter().filter(|proposal| proposal.batch.is_control());
+        batches.map(|proposal| proposal.batch.decode_control().unwrap()).collect()
     }
 }
 
@@ -144,9 +144,9 @@ fn producer_ids(fixture: &TestCluster) -> Box<dyn AnyWriteRequest> {
 }
 
 #[test]
-fn a_term_begins_with_its_leader_and_the_voters() {
+fn term_begins_with_leader_change_and_voters() {
     let leader = Leader::elected(Image::default(), voters());
-    let [first] = leader.control().try_into().unwrap();
+    let [first] = leader.control_records().try_into().unwrap();
     assert!(matches!(
         &first[..],
         [
@@ -160,17 +160,17 @@ fn a_term_begins_with_its_leader_and_the_voters() {
 
 /// An empty voter set in the log would tell brokers that there are no controllers.
 #[test]
-fn voters_that_are_not_known_are_not_written() {
+fn unknown_voter_set_is_not_written() {
     let mut leader = Leader::elected(Image::default(), Vec::new());
-    assert_eq!(leader.control()[0].len(), 1);
+    assert_eq!(leader.control_records()[0].len(), 1);
     leader.proposed.clear();
-    leader.hear(QuorumEvent::Voters(voters()));
+    leader.on_quorum_event(QuorumEvent::Voters(voters()));
     let expected = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters())];
-    assert_eq!(leader.control(), [expected]);
+    assert_eq!(leader.control_records(), [expected]);
 }
 
 #[test]
-fn a_term_whose_first_batch_was_lost_begins_again() {
+fn lost_first_batch_is_proposed_again() {
     let mut leader = Leader::elected(Image::default(), voters());
     for proposal in std::mem::take(&mut leader.proposed) {
         leader.outcome(proposal.ticket, ProposalOutcome::NotAppended);
@@ -178,14 +178,14 @@ fn a_term_whose_first_batch_was_lost_begins_again() {
     assert_eq!(leader.effects.barrier, Some(EPOCH));
     let image = Some(Image::default());
     let epoch = EPOCH;
-    leader.hear(QuorumEvent::Barrier { epoch, image });
-    assert_eq!(leader.control()[0].len(), 3);
+    leader.on_quorum_event(QuorumEvent::Barrier { epoch, image });
+    assert_eq!(leader.control_records()[0].len(), 3);
     assert_eq!(leader.proposed[0].run, 2);
     assert_eq!(leader.proposed[0].batch.base_offset(), 0);
 }
 
 #[test]
-fn a_leader_that_cannot_resync_answers_waiting_requests() {
+fn resync_timeout_fails_waiting_requests() {
     let fixture = fixture();
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
@@ -194,29 +194,29 @@ fn a_leader_that_cannot_resync_answers_waiting_requests() {
     }
     let [stuck, lost] = std::mem::take(&mut leader.proposed).try_into().unwrap();
     leader.outcome(lost.ticket, ProposalOutcome::NotAppended);
-    assert_eq!(leader.answers().len(), 1, "the lost one is answered");
-    assert!(!leader.core.takes_requests(), "others wait");
-    leader.pass_ms(2 * Settings::default().raft_election_max_ms as i64);
-    assert!(leader.core.wake_at().is_some_and(|at| at <= leader.now.ticks));
+    assert_eq!(leader.take_results().len(), 1, "the lost one is answered");
+    assert!(!leader.controller.takes_requests(), "others wait");
+    leader.advance_ms(2 * Settings::default().raft_election_max_ms as i64);
+    assert!(leader.controller.wake_at().is_some_and(|deadline| deadline <= leader.now.ticks));
     leader.step(ControllerEvent::Tick);
     assert_eq!(leader.effects.resign, Some(EPOCH));
-    assert_eq!(leader.answers(), [Err(refusal::outcome_unknown())]);
-    assert!(leader.core.takes_requests(), "to send them elsewhere");
+    assert_eq!(leader.take_results(), [Err(refusal::outcome_unknown())]);
+    assert!(leader.controller.takes_requests(), "to send them elsewhere");
     leader.request(producer_ids(&fixture));
-    assert_eq!(leader.answers(), [Err(refusal::not_controller(None))]);
+    assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
 
     // No other leader was elected and the majority responds again, so this leader continues with the log.
     leader.outcome(stuck.ticket, ProposalOutcome::Applied);
     assert_eq!(leader.effects.barrier, Some(EPOCH));
     let (epoch, image) = (EPOCH, Some(stuck.after));
-    leader.hear(QuorumEvent::Barrier { epoch, image });
+    leader.on_quorum_event(QuorumEvent::Barrier { epoch, image });
     leader.request(producer_ids(&fixture));
     leader.apply();
-    assert_eq!(leader.answers(), [Ok(())]);
+    assert_eq!(leader.take_results(), [Ok(())]);
 }
 
 /// A leader with follower 41, which is asked to migrate to that controller after another client's write.
-fn giving() -> Leader {
+fn migrating_leader() -> Leader {
     let mut fixture = fixture();
     let features = fixture.image.features().iter().map(|(name, level, _)| ControllerFeature {
         name: name.to_owned(),
@@ -244,10 +244,10 @@ fn giving() -> Leader {
         last_fetch_ms: leader.now.millis,
         last_caught_up_ms: leader.now.millis,
     };
-    let (followers, may_be_given) = (vec![follower], true);
+    let (followers, supports_migration) = (vec![follower], true);
     leader.step(ControllerEvent::BrokerLogs(BrokerLogPositions {
         followers,
-        supports_handover: may_be_given,
+        supports_handover: supports_migration,
         ..BrokerLogPositions::default()
     }));
     leader.request(producer_ids(&fixture));
@@ -256,63 +256,73 @@ fn giving() -> Leader {
         is_agreed: true,
     })));
     leader.request(producer_ids(&fixture));
-    assert_eq!(leader.answers(), [Err(refusal::not_controller(None))], "nothing comes behind it");
-    let [last] = leader.control().try_into().unwrap();
-    let [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(successors)] =
+    assert_eq!(
+        leader.take_results(),
+        [Err(refusal::not_controller(None))],
+        "nothing comes behind it"
+    );
+    let [last] = leader.control_records().try_into().unwrap();
+    let [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)] =
         &last[..]
     else {
         panic!("{last:?}")
     };
-    assert_eq!((old_voters, successors[0].id, successors.len()), (&voters(), BrokerId(41), 1));
+    assert_eq!(
+        (old_voters, new_controllers[0].id, new_controllers.len()),
+        (&voters(), BrokerId(41), 1)
+    );
     leader
 }
 
 #[test]
-fn a_controller_never_leads_again_after_the_quorum_transfer() {
-    let mut leader = giving();
-    let given = leader.proposed.last().unwrap().after.clone();
+fn controller_never_leads_after_migration_to_kafka() {
+    let mut leader = migrating_leader();
+    let migrated_image = leader.proposed.last().unwrap().after.clone();
     leader.apply();
-    assert_eq!(leader.answers(), [Ok(()), Ok(())]);
+    assert_eq!(leader.take_results(), [Ok(()), Ok(())]);
     assert_eq!(leader.effects.barrier, Some(EPOCH));
-    leader.hear(QuorumEvent::Barrier { epoch: EPOCH, image: Some(given.clone()) });
-    assert!(leader.core.ahead().is_none() && leader.core.wake_at().is_none());
+    leader.on_quorum_event(QuorumEvent::Barrier {
+        epoch: EPOCH,
+        image: Some(migrated_image.clone()),
+    });
+    assert!(leader.controller.ahead().is_none() && leader.controller.wake_at().is_none());
     let epoch = EPOCH + 1;
-    leader.hear(QuorumEvent::Leading { epoch, image: given });
-    assert!(leader.core.ahead().is_none() && leader.proposed.is_empty());
+    leader.on_quorum_event(QuorumEvent::Leading { epoch, image: migrated_image });
+    assert!(leader.controller.ahead().is_none() && leader.proposed.is_empty());
     leader.request(producer_ids(&fixture()));
-    assert_eq!(leader.answers(), [Err(refusal::not_controller(None))]);
+    assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
 }
 
 #[test]
-fn a_leader_continues_if_the_quorum_transfer_was_not_appended() {
-    let mut leader = giving();
+fn leader_continues_if_migration_is_not_appended() {
+    let mut leader = migrating_leader();
     let last = leader.proposed.pop().unwrap();
     let before = leader.proposed.last().unwrap().after.clone();
     leader.apply();
     leader.outcome(last.ticket, ProposalOutcome::NotAppended);
-    leader.hear(QuorumEvent::Barrier { epoch: EPOCH, image: Some(before) });
-    assert_eq!(leader.answers(), [Ok(()), Err(refusal::not_controller(None))]);
+    leader.on_quorum_event(QuorumEvent::Barrier { epoch: EPOCH, image: Some(before) });
+    assert_eq!(leader.take_results(), [Ok(()), Err(refusal::not_controller(None))]);
     leader.request(producer_ids(&fixture()));
     leader.apply();
-    assert_eq!(leader.answers(), [Ok(())]);
+    assert_eq!(leader.take_results(), [Ok(())]);
 }
 
 /// Proposals in flight may never end, and no further requests arrive.
 #[test]
-fn a_leader_out_of_contact_answers_all_requests_at_once() {
+fn lost_quorum_contact_fails_requests_immediately() {
     let fixture = fixture();
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
     leader.request(producer_ids(&fixture));
     let epoch = EPOCH;
-    leader.hear(QuorumEvent::OutOfContact { epoch: epoch - 1 });
-    assert_eq!(leader.answers(), [], "that was another term");
-    leader.hear(QuorumEvent::OutOfContact { epoch });
-    assert_eq!(leader.answers(), [Err(refusal::outcome_unknown())]);
+    leader.on_quorum_event(QuorumEvent::OutOfContact { epoch: epoch - 1 });
+    assert_eq!(leader.take_results(), [], "that was another term");
+    leader.on_quorum_event(QuorumEvent::OutOfContact { epoch });
+    assert_eq!(leader.take_results(), [Err(refusal::outcome_unknown())]);
     assert_eq!(leader.effects.resign, Some(epoch));
-    assert!(leader.core.takes_requests());
+    assert!(leader.controller.takes_requests());
     leader.request(producer_ids(&fixture));
-    assert_eq!(leader.answers(), [Err(refusal::not_controller(None))]);
+    assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
     // The majority responds again.
     leader.apply();
     assert_eq!(leader.effects.barrier, Some(epoch));
@@ -321,39 +331,40 @@ fn a_leader_out_of_contact_answers_all_requests_at_once() {
 /// A controller that was paused for almost a session timeout must not fence brokers whose heartbeats it could
 /// not receive.
 #[test]
-fn brokers_are_not_blamed_for_the_controllers_absence() {
+fn controller_pause_extends_broker_sessions() {
     let mut fixture = fixture();
     fixture = fixture.topic("a", &[&[1]]);
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
-    let fenced = |leader: &Leader| leader.core.ahead().unwrap().broker(BrokerId(1)).unwrap().fenced;
+    let fenced =
+        |leader: &Leader| leader.controller.ahead().unwrap().broker(BrokerId(1)).unwrap().fenced;
     let timeout_ms = Settings::default().broker_session_timeout_ms;
-    leader.pass_ms(timeout_ms - 100);
+    leader.advance_ms(timeout_ms - 100);
     leader.step(ControllerEvent::Tick);
     leader.apply();
     for _ in 0..20 {
-        leader.pass_ms(timeout_ms / 20 - 1);
+        leader.advance_ms(timeout_ms / 20 - 1);
         leader.step(ControllerEvent::Tick);
         leader.apply();
         assert!(!fenced(&leader), "it still has what it missed");
     }
-    leader.pass_ms(200);
+    leader.advance_ms(200);
     leader.step(ControllerEvent::Tick);
     assert!(fenced(&leader), "now it has had its whole session");
 }
 
 /// All brokers are silent, but the controller wakes often enough to detect its own pause.
 #[test]
-fn a_leader_with_sessions_is_woken_often() {
+fn leader_with_sessions_ticks_often() {
     let leader = Leader::elected(fixture().image, voters());
-    let wake = leader.core.wake_at().unwrap();
+    let deadline = leader.controller.wake_at().unwrap();
     let timeout_ms = Settings::default().broker_session_timeout_ms;
-    assert!(wake.ms_since(leader.now.ticks) < timeout_ms / 8);
+    assert!(deadline.ms_since(leader.now.ticks) < timeout_ms / 8);
 }
 
 /// A request whose decision panics is refused, and the next one is decided normally.
 #[test]
-fn a_panic_is_its_own_requests_failure() {
+fn panic_fails_only_its_request() {
     struct Panics(Box<dyn AnyWriteRequest>);
     impl AnyWriteRequest for Panics {
         fn decide(
@@ -370,15 +381,15 @@ fn a_panic_is_its_own_requests_failure() {
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
     leader.request(Box::new(Panics(erase(BrokerHeartbeatRequest::default()))));
-    assert_eq!(leader.answers(), [Err(refusal::internal())]);
+    assert_eq!(leader.take_results(), [Err(refusal::internal())]);
     leader.request(producer_ids(&fixture));
     leader.apply();
-    assert_eq!(leader.answers(), [Ok(())]);
+    assert_eq!(leader.take_results(), [Ok(())]);
 }
 
 /// Constant client load does not block an operation of many slices, and the operation does not block clients.
 #[test]
-fn long_plans_and_busy_clients_get_on_side_by_side() {
+fn multi_batch_operation_interleaves_with_requests() {
     const SLICES: usize = 5;
     let replicas: Vec<&[i32]> = vec![&[1, 2]; SLICES * RECORDS_PER_SLICE_MAX];
     let fixture = TestCluster::new().brokers(2).topic("a", &replicas);
@@ -386,40 +397,40 @@ fn long_plans_and_busy_clients_get_on_side_by_side() {
     leader.apply();
     leader.request(erase(UnregisterBrokerRequest::default().with_broker_id(BrokerId(2))));
     for _ in 0..2 * SLICES {
-        while leader.core.takes_requests() {
+        while leader.controller.takes_requests() {
             leader.request(producer_ids(&fixture));
         }
-        if leader.core.busy() {
+        if leader.controller.busy() {
             leader.step(ControllerEvent::Tick);
         }
         // There are always client proposals in flight.
         leader.apply_oldest(2);
-        assert!(!leader.answers().is_empty());
+        assert!(!leader.take_results().is_empty());
     }
-    assert!(leader.core.ahead().unwrap().broker(BrokerId(2)).is_none());
+    assert!(leader.controller.ahead().unwrap().broker(BrokerId(2)).is_none());
 }
 
 /// This holds for any disk latency and any number of elections.
 #[test]
-fn background_elections_leave_room_for_requests() {
+fn background_elections_do_not_block_requests() {
     let replicas: Vec<&[i32]> = vec![&[1]; 5 * ELECTIONS_PER_RUN_MAX];
     let mut fixture = TestCluster::new().brokers(1).topic("a", &replicas);
     let topic = fixture.image.topic_by_name("a").expect("the fixture has it");
-    let lost = topic.partitions().map(|partition| {
+    let leaderless = topic.partitions().map(|partition| {
         Record::from(PartitionRecord { leader: NO_BROKER, ..partition.to_owned().to_record() })
     });
-    let lost: Vec<_> = lost.collect();
-    fixture.write(lost);
+    let leaderless: Vec<_> = leaderless.collect();
+    fixture.write(leaderless);
     let mut leader = Leader::elected(fixture.image, voters());
     for _ in 0..10 {
-        leader.pass_ms(10);
+        leader.advance_ms(10);
         leader.step(ControllerEvent::Tick);
     }
-    assert!(leader.core.takes_requests());
-    while leader.core.ahead().unwrap().counts().leaderless > 0 {
+    assert!(leader.controller.takes_requests());
+    while leader.controller.ahead().unwrap().counts().leaderless > 0 {
         assert!(!leader.proposed.is_empty(), "it goes on when something is written");
         leader.apply();
-        leader.pass_ms(10);
+        leader.advance_ms(10);
         leader.step(ControllerEvent::Tick);
     }
 }
@@ -427,7 +438,7 @@ fn background_elections_leave_room_for_requests() {
 /// When any broker is unfenced, partitions that can have a leader again get one in the same batch. Here a
 /// configuration and a directory that is online again make that possible.
 #[test]
-fn a_broker_that_comes_back_has_leaders_elected_wherever_one_can_be() {
+fn unfencing_elects_leaders_for_leaderless_partitions() {
     let fixture = TestCluster::new()
         .feature(crate::features::ELR_VERSION, 0)
         .brokers(3)
@@ -446,34 +457,34 @@ fn a_broker_that_comes_back_has_leaders_elected_wherever_one_can_be() {
         .with_current_metadata_offset(broker.registered_at);
     leader.request(erase(heartbeat));
     let [proposal] = std::mem::take(&mut leader.proposed).try_into().unwrap();
-    let written = proposal.batch.decode().unwrap();
-    let written: Vec<_> = written.iter().map(|it| fixture.record_text(it)).collect();
-    assert_eq!(written, ["broker 2 fenced=-1", "a-0 isr=[3] leader=3 recovery=1", "b-0 leader=3"]);
+    let records = proposal.batch.decode().unwrap();
+    let records: Vec<_> = records.iter().map(|record| fixture.record_text(record)).collect();
+    assert_eq!(records, ["broker 2 fenced=-1", "a-0 isr=[3] leader=3 recovery=1", "b-0 leader=3"]);
 }
 
 /// The first slice ended the broker's session. Without a new one the broker would never be fenced.
 #[test]
-fn a_silent_broker_is_fenced_although_its_plan_failed_midway() {
+fn expired_broker_is_fenced_after_failed_slice() {
     let replicas: Vec<&[i32]> = vec![&[1]; RECORDS_PER_SLICE_MAX + 1];
     let fixture = TestCluster::new().brokers(1).topic("a", &replicas);
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
-    while !leader.core.busy() {
-        leader.pass_ms(500);
+    while !leader.controller.busy() {
+        leader.advance_ms(500);
         leader.step(ControllerEvent::Tick);
         leader.apply();
     }
-    let plans = &mut leader.core.lead.as_mut().unwrap().plans;
-    let mut active = plans.take().unwrap();
+    let operations = &mut leader.controller.leader.as_mut().unwrap().operations;
+    let mut operation = operations.take().unwrap();
     let (name, topic_id) = ("too long to write ".repeat(10_000), Uuid::from_u128(1));
-    active.plan.last = vec![TopicRecord { name, topic_id }.into()];
-    plans.push(active);
-    let image = after_silence(&mut leader, fixture.image);
+    operation.plan.last = vec![TopicRecord { name, topic_id }.into()];
+    operations.push(operation);
+    let image = expire_sessions(&mut leader, fixture.image);
     assert!(image.broker(BrokerId(1)).unwrap().fenced);
 }
 
 #[test]
-fn a_broker_without_a_session_is_never_silent() {
+fn sessionless_broker_never_expires() {
     let mut leader = Leader::elected(fixture().image, voters());
     leader.apply();
     let request = RegisterSessionlessBroker {
@@ -487,51 +498,51 @@ fn a_broker_without_a_session_is_never_silent() {
     leader.request(Box::new(YaktRequest::RegisterBroker(request)));
     let registered = leader.proposed.last().unwrap().after.clone();
     leader.apply();
-    let image = after_silence(&mut leader, registered);
+    let image = expire_sessions(&mut leader, registered);
     let is_fenced = |image: &Image, id| image.broker(BrokerId(id)).unwrap().fenced;
     assert!(is_fenced(&image, 1) && !is_fenced(&image, 7));
 
     let mut next = Leader::elected(image.clone(), voters());
     next.apply();
-    let image = after_silence(&mut next, image);
+    let image = expire_sessions(&mut next, image);
     assert!(!is_fenced(&image, 7), "the next leader knows it, too");
 }
 
 /// A lost proposal does not affect the heartbeats that were received.
 #[test]
-fn a_leader_that_settles_remembers_who_was_silent() {
+fn resync_keeps_broker_session_deadlines() {
     let session_ms = Settings::default().broker_session_timeout_ms;
     let fixture = fixture();
     let mut leader = Leader::elected(fixture.image.clone(), voters());
     leader.apply();
-    let image = silence(&mut leader, fixture.image.clone(), session_ms * 2 / 3);
+    let image = run_without_heartbeats(&mut leader, fixture.image.clone(), session_ms * 2 / 3);
     leader.request(producer_ids(&fixture));
     let [lost] = std::mem::take(&mut leader.proposed).try_into().unwrap();
     leader.outcome(lost.ticket, ProposalOutcome::NotAppended);
-    leader.hear(QuorumEvent::Barrier { epoch: EPOCH, image: Some(image.clone()) });
-    let image = silence(&mut leader, image, session_ms / 4);
+    leader.on_quorum_event(QuorumEvent::Barrier { epoch: EPOCH, image: Some(image.clone()) });
+    let image = run_without_heartbeats(&mut leader, image, session_ms / 4);
     assert!(!image.broker(BrokerId(1)).unwrap().fenced);
-    let image = silence(&mut leader, image, session_ms / 6);
+    let image = run_without_heartbeats(&mut leader, image, session_ms / 6);
     assert!(image.broker(BrokerId(1)).unwrap().fenced, "its session is no longer for that");
 }
 
 /// Each fence holds a copy of what it changed until it is committed.
 #[test]
-fn a_room_that_falls_silent_is_fenced_a_few_brokers_at_a_time() {
+fn mass_fencing_limits_proposals_in_flight() {
     const BROKERS: usize = 20;
     let ids: Vec<[i32; 1]> = (1..=BROKERS as i32).map(|id| [id]).collect();
-    let led = |id| std::iter::repeat_n(id, RECORDS_PER_SLICE_MAX - 1);
-    let replicas: Vec<&[i32]> = ids.iter().flat_map(|id| led(&id[..])).collect();
+    let replicas_of = |id| std::iter::repeat_n(id, RECORDS_PER_SLICE_MAX - 1);
+    let replicas: Vec<&[i32]> = ids.iter().flat_map(|id| replicas_of(&id[..])).collect();
     let fixture = TestCluster::new().brokers(BROKERS as i32).topic("a", &replicas);
     let mut leader = Leader::elected(fixture.image, voters());
     leader.apply();
     let unfenced = |leader: &Leader| {
-        let image = leader.core.ahead().unwrap();
+        let image = leader.controller.ahead().unwrap();
         image.brokers().filter(|broker| !broker.fenced).count()
     };
     while unfenced(&leader) == BROKERS {
         leader.apply();
-        leader.pass_ms(500);
+        leader.advance_ms(500);
         leader.step(ControllerEvent::Tick);
     }
     leader.step(ControllerEvent::Tick);
@@ -547,7 +558,7 @@ fn a_room_that_falls_silent_is_fenced_a_few_brokers_at_a_time() {
 /// Broker 1 falls silent, then broker 2, which has so few partitions that its plan could overtake that of broker 1.
 /// As in Kafka, broker 2 must be the replica whose log counts, also if it restarts uncleanly and broker 1 loses its disk.
 #[test]
-fn brokers_leave_an_isr_in_the_order_of_their_failures_although_that_takes_several_batches() {
+fn brokers_leave_isr_in_failure_order() {
     for elr in [0, 1] {
         for own_partitions in [0, 2 * RECORDS_PER_SLICE_MAX] {
             let mut replicas: Vec<&[i32]> = vec![&[2]; own_partitions];
@@ -557,32 +568,32 @@ fn brokers_leave_an_isr_in_the_order_of_their_failures_although_that_takes_sever
             let fixture = fixture.brokers(2).topic("a", &replicas);
             let mut leader = Leader::elected(fixture.image.clone(), voters());
             leader.apply();
-            let image = after_silence(&mut leader, fixture.image);
-            assert!(image.brokers().all(|it| it.fenced));
-            for partition in image.partitions().filter(|it| it.replica_count() == 2) {
-                let it = partition.to_owned();
+            let image = expire_sessions(&mut leader, fixture.image);
+            assert!(image.brokers().all(|broker| broker.fenced));
+            for partition in image.partitions().filter(|partition| partition.replica_count() == 2) {
+                let state = partition.to_owned();
                 let last = vec![BrokerId(2)];
                 let expected = match elr {
                     0 => (last, Vec::new(), Vec::new()),
                     _ => (Vec::new(), last.clone(), last),
                 };
-                assert_eq!((it.isr, it.elr, it.last_known_elr), expected);
+                assert_eq!((state.isr, state.elr, state.last_known_elr), expected);
             }
         }
     }
 }
 
 /// The state after two session timeouts without heartbeats.
-fn after_silence(leader: &mut Leader, image: Image) -> Image {
-    silence(leader, image, 2 * Settings::default().broker_session_timeout_ms)
+fn expire_sessions(leader: &mut Leader, image: Image) -> Image {
+    run_without_heartbeats(leader, image, 2 * Settings::default().broker_session_timeout_ms)
 }
 
 /// The state after this time without heartbeats. The leader steps often, so this is not taken for a pause of
 /// the controller.
-fn silence(leader: &mut Leader, mut image: Image, ms: i64) -> Image {
-    const LOOKS: i64 = 100;
-    for _ in 0..LOOKS {
-        leader.pass_ms(ms / LOOKS);
+fn run_without_heartbeats(leader: &mut Leader, mut image: Image, ms: i64) -> Image {
+    const STEPS: i64 = 100;
+    for _ in 0..STEPS {
+        leader.advance_ms(ms / STEPS);
         leader.step(ControllerEvent::Tick);
         if let Some(last) = leader.proposed.last() {
             image = last.after.clone();

@@ -13,12 +13,12 @@ use crate::records::control::ControlRecord;
 use crate::rules::test_cluster::TestCluster;
 
 const EPOCH: Epoch = 5;
-const OWN: u128 = 300;
+const LOCAL_DIRECTORY: u128 = 300;
 
 /// A quorum that accepts every change.
-struct Willing;
+struct AcceptingRaftClient;
 
-impl RaftClient for Willing {
+impl RaftClient for AcceptingRaftClient {
     fn propose(&self, _: Proposal) {}
     fn barrier(&self, _: Epoch) {}
     fn resign(&self, _: Epoch) {}
@@ -40,8 +40,8 @@ fn voter(id: i32, directory: u128) -> Voter {
 }
 
 /// Node 3000 leads voters 3000 and 3001; broker 1 is registered.
-fn leading() -> PublishedState {
-    let voters = vec![voter(3000, OWN), voter(3001, 301)];
+fn leader_state() -> PublishedState {
+    let voters = vec![voter(3000, LOCAL_DIRECTORY), voter(3001, 301)];
     let mut image = TestCluster::new().brokers(1).image;
     let records = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.clone())];
     let batch = Batch::control(image.end_offset(), EPOCH, 0, &records).unwrap();
@@ -54,17 +54,17 @@ fn leading() -> PublishedState {
     published
 }
 
-fn following() -> PublishedState {
-    let mut published = leading();
+fn follower_state() -> PublishedState {
+    let mut published = leader_state();
     published.quorum.leader = Some(BrokerId(3001));
     published.quorum.active = false;
     published
 }
 
 /// The voter set changed, and the log does not contain it yet.
-fn changing() -> PublishedState {
-    let mut published = leading();
-    published.quorum.voters = Arc::new(vec![voter(3000, OWN)]);
+fn pending_voter_change() -> PublishedState {
+    let mut published = leader_state();
+    published.quorum.voters = Arc::new(vec![voter(3000, LOCAL_DIRECTORY)]);
     published
 }
 
@@ -75,11 +75,11 @@ fn settings() -> Settings {
 /// Runs a request; the quorum responds at once.
 fn with_voter_requests<T>(
     published: &PublishedState,
-    ask: impl AsyncFnOnce(&VoterRequests<'_>) -> T,
+    send: impl AsyncFnOnce(&VoterRequests<'_>) -> T,
 ) -> T {
     let settings = settings();
-    let voters = VoterRequests { published, settings: &settings, propose: &Willing };
-    ask(&voters).now_or_never().expect("nothing waits")
+    let voters = VoterRequests { published, settings: &settings, propose: &AcceptingRaftClient };
+    send(&voters).now_or_never().expect("nothing waits")
 }
 
 #[track_caller]
@@ -100,28 +100,28 @@ fn add(
         .with_voter_id(id)
         .with_voter_directory_id(Uuid::from_u128(directory))
         .with_listeners(vec![listener]);
-    let answer = with_voter_requests(published, async |voters| voters.add(&request).await);
-    assert_eq!(answer.error_code, expected);
+    let response = with_voter_requests(published, async |voters| voters.add(&request).await);
+    assert_eq!(response.error_code, expected);
     if cluster != "here" {
         let text = format!("Expected cluster ID here, but got cluster ID {cluster}");
-        assert_eq!(answer.error_message.as_deref(), Some(&*text));
+        assert_eq!(response.error_message.as_deref(), Some(&*text));
     }
 }
 
 #[test]
-fn a_voter_is_added_if_it_can_be() {
-    add(&leading(), 3002, 302, "controller", "here", 0);
-    add(&following(), 3002, 302, "CONTROLLER", "there", 104);
-    add(&following(), -1, 0, "OTHER", "here", 6);
-    add(&changing(), -1, 302, "CONTROLLER", "here", 42);
-    add(&changing(), 3002, 0, "CONTROLLER", "here", 42);
-    add(&changing(), 3002, 302, "OTHER", "here", 42);
-    add(&changing(), 3002, 302, "CONTROLLER", "here", 7);
-    add(&leading(), 1, 302, "CONTROLLER", "here", 42);
+fn add_voter_validates_request() {
+    add(&leader_state(), 3002, 302, "controller", "here", 0);
+    add(&follower_state(), 3002, 302, "CONTROLLER", "there", 104);
+    add(&follower_state(), -1, 0, "OTHER", "here", 6);
+    add(&pending_voter_change(), -1, 302, "CONTROLLER", "here", 42);
+    add(&pending_voter_change(), 3002, 0, "CONTROLLER", "here", 42);
+    add(&pending_voter_change(), 3002, 302, "OTHER", "here", 42);
+    add(&pending_voter_change(), 3002, 302, "CONTROLLER", "here", 7);
+    add(&leader_state(), 1, 302, "CONTROLLER", "here", 42);
 }
 
 #[test]
-fn a_voter_has_so_many_listeners_at_most() {
+fn voter_listener_count_is_limited() {
     let listener = |n: usize| {
         let name = if n == 0 { "CONTROLLER".to_owned() } else { format!("L{n}") };
         add_raft_voter_request::Listener::default()
@@ -135,8 +135,9 @@ fn a_voter_has_so_many_listeners_at_most() {
             .with_voter_id(3002)
             .with_voter_directory_id(Uuid::from_u128(302))
             .with_listeners((0..count).map(listener).collect());
-        let answer = with_voter_requests(&leading(), async |voters| voters.add(&request).await);
-        assert_eq!(answer.error_code, code, "{count} listeners");
+        let response =
+            with_voter_requests(&leader_state(), async |voters| voters.add(&request).await);
+        assert_eq!(response.error_code, code, "{count} listeners");
     }
 }
 
@@ -146,18 +147,18 @@ fn remove(published: &PublishedState, id: i32, directory: u128, expected: i16) {
         .with_cluster_id(None)
         .with_voter_id(id)
         .with_voter_directory_id(Uuid::from_u128(directory));
-    let answer = with_voter_requests(published, async |voters| voters.remove(&request).await);
-    assert_eq!(answer.error_code, expected);
+    let response = with_voter_requests(published, async |voters| voters.remove(&request).await);
+    assert_eq!(response.error_code, expected);
 }
 
 #[test]
-fn a_voter_or_a_learner_is_removed_if_it_can_be() {
-    remove(&leading(), 3001, 301, 0);
-    remove(&leading(), 3000, OWN, 0);
-    remove(&following(), 3001, 301, 6);
-    remove(&leading(), -1, 301, 42);
-    remove(&changing(), 3001, 301, 7);
-    remove(&leading(), 3002, 302, 0);
+fn remove_voter_validates_request() {
+    remove(&leader_state(), 3001, 301, 0);
+    remove(&leader_state(), 3000, LOCAL_DIRECTORY, 0);
+    remove(&follower_state(), 3001, 301, 6);
+    remove(&leader_state(), -1, 301, 42);
+    remove(&pending_voter_change(), 3001, 301, 7);
+    remove(&leader_state(), 3002, 302, 0);
 }
 
 #[track_caller]
@@ -176,21 +177,21 @@ fn update(published: &PublishedState, epoch: Epoch, id: i32, range: (i16, i16), 
         .with_voter_directory_id(Uuid::from_u128(301))
         .with_listeners(vec![listener])
         .with_k_raft_version_feature(feature);
-    let answer = with_voter_requests(published, async |voters| voters.update(&request).await);
-    assert_eq!(answer.error_code, expected);
+    let response = with_voter_requests(published, async |voters| voters.update(&request).await);
+    assert_eq!(response.error_code, expected);
     let leader = published.quorum.leader.unwrap();
-    assert_eq!(answer.current_leader.leader_id, leader);
-    assert_eq!(answer.current_leader.leader_epoch, EPOCH);
+    assert_eq!(response.current_leader.leader_id, leader);
+    assert_eq!(response.current_leader.leader_epoch, EPOCH);
 }
 
 #[test]
-fn a_voter_moves_in_the_leaders_own_epoch() {
-    update(&leading(), EPOCH, 3001, (0, 1), 0);
-    update(&following(), EPOCH - 1, 3001, (0, 1), 74);
-    update(&following(), EPOCH + 1, 3001, (0, 1), 75);
-    update(&following(), EPOCH, 3001, (0, 1), 6);
-    update(&changing(), EPOCH, 3001, (1, 0), 42);
-    update(&changing(), EPOCH, 3001, (0, 1), 7);
-    update(&leading(), EPOCH, 3001, (0, 0), 42);
-    update(&leading(), EPOCH, 3002, (0, 1), 127);
+fn update_voter_validates_epoch_and_version() {
+    update(&leader_state(), EPOCH, 3001, (0, 1), 0);
+    update(&follower_state(), EPOCH - 1, 3001, (0, 1), 74);
+    update(&follower_state(), EPOCH + 1, 3001, (0, 1), 75);
+    update(&follower_state(), EPOCH, 3001, (0, 1), 6);
+    update(&pending_voter_change(), EPOCH, 3001, (1, 0), 42);
+    update(&pending_voter_change(), EPOCH, 3001, (0, 1), 7);
+    update(&leader_state(), EPOCH, 3001, (0, 0), 42);
+    update(&leader_state(), EPOCH, 3002, (0, 1), 127);
 }

@@ -6,7 +6,7 @@ use crate::records::{ConfigRecord, FeatureLevelRecord, TopicRecord};
 
 const ID: SnapshotId = SnapshotId { epoch: 3, end_offset: 1234 };
 
-fn head() -> SnapshotHeader {
+fn header() -> SnapshotHeader {
     let endpoint = Endpoint { name: "CONTROLLER".into(), host: "h".into(), port: 9093 };
     let directory_id = Uuid::from_u128(7);
     let voters = vec![Voter { id: BrokerId(1), directory_id, endpoints: vec![endpoint] }];
@@ -21,16 +21,16 @@ fn records(count: u128) -> Vec<Record> {
 
 fn contents(path: &Path) -> anyhow::Result<(SnapshotHeader, Vec<Record>)> {
     let contents = read(path)?;
-    let head = contents.head.clone();
+    let header = contents.head.clone();
     let mut records = Vec::new();
     for batch in contents {
         records.extend(batch?.decode()?);
     }
-    Ok((head, records))
+    Ok((header, records))
 }
 
 #[test]
-fn names_are_kafkas() {
+fn file_names_match_kafka() {
     assert_eq!(ID.file_name(), "00000000000000001234-0000000003.checkpoint");
     assert_eq!(SnapshotId::parse(&ID.file_name()), Some(ID));
     for other in [
@@ -46,48 +46,49 @@ fn names_are_kafkas() {
 }
 
 #[test]
-fn what_is_written_is_read_and_always_the_same_bytes() {
-    let folder = tempfile::tempdir().unwrap();
+fn snapshot_round_trips_and_is_deterministic() {
+    let dir = tempfile::tempdir().unwrap();
     for count in [1, 1024, 1025, 3000] {
-        let path = folder.path().join(count.to_string());
-        let written = write(&path, ID, &head(), 30, records(count)).unwrap();
-        assert_eq!(contents(&path).unwrap(), (head(), records(count)));
+        let path = dir.path().join(count.to_string());
+        let checksum = write(&path, ID, &header(), 30, records(count)).unwrap();
+        assert_eq!(contents(&path).unwrap(), (header(), records(count)));
         let bytes = fs::read(&path).unwrap();
         assert_eq!(
-            written,
+            checksum,
             FileChecksum { bytes: bytes.len() as u64, crc: crc32c::crc32c(&bytes) }
         );
-        let again = folder.path().join("again");
-        assert_eq!(write(&again, ID, &head(), 30, records(count)).unwrap(), written);
-        fs::remove_file(again).unwrap();
+        let second_path = dir.path().join("again");
+        assert_eq!(write(&second_path, ID, &header(), 30, records(count)).unwrap(), checksum);
+        fs::remove_file(second_path).unwrap();
     }
 }
 
 #[test]
-fn records_that_fill_a_batch_go_into_the_next() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("large");
+fn large_records_are_split_across_batches() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("large");
     let value = Some("x".repeat(30_000));
     let config = ConfigRecord { resource_type: 2, value, ..Default::default() };
-    let many = vec![Record::from(config); 600];
-    write(&path, ID, &head(), 30, many.clone()).unwrap();
-    assert_eq!(contents(&path).unwrap().1, many);
+    let large_records = vec![Record::from(config); 600];
+    write(&path, ID, &header(), 30, large_records.clone()).unwrap();
+    assert_eq!(contents(&path).unwrap().1, large_records);
     assert_eq!(read(&path).unwrap().count(), 3);
 
     let name = "x".repeat(40_000);
-    let poison = Record::from(TopicRecord { name, topic_id: Uuid::nil() });
-    let other = folder.path().join("poison");
-    let error = write(&other, ID, &head(), 30, [records(1), vec![poison]].concat()).unwrap_err();
+    let oversized = Record::from(TopicRecord { name, topic_id: Uuid::nil() });
+    let other = dir.path().join("poison");
+    let error =
+        write(&other, ID, &header(), 30, [records(1), vec![oversized]].concat()).unwrap_err();
     assert!(format!("{error:#}").contains("over 32767"), "{error:#}");
 }
 
 #[test]
-fn a_damaged_or_cut_file_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("whole");
-    write(&path, ID, &head(), 30, records(10)).unwrap();
+fn damaged_or_truncated_file_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("whole");
+    write(&path, ID, &header(), 30, records(10)).unwrap();
     let bytes = fs::read(&path).unwrap();
-    let damaged = folder.path().join("damaged");
+    let damaged = dir.path().join("damaged");
     for length in 0..bytes.len() {
         fs::write(&damaged, &bytes[..length]).unwrap();
         assert!(contents(&damaged).is_err(), "cut to {length}");
@@ -101,39 +102,39 @@ fn a_damaged_or_cut_file_is_refused() {
 
 #[test]
 fn kafkas_own_snapshots_are_read() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/snapshots");
-    let ids = list(&folder).unwrap();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/snapshots");
+    let ids = list(&dir).unwrap();
     assert_eq!(ids.len(), 6, "bootstrap.checkpoint is none");
     assert!(ids.is_sorted());
     let target = tempfile::tempdir().unwrap();
     for id in ids {
-        let (head, records) = contents(&folder.join(id.file_name())).unwrap();
-        assert_eq!(head.kraft_version, 1);
+        let (header, records) = contents(&dir.join(id.file_name())).unwrap();
+        assert_eq!(header.kraft_version, 1);
         let path = target.path().join(id.file_name());
-        let written = write(&path, id, &head, 30, records.clone()).unwrap();
-        assert_eq!(contents(&path).unwrap(), (head, records));
+        let checksum = write(&path, id, &header, 30, records.clone()).unwrap();
+        assert_eq!(contents(&path).unwrap(), (header, records));
         // Only times differ: Kafka's batches contain the time of writing.
-        assert_eq!(written.bytes, fs::metadata(folder.join(id.file_name())).unwrap().len());
+        assert_eq!(checksum.bytes, fs::metadata(dir.join(id.file_name())).unwrap().len());
     }
 }
 
 #[test]
-fn a_retired_file_goes_at_once_and_stays_readable_for_who_has_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(ID.file_name());
-    write(&path, ID, &head(), 30, records(3)).unwrap();
-    let kept = Snapshot::open(folder.path(), ID).unwrap();
-    let whole = kept.read_at(0, usize::MAX).unwrap();
-    assert_eq!(whole.len() as u64, kept.bytes());
-    assert_eq!(kept.read_at(10, 5).unwrap(), whole.slice(10..15));
-    assert!(kept.read_at(kept.bytes(), 5).unwrap().is_empty());
+fn deleted_snapshot_stays_readable_while_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(ID.file_name());
+    write(&path, ID, &header(), 30, records(3)).unwrap();
+    let snapshot = Snapshot::open(dir.path(), ID).unwrap();
+    let all_bytes = snapshot.read_at(0, usize::MAX).unwrap();
+    assert_eq!(all_bytes.len() as u64, snapshot.bytes());
+    assert_eq!(snapshot.read_at(10, 5).unwrap(), all_bytes.slice(10..15));
+    assert!(snapshot.read_at(snapshot.bytes(), 5).unwrap().is_empty());
 
-    assert!(!kept.is_being_downloaded(Ticks(0)));
-    kept.touch(Ticks(0));
-    assert!(kept.is_being_downloaded(Ticks(0).plus_ms(DOWNLOAD_IDLE_MS - 1)));
-    assert!(!kept.is_being_downloaded(Ticks(0).plus_ms(DOWNLOAD_IDLE_MS)));
+    assert!(!snapshot.is_being_downloaded(Ticks(0)));
+    snapshot.touch(Ticks(0));
+    assert!(snapshot.is_being_downloaded(Ticks(0).plus_ms(DOWNLOAD_IDLE_MS - 1)));
+    assert!(!snapshot.is_being_downloaded(Ticks(0).plus_ms(DOWNLOAD_IDLE_MS)));
 
-    kept.retire();
+    snapshot.retire();
     assert!(!path.exists());
-    assert_eq!(kept.read_at(0, usize::MAX).unwrap(), whole);
+    assert_eq!(snapshot.read_at(0, usize::MAX).unwrap(), all_bytes);
 }

@@ -28,7 +28,7 @@ fn delete(mut cluster: TestCluster, name: &str) -> TestCluster {
     cluster
 }
 
-fn idle(mut cluster: TestCluster) -> TestCluster {
+fn append_no_ops(mut cluster: TestCluster) -> TestCluster {
     cluster.write([NoOpRecord {}, NoOpRecord {}]);
     cluster
 }
@@ -40,14 +40,14 @@ fn end(cluster: &TestCluster) -> Offset {
 /// A leader with a batch for each record.
 struct Leader {
     published: watch::Sender<Arc<PublishedState>>,
-    feed: FetchServer,
+    fetch_server: FetchServer,
 }
 
 impl Leader {
-    fn of(cluster: &TestCluster, snapshots: &[Offset]) -> Self {
+    fn new(cluster: &TestCluster, snapshots: &[Offset]) -> Self {
         let (published, receiver) = watch::channel(Arc::new(leader()));
-        let feed = FetchServer::new(receiver, Arc::new(ManualClock::at(0)), CLUSTER, 2_000);
-        let leader = Self { published, feed };
+        let fetch_server = FetchServer::new(receiver, Arc::new(ManualClock::at(0)), CLUSTER, 2_000);
+        let leader = Self { published, fetch_server };
         leader.publish(cluster, snapshots);
         leader
     }
@@ -74,9 +74,10 @@ impl Leader {
             .with_replica_state(ReplicaState::default().with_replica_id(BrokerId(broker)))
             .with_max_bytes(1)
             .with_topics(vec![topic]);
-        let response = self.feed.fetch(&request, 18, "CONTROLLER").await.expect("a response");
+        let response =
+            self.fetch_server.fetch(&request, 18, "CONTROLLER").await.expect("a response");
         let partition = &response.responses[0].partitions[0];
-        let has_records = partition.records.as_ref().is_some_and(|it| !it.is_empty());
+        let has_records = partition.records.as_ref().is_some_and(|records| !records.is_empty());
         match (partition.snapshot_id.end_offset, has_records, partition.high_watermark) {
             (-1, false, -1) => "nothing".to_owned(),
             (-1, true, -1) => "records".to_owned(),
@@ -85,15 +86,15 @@ impl Leader {
         }
     }
 
-    fn is_snapshot_awaited(&self, beyond: Offset) -> bool {
-        self.published.borrow().awaited_snapshots.is_any_beyond(beyond)
+    fn is_snapshot_awaited(&self, offset: Offset) -> bool {
+        self.published.borrow().awaited_snapshots.is_any_beyond(offset)
     }
 }
 
 #[tokio::test]
-async fn a_broker_that_starts_gets_the_high_watermark_with_the_last_records() {
-    let cluster = idle(delete(cluster(), "t"));
-    let (leader, last) = (Leader::of(&cluster, &[]), end(&cluster) - 1);
+async fn starting_broker_gets_watermark_with_last_batch() {
+    let cluster = append_no_ops(delete(cluster(), "t"));
+    let (leader, last) = (Leader::new(&cluster, &[]), end(&cluster) - 1);
     for (broker, high_watermark) in [(2, 1), (2, -1), (1, -1)] {
         assert_eq!(leader.fetch(broker, last - 3, high_watermark).await, "records");
         assert_eq!(leader.fetch(broker, last, high_watermark).await, "records and high watermark");
@@ -106,56 +107,56 @@ async fn a_broker_that_starts_gets_the_high_watermark_with_the_last_records() {
 }
 
 #[tokio::test]
-async fn a_broker_gets_no_snapshot_after_which_its_replicas_have_changed() {
-    let old = end(&cluster());
+async fn snapshot_with_stale_replicas_is_not_served() {
+    let old_end = end(&cluster());
     let cluster = delete(cluster(), "t");
-    let (leader, awaited) = (Leader::of(&cluster, &[old]), end(&cluster));
+    let (leader, awaited_end) = (Leader::new(&cluster, &[old_end]), end(&cluster));
     for unaffected in [3, 9] {
-        assert_eq!(leader.fetch(unaffected, 1, -1).await, format!("snapshot {old}"));
+        assert_eq!(leader.fetch(unaffected, 1, -1).await, format!("snapshot {old_end}"));
     }
-    assert!(!leader.is_snapshot_awaited(old));
+    assert!(!leader.is_snapshot_awaited(old_end));
     assert_eq!(leader.fetch(2, 1, -1).await, "nothing");
-    assert!(leader.is_snapshot_awaited(old) && !leader.is_snapshot_awaited(awaited));
+    assert!(leader.is_snapshot_awaited(old_end) && !leader.is_snapshot_awaited(awaited_end));
 
     // Changes while the snapshot is written do not keep the broker waiting.
     let cluster = delete(cluster.topic("u", &[&[1, 2]]), "u");
-    leader.publish(&cluster, &[old, awaited]);
-    assert_eq!(leader.fetch(2, 1, -1).await, format!("snapshot {awaited}"));
+    leader.publish(&cluster, &[old_end, awaited_end]);
+    assert_eq!(leader.fetch(2, 1, -1).await, format!("snapshot {awaited_end}"));
     assert_eq!(leader.fetch(1, 1, -1).await, "nothing");
 }
 
 #[tokio::test]
-async fn a_broker_that_was_unregistered_is_protected_before_it_registers_again() {
+async fn unregistered_broker_gets_no_stale_state() {
     let mut cluster = cluster();
     let broker_epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
     cluster.write([UnregisterBrokerRecord { broker_id: BrokerId(2), broker_epoch }]);
-    let old = end(&cluster);
-    let cluster = idle(delete(cluster, "t"));
-    assert_eq!(Leader::of(&cluster, &[]).fetch(2, old, 1).await, "records");
-    assert_eq!(Leader::of(&cluster, &[old]).fetch(2, 1, -1).await, "nothing");
+    let old_end = end(&cluster);
+    let cluster = append_no_ops(delete(cluster, "t"));
+    assert_eq!(Leader::new(&cluster, &[]).fetch(2, old_end, 1).await, "records");
+    assert_eq!(Leader::new(&cluster, &[old_end]).fetch(2, 1, -1).await, "nothing");
 }
 
 #[tokio::test]
-async fn a_broker_that_has_missed_deletion_and_restoration_gets_a_snapshot() {
+async fn broker_that_missed_restoration_gets_snapshot() {
     let deletion = end(&cluster());
-    let cluster = idle(delete(cluster(), "t").topic("t", &[&[1]]));
-    let (leader, restored) = (Leader::of(&cluster, &[]), end(&cluster));
+    let cluster = append_no_ops(delete(cluster(), "t").topic("t", &[&[1]]));
+    let (leader, restored_end) = (Leader::new(&cluster, &[]), end(&cluster));
     assert_eq!(leader.fetch(1, deletion, deletion).await, "nothing");
-    leader.publish(&cluster, &[1, restored]);
-    assert_eq!(leader.fetch(1, deletion, deletion).await, format!("snapshot {restored}"));
+    leader.publish(&cluster, &[1, restored_end]);
+    assert_eq!(leader.fetch(1, deletion, deletion).await, format!("snapshot {restored_end}"));
     // This one has seen the deletion, and that one has no replica of the topic.
     assert_eq!(leader.fetch(1, deletion + 1, deletion + 1).await, "records and high watermark");
     assert_eq!(leader.fetch(3, deletion, deletion).await, "records and high watermark");
 
     // The snapshot that it has just loaded would end its process.
     let cluster = delete(cluster, "t").topic("t", &[&[1]]);
-    leader.publish(&cluster, &[1, restored]);
-    assert_eq!(leader.fetch(1, restored, restored).await, "nothing");
-    assert!(leader.is_snapshot_awaited(restored));
+    leader.publish(&cluster, &[1, restored_end]);
+    assert_eq!(leader.fetch(1, restored_end, restored_end).await, "nothing");
+    assert!(leader.is_snapshot_awaited(restored_end));
 }
 
 #[test]
-fn a_new_topic_counts_as_restored_only_if_its_tombstone_may_be_gone() {
+fn new_topic_counts_as_restored_after_tombstone_eviction() {
     let offset = end(&cluster());
     let cluster = delete(cluster(), "t").topic("new", &[&[1]]);
     assert!(!has_missed_restoration(&cluster.image, BrokerId(1), offset));
@@ -166,7 +167,7 @@ fn a_new_topic_counts_as_restored_only_if_its_tombstone_may_be_gone() {
 }
 
 #[test]
-fn a_broker_that_stops_asking_waits_for_nothing() {
+fn snapshot_wait_expires_without_fetches() {
     let awaited = AwaitedSnapshots::default();
     awaited.add(BrokerId(1), 70, Ticks(0));
     assert_eq!(awaited.end_for(BrokerId(1), Ticks(0).plus_ms(WAITING_MS_MAX)), Some(70));

@@ -34,26 +34,26 @@ use crate::settings::sasl;
 use crate::time_and_random::secure_random_bytes;
 
 /// Maximum number of users whose logins are remembered.
-const PROVED_MAX: usize = 1_000;
+const CACHED_LOGINS_MAX: usize = 1_000;
 /// Maximum length of a user name in the log.
-const NAME_SHOWN_MAX: usize = 100;
+const LOGGED_NAME_LENGTH_MAX: usize = 100;
 /// The salt for users that have none: a wrong name takes as long as a wrong password.
-const NO_SALT: &[u8] = b"whoever has no password has this";
+const DUMMY_SALT: &[u8] = b"whoever has no password has this";
 
 /// Checks logins, remembers successful ones, and logs failures.
 pub(crate) struct HttpAuthenticator {
-    bearers: TokenValidator,
+    token_validator: TokenValidator,
     seed: [u8; 32],
-    proved: Mutex<BTreeMap<String, Proved>>,
-    turn: Arc<Semaphore>,
-    refused: Mutex<RefusalLog<String>>,
+    login_cache: Mutex<BTreeMap<String, CachedLogin>>,
+    hash_permits: Arc<Semaphore>,
+    refusals: Mutex<RefusalLog<String>>,
 }
 
 /// A successful login.
-struct Proved {
+struct CachedLogin {
     /// HMAC of the password with `seed`.
-    seal: Vec<u8>,
-    by: MatchedCredential,
+    password_hmac: Vec<u8>,
+    credential: MatchedCredential,
 }
 
 /// The credential that a password matched.
@@ -73,13 +73,13 @@ enum AuthorizationHeader {
 }
 
 impl HttpAuthenticator {
-    pub(crate) fn new(bearers: TokenValidator) -> Self {
+    pub(crate) fn new(token_validator: TokenValidator) -> Self {
         Self {
-            bearers,
+            token_validator,
             seed: secure_random_bytes(),
-            proved: Mutex::default(),
-            turn: Arc::new(Semaphore::new(1)),
-            refused: Mutex::default(),
+            login_cache: Mutex::default(),
+            hash_permits: Arc::new(Semaphore::new(1)),
+            refusals: Mutex::default(),
         }
     }
 
@@ -91,31 +91,33 @@ impl HttpAuthenticator {
         header: &HeaderValue,
         host: &str,
     ) -> Result<String, HttpError> {
-        let begun = Instant::now();
-        let (why, told) = match read(header, !self.bearers.is_empty()) {
+        let started_at = Instant::now();
+        let (failure, message) = match parse_header(header, !self.token_validator.is_empty()) {
             Ok(AuthorizationHeader::Password { user, password }) => {
                 if self.verify_password(context, &user, &password).await {
                     return Ok(format!("User:{user}"));
                 }
-                let user: String = user.chars().take(NAME_SHOWN_MAX).collect();
+                let user: String = user.chars().take(LOGGED_NAME_LENGTH_MAX).collect();
                 (LoginFailure::Credentials, format!("unknown user {user:?} or wrong password"))
             }
             Ok(AuthorizationHeader::Token(token)) => {
-                match self.bearers.principal(&token, context.clock.now()).await {
+                match self.token_validator.principal(&token, context.clock.now()).await {
                     Ok(principal) => {
                         context.metrics.logins.inc();
                         return Ok(principal);
                     }
-                    Err(why) => (LoginFailure::Credentials, format!("its token {why}")),
+                    Err(reason) => (LoginFailure::Credentials, format!("its token {reason}")),
                 }
             }
-            Err(why) => (why, "its Authorization header has no valid password or token".to_owned()),
+            Err(failure) => {
+                (failure, "its Authorization header has no valid password or token".to_owned())
+            }
         };
-        context.metrics.login_failed(why);
-        self.log_failure(host, told);
+        context.metrics.login_failed(failure);
+        self.log_failure(host, message);
         let delay = u64::try_from(context.settings.http_login_delay_ms()).unwrap_or_default();
-        tokio::time::sleep(Duration::from_millis(delay).saturating_sub(begun.elapsed())).await;
-        let text = match (why, self.bearers.is_empty()) {
+        tokio::time::sleep(Duration::from_millis(delay).saturating_sub(started_at.elapsed())).await;
+        let text = match (failure, self.token_validator.is_empty()) {
             (LoginFailure::Credentials, true) => "The user or the password is wrong.",
             (LoginFailure::Credentials, false) => "The user, the password or the token is wrong.",
             (_, true) => "Log in with Basic authentication: a user name and a password.",
@@ -128,69 +130,77 @@ impl HttpAuthenticator {
     }
 
     /// Whether clients may also log in with a token.
-    pub(crate) fn take_tokens(&self) -> bool {
-        !self.bearers.is_empty()
+    pub(crate) fn accepts_tokens(&self) -> bool {
+        !self.token_validator.is_empty()
     }
 
     /// Logs, once, why a login failed.
-    fn log_failure(&self, host: &str, why: String) {
-        let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, why);
-        let shown = format_args!("an HTTP client at {host}");
-        lock(&self.refused).note(host.to_owned(), ApiKey::SaslAuthenticate as i16, shown, &refusal);
+    fn log_failure(&self, host: &str, reason: String) {
+        let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason);
+        let description = format_args!("an HTTP client at {host}");
+        lock(&self.refusals).note(
+            host.to_owned(),
+            ApiKey::SaslAuthenticate as i16,
+            description,
+            &refusal,
+        );
     }
 
     async fn verify_password(&self, context: &HttpContext, user: &str, password: &Secret) -> bool {
-        let seal = ScramHash::Sha256.hmac(&self.seed, &password.0);
-        if self.is_cached(&context.now().image, user, &seal) {
+        let password_hmac = ScramHash::Sha256.hmac(&self.seed, &password.0);
+        if self.is_cached(&context.current_state().image, user, &password_hmac) {
             return true;
         }
         // The semaphore is never closed.
-        let turn = Arc::clone(&self.turn).acquire_owned().await;
+        let permit = Arc::clone(&self.hash_permits).acquire_owned().await;
         // Browsers send several requests at once. The first of them may have proved the password for all.
-        let image = context.now().image.clone();
-        if self.is_cached(&image, user, &seal) {
+        let image = context.current_state().image.clone();
+        if self.is_cached(&image, user, &password_hmac) {
             return true;
         }
         let settings = Arc::clone(&context.settings);
         let (name, password) = (user.to_owned(), password.clone());
-        let proving = move || {
+        let verify = move || {
             // Held until the work ends, even if the client does not wait for it.
-            let _turn = turn;
-            proof(&image, &settings, &name, &password)
+            let _permit = permit;
+            find_matching_credential(&image, &settings, &name, &password)
         };
-        let proof = tokio::task::spawn_blocking(proving);
+        let task = tokio::task::spawn_blocking(verify);
         // If the task panics, the login fails.
-        let Some(by) = proof.await.ok().flatten() else { return false };
+        let Some(credential) = task.await.ok().flatten() else { return false };
         context.metrics.logins.inc();
-        let mut proved = lock(&self.proved);
-        if proved.len() >= PROVED_MAX {
-            proved.clear();
+        let mut login_cache = lock(&self.login_cache);
+        if login_cache.len() >= CACHED_LOGINS_MAX {
+            login_cache.clear();
         }
-        proved.insert(user.to_owned(), Proved { seal, by });
+        login_cache.insert(user.to_owned(), CachedLogin { password_hmac, credential });
         true
     }
 
-    fn is_cached(&self, image: &Image, user: &str, seal: &[u8]) -> bool {
-        let mut all = lock(&self.proved);
-        let Some(proved) = all.get(user) else { return false };
-        let is_current = match &proved.by {
+    fn is_cached(&self, image: &Image, user: &str, password_hmac: &[u8]) -> bool {
+        let mut cache = lock(&self.login_cache);
+        let Some(cached) = cache.get(user) else { return false };
+        let is_current = match &cached.credential {
             MatchedCredential::Entry => true,
-            MatchedCredential::Credential(it) => {
-                image.scram_credential(it.mechanism, user).is_some_and(|now| now.value == *it)
-            }
+            MatchedCredential::Credential(credential) => image
+                .scram_credential(credential.mechanism, user)
+                .is_some_and(|current| current.value == *credential),
         };
-        let is_it = is_same(&proved.seal, seal);
+        let is_match = is_same(&cached.password_hmac, password_hmac);
         if !is_current {
-            all.remove(user);
+            cache.remove(user);
         }
-        is_current && is_it
+        is_current && is_match
     }
 }
 
 /// The login in a header, or the kind of failure.
-fn read(header: &HeaderValue, takes_tokens: bool) -> Result<AuthorizationHeader, LoginFailure> {
+fn parse_header(
+    header: &HeaderValue,
+    accepts_tokens: bool,
+) -> Result<AuthorizationHeader, LoginFailure> {
     let (scheme, rest) = header.to_str().unwrap_or_default().split_once(' ').unwrap_or_default();
-    if takes_tokens && scheme.eq_ignore_ascii_case("Bearer") {
+    if accepts_tokens && scheme.eq_ignore_ascii_case("Bearer") {
         return Ok(AuthorizationHeader::Token(rest.trim().to_owned()));
     }
     if !scheme.eq_ignore_ascii_case("Basic") {
@@ -208,7 +218,7 @@ fn read(header: &HeaderValue, takes_tokens: bool) -> Result<AuthorizationHeader,
 }
 
 /// Searches everywhere, even for an unknown user, so that the time is the same for all users.
-fn proof(
+fn find_matching_credential(
     image: &Image,
     settings: &Settings,
     user: &str,
@@ -216,31 +226,32 @@ fn proof(
 ) -> Option<MatchedCredential> {
     let logins = settings.listener_security.values().filter_map(|security| security.sasl.as_ref());
     let plain = logins.filter_map(|keys| keys.of(sasl::Mechanism::Plain));
-    let mut known = plain.filter_map(|enabled| enabled.users.get(user));
-    if known.any(|known| is_same_password(known, password)) {
+    let mut passwords = plain.filter_map(|enabled| enabled.users.get(user));
+    if passwords.any(|expected| is_same_password(expected, password)) {
         return Some(MatchedCredential::Entry);
     }
     let credentials = [ScramHash::Sha256, ScramHash::Sha512];
-    let credentials = credentials.map(|mechanism| credential(image, mechanism, user, password));
+    let credentials =
+        credentials.map(|mechanism| verify_scram_password(image, mechanism, user, password));
     credentials.into_iter().flatten().next().map(MatchedCredential::Credential)
 }
 
 /// The user's credential, if the password matches it.
-fn credential(
+fn verify_scram_password(
     image: &Image,
     mechanism: ScramHash,
     user: &str,
     password: &Secret,
 ) -> Option<UserScramCredentialRecord> {
-    let stored = image.scram_credential(mechanism as i8, user).map(|it| &it.value);
-    let stored = stored.filter(|it| it.iterations >= *ITERATIONS.start());
+    let stored = image.scram_credential(mechanism as i8, user).map(|credential| &credential.value);
+    let stored = stored.filter(|credential| credential.iterations >= *ITERATIONS.start());
     let (salt, iterations) = match stored {
         Some(stored) => (&*stored.salt.0, stored.iterations),
-        None => (NO_SALT, *ITERATIONS.start()),
+        None => (DUMMY_SALT, *ITERATIONS.start()),
     };
     let salted = mechanism.salted_password(&password.0, salt, iterations);
-    let given = mechanism.credential(user, salt.to_vec(), &salted, iterations);
-    stored.filter(|stored| is_same(&stored.stored_key.0, &given.stored_key.0)).cloned()
+    let derived = mechanism.credential(user, salt.to_vec(), &salted, iterations);
+    stored.filter(|stored| is_same(&stored.stored_key.0, &derived.stored_key.0)).cloned()
 }
 
 /// Compares hashes, so that the time does not even tell the length of a password.
@@ -259,19 +270,21 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn names_and_passwords_are_read_as_clients_send_them() {
+    fn basic_authorization_header_is_parsed() {
         let login = |text: &str| {
-            let login = read(&HeaderValue::from_str(text).expect("a header"), false)?;
+            let login = parse_header(&HeaderValue::from_str(text).expect("a header"), false)?;
             let AuthorizationHeader::Password { user, password } = login else {
                 panic!("no tokens")
             };
             Ok((user, String::from_utf8(password.0).expect("text")))
         };
-        let sent = |text: &str| format!("basic  {}", STANDARD.encode(text));
-        let both = |user: &str, password: &str| Ok((user.to_owned(), password.to_owned()));
-        assert_eq!(login(&sent("a:b:c")), both("a", "b:c"));
-        assert_eq!(login(&sent("ä:ß")), both("ä", "ß"));
-        for wrong in [&sent("a"), &sent("a:"), &sent(":b"), "Basic", "Basic ?"] {
+        let basic_header = |text: &str| format!("basic  {}", STANDARD.encode(text));
+        let credentials = |user: &str, password: &str| Ok((user.to_owned(), password.to_owned()));
+        assert_eq!(login(&basic_header("a:b:c")), credentials("a", "b:c"));
+        assert_eq!(login(&basic_header("ä:ß")), credentials("ä", "ß"));
+        for wrong in
+            [&basic_header("a"), &basic_header("a:"), &basic_header(":b"), "Basic", "Basic ?"]
+        {
             assert!(login(wrong).is_err(), "{wrong}");
         }
         for other in ["Digest x=y", "Bearer x"] {
@@ -280,28 +293,29 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_ends_with_its_credential() {
-        let made = |password: &str| {
+    fn cached_login_expires_when_credential_changes() {
+        let credential_for = |password: &str| {
             let salted = ScramHash::Sha512.salted_password(password.as_bytes(), b"salt", 4096);
             ScramHash::Sha512.credential("a", b"salt".to_vec(), &salted, 4096)
         };
         let (mut fixture, settings) = (TestCluster::new(), Settings::default());
-        fixture.write([Record::from(made("old"))]);
-        let prove = |image: &Image, password: &str| {
-            proof(image, &settings, "a", &password.as_bytes().to_vec().into())
+        fixture.write([Record::from(credential_for("old"))]);
+        let verify = |image: &Image, password: &str| {
+            find_matching_credential(image, &settings, "a", &password.as_bytes().to_vec().into())
         };
-        assert_eq!(prove(&fixture.image, "new"), None);
-        let by = prove(&fixture.image, "old").expect("it is the password");
-        let passwords = HttpAuthenticator::new(TokenValidator::default());
-        lock(&passwords.proved).insert("a".to_owned(), Proved { seal: b"seal".to_vec(), by });
-        assert!(passwords.is_cached(&fixture.image, "a", b"seal"));
-        assert!(!passwords.is_cached(&fixture.image, "a", b"life"));
+        assert_eq!(verify(&fixture.image, "new"), None);
+        let credential = verify(&fixture.image, "old").expect("it is the password");
+        let authenticator = HttpAuthenticator::new(TokenValidator::default());
+        lock(&authenticator.login_cache)
+            .insert("a".to_owned(), CachedLogin { password_hmac: b"seal".to_vec(), credential });
+        assert!(authenticator.is_cached(&fixture.image, "a", b"seal"));
+        assert!(!authenticator.is_cached(&fixture.image, "a", b"life"));
         assert!(
-            passwords.is_cached(&fixture.image, "a", b"seal"),
+            authenticator.is_cached(&fixture.image, "a", b"seal"),
             "another's mistake is nobody else's"
         );
-        fixture.write([Record::from(made("new"))]);
-        assert!(!passwords.is_cached(&fixture.image, "a", b"seal"));
-        assert!(lock(&passwords.proved).is_empty());
+        fixture.write([Record::from(credential_for("new"))]);
+        assert!(!authenticator.is_cached(&fixture.image, "a", b"seal"));
+        assert!(lock(&authenticator.login_cache).is_empty());
     }
 }

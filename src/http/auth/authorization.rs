@@ -40,12 +40,12 @@ pub(crate) enum RouteAccess {
 impl RouteAccess {
     /// A sentence for the documentation.
     pub(crate) fn required_permission(self) -> Option<String> {
-        let what = match self {
+        let permission = match self {
             Self::Nothing | Self::OptionalLogin => return None,
             Self::Cluster(_, operation) => format!("{operation:?} on the cluster"),
-            Self::Each(what) => what.to_owned(),
+            Self::Each(permission) => permission.to_owned(),
         };
-        Some(format!("Required permission if authorizer.class.name is set: {what}."))
+        Some(format!("Required permission if authorizer.class.name is set: {permission}."))
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct ConnectionInfo {
 
 impl ConnectionInfo {
     /// Plain HTTP on loopback, for requests without a connection.
-    fn within() -> Self {
+    fn loopback() -> Self {
         let listener = HttpListener::plain("localhost", 0);
         Self { listener, host: String::new(), certificate: OnceLock::new() }
     }
@@ -76,13 +76,13 @@ impl ConnectionInfo {
 pub(crate) struct HttpCaller {
     /// The caller, as decisions see it.
     pub(crate) caller: Caller,
-    is_by_tls: bool,
+    is_tls: bool,
     /// Whether the listener accepts writes from this caller at all. ACLs apply as well.
     may_write: bool,
     /// The same after a login.
-    writes_if_known: bool,
+    may_write_after_login: bool,
     /// Whether the caller may read the credentials of others.
-    may_have_secrets: bool,
+    may_read_secrets: bool,
 }
 
 impl HttpCaller {
@@ -91,40 +91,43 @@ impl HttpCaller {
         connection_info: &ConnectionInfo,
         principal: Option<String>,
     ) -> Self {
-        let is_by_tls = connection_info.listener.is_tls;
-        let takes_writes = |is_known| settings.takes_writes(&connection_info.listener, is_known);
-        let (may_write, writes_if_known) = (takes_writes(principal.is_some()), takes_writes(true));
+        let is_tls = connection_info.listener.is_tls;
+        let accepts_writes =
+            |is_authenticated| settings.takes_writes(&connection_info.listener, is_authenticated);
+        let (may_write, may_write_after_login) =
+            (accepts_writes(principal.is_some()), accepts_writes(true));
         // Without an authorizer all users that log in may do everything, as in Kafka. But no Kafka request
         // returns the credentials of others.
-        let is_super = principal.as_ref().is_some_and(|it| settings.super_users.contains(it));
-        let may_have_secrets = settings.authorizer_is_set || is_super || takes_writes(false);
+        let is_super_user =
+            principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal));
+        let may_read_secrets = settings.authorizer_is_set || is_super_user || accepts_writes(false);
         let host = &connection_info.host;
         let caller = match principal {
             Some(principal) => Caller { authenticated: true, ..named_caller(&principal, host) },
             None if connection_info.is_trusted() => trusted_caller(host),
             None => named_caller(ANONYMOUS, host),
         };
-        Self { caller, is_by_tls, may_write, writes_if_known, may_have_secrets }
+        Self { caller, is_tls, may_write, may_write_after_login, may_read_secrets }
     }
 
     /// The context in which the caller's reads are authorized.
     pub(crate) fn view<'a>(
         &'a self,
-        now: &'a PublishedState,
+        state: &'a PublishedState,
         settings: &'a Settings,
     ) -> ReadContext<'a> {
-        view(now, settings, &self.caller, 0)
+        view(state, settings, &self.caller, 0)
     }
 
     /// Whether a login could give the caller more permissions.
     fn could_log_in(&self) -> bool {
-        self.is_by_tls && !self.caller.authenticated
+        self.is_tls && !self.caller.authenticated
     }
 
     /// Refuses callers that may not read salted passwords and the like.
     pub(crate) fn check_secrets(&self) -> Result<(), HttpError> {
         self.check_may_write("Snapshots contain credentials and cannot be downloaded over HTTP")?;
-        if self.may_have_secrets {
+        if self.may_read_secrets {
             return Ok(());
         }
         let text = format!(
@@ -135,16 +138,16 @@ impl HttpCaller {
         Err(HttpError::new(StatusCode::FORBIDDEN, text))
     }
 
-    /// Refuses callers whose writes the listener does not accept. `otherwise` begins the message.
-    pub(crate) fn check_may_write(&self, otherwise: &str) -> Result<(), HttpError> {
+    /// Refuses callers whose writes the listener does not accept. `message_prefix` begins the message.
+    pub(crate) fn check_may_write(&self, message_prefix: &str) -> Result<(), HttpError> {
         match self.may_write {
             true => Ok(()),
-            false if self.could_log_in() && self.writes_if_known => {
-                let text = format!("{otherwise} unless you log in.");
+            false if self.could_log_in() && self.may_write_after_login => {
+                let text = format!("{message_prefix} unless you log in.");
                 Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
             }
             false => {
-                let text = format!("{otherwise}: yakt.http.writes is false.");
+                let text = format!("{message_prefix}: yakt.http.writes is false.");
                 Err(HttpError::new(StatusCode::FORBIDDEN, text))
             }
         }
@@ -170,8 +173,8 @@ pub(crate) fn named_caller(principal: &str, host: &str) -> Caller {
 #[derive(Clone)]
 pub(crate) struct AuthLayer {
     pub(crate) context: HttpContext,
-    pub(crate) passwords: Arc<HttpAuthenticator>,
-    pub(crate) needs: RouteAccess,
+    pub(crate) authenticator: Arc<HttpAuthenticator>,
+    pub(crate) access: RouteAccess,
 }
 
 impl AuthLayer {
@@ -182,25 +185,26 @@ impl AuthLayer {
         next: Next,
     ) -> Response {
         let connection_info = request.extensions().get::<Arc<ConnectionInfo>>().cloned();
-        let connection_info = connection_info.unwrap_or_else(|| Arc::new(ConnectionInfo::within()));
-        let mut response = layer.answer(&connection_info, request, next).await;
-        if response.status() == StatusCode::UNAUTHORIZED && layer.passwords.take_tokens() {
+        let connection_info =
+            connection_info.unwrap_or_else(|| Arc::new(ConnectionInfo::loopback()));
+        let mut response = layer.handle(&connection_info, request, next).await;
+        if response.status() == StatusCode::UNAUTHORIZED && layer.authenticator.accepts_tokens() {
             super::super::response::challenge_for_token(&mut response);
         }
         response
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         connection_info: &ConnectionInfo,
         mut request: Request,
         next: Next,
     ) -> Response {
-        let client = match self.recognize(connection_info, request.headers()).await {
+        let client = match self.authenticate(connection_info, request.headers()).await {
             Ok(principal) => principal,
             // A wrong password does not hide what is public.
-            Err(_) if self.needs == RouteAccess::OptionalLogin => None,
-            Err(problem) => return problem.into_response(),
+            Err(_) if self.access == RouteAccess::OptionalLogin => None,
+            Err(error) => return error.into_response(),
         };
         let client = Arc::new(HttpCaller::new(&self.context.settings, connection_info, client));
         let mut response = match self.check(&client) {
@@ -208,7 +212,7 @@ impl AuthLayer {
                 request.extensions_mut().insert(Arc::clone(&client));
                 next.run(request).await
             }
-            Err(problem) => problem.into_response(),
+            Err(error) => error.into_response(),
         };
         if client.could_log_in() && response.extensions().get::<MissingPermission>().is_some() {
             // Browsers ask for a user and a password only after this status.
@@ -218,7 +222,7 @@ impl AuthLayer {
     }
 
     /// The authenticated principal, if there is one.
-    async fn recognize(
+    async fn authenticate(
         &self,
         connection_info: &ConnectionInfo,
         headers: &HeaderMap,
@@ -227,8 +231,8 @@ impl AuthLayer {
         let (is_tls, host) = (connection_info.listener.is_tls, &connection_info.host);
         // Without an authorizer, plain HTTP ignores logins: proxies forward credentials that are meant for
         // themselves.
-        let is_asked = is_tls || context.settings.authorizer_is_set;
-        if let Some(header) = headers.get(header::AUTHORIZATION).filter(|_| is_asked) {
+        let checks_login = is_tls || context.settings.authorizer_is_set;
+        if let Some(header) = headers.get(header::AUTHORIZATION).filter(|_| checks_login) {
             if !is_tls && !connection_info.is_trusted() {
                 if context.settings.super_users.contains(ANONYMOUS) {
                     return Ok(None);
@@ -237,15 +241,15 @@ impl AuthLayer {
                             unencrypted: change it, and use https.";
                 return Err(HttpError::new(StatusCode::FORBIDDEN, text));
             }
-            return self.passwords.check(context, header, host).await.map(Some);
+            return self.authenticator.check(context, header, host).await.map(Some);
         }
         match connection_info.certificate.get() {
             None => Ok(None),
             Some(Ok(principal)) => Ok(Some(principal.clone())),
-            Some(Err(why)) => {
+            Some(Err(reason)) => {
                 context.metrics.login_failed(LoginFailure::Credentials);
                 let text =
-                    format!("No principal could be mapped from the client certificate: {why}.");
+                    format!("No principal could be mapped from the client certificate: {reason}.");
                 Err(HttpError::new(StatusCode::FORBIDDEN, text))
             }
         }
@@ -254,15 +258,16 @@ impl AuthLayer {
     fn check(&self, client: &HttpCaller) -> Result<(), HttpError> {
         let settings = &self.context.settings;
         // As on Kafka's listeners, callers have to log in even for what the ACLs allow everyone.
-        let wants_names = settings.authorizer_is_set && !settings.super_users.contains(ANONYMOUS);
-        if self.needs != RouteAccess::OptionalLogin && wants_names && client.could_log_in() {
+        let requires_login =
+            settings.authorizer_is_set && !settings.super_users.contains(ANONYMOUS);
+        if self.access != RouteAccess::OptionalLogin && requires_login && client.could_log_in() {
             let text = "Log in with a client certificate, or with a user name and a password.";
             return Err(HttpError::new(StatusCode::UNAUTHORIZED, text));
         }
-        let RouteAccess::Cluster(api, operation) = self.needs else { return Ok(()) };
-        let now = self.context.now();
+        let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
+        let state = self.context.current_state();
         Ok(check_permission(
-            &client.view(&now, &self.context.settings),
+            &client.view(&state, &self.context.settings),
             api,
             operation,
             AclResource::Cluster,

@@ -49,7 +49,7 @@ impl BrokerFile {
         let mut response = DescribeConfigsResponse::decode(&mut body, VERSION)?;
         let result = response.results.pop().context("its response is empty")?;
         match ResponseError::try_from_code(result.error_code) {
-            None => Self::of(&result.configs),
+            None => Self::from_configs(&result.configs),
             Some(ResponseError::ClusterAuthorizationFailed) => {
                 bail!("the controller's principal needs DescribeConfigs on the cluster")
             }
@@ -57,17 +57,18 @@ impl BrokerFile {
         }
     }
 
-    fn of(configs: &[DescribeConfigsResourceResult]) -> Result<Self> {
+    fn from_configs(configs: &[DescribeConfigsResourceResult]) -> Result<Self> {
         let unreported = BROKER.iter().map(|key| key.name).collect();
         let mut file = Self { unreported, ..Self::default() };
         for config in configs {
             let name = config.name.as_str();
             let key = config_keys::find(BROKER, name);
-            let is_shown = !config.is_sensitive && !key.is_some_and(|it| it.is_sensitive());
+            let is_visible = !config.is_sensitive && !key.is_some_and(|key| key.is_sensitive());
             let value_from = |source: ConfigSource| {
-                let mut own = config.synonyms.iter().filter(|it| it.name == config.name);
-                let found = own.find(|it| it.source == source as i8)?;
-                Some(found.value.as_deref().filter(|_| is_shown).map(str::to_owned))
+                let mut synonyms =
+                    config.synonyms.iter().filter(|synonym| synonym.name == config.name);
+                let synonym = synonyms.find(|synonym| synonym.source == source as i8)?;
+                Some(synonym.value.as_deref().filter(|_| is_visible).map(str::to_owned))
             };
             if let Some(value) = value_from(ConfigSource::StaticBroker) {
                 file.entries.insert(name.to_owned(), value);

@@ -24,12 +24,12 @@ use crate::settings::Settings;
 /// Most brokers that get a request at one time.
 const CONNECTIONS_MAX: usize = 64;
 /// The time that a broker has for its response.
-const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// HTTP requests wait for a broker until this time after the start of the request to it.
-const CALLER_WAIT_MAX: Duration = Duration::from_secs(2);
+const CALLER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between the first two attempts. It doubles with each attempt.
-const RETRY_AFTER_MIN: Duration = Duration::from_secs(2);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(120);
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
 type FileResult = Result<Arc<BrokerFile>, String>;
 
@@ -37,8 +37,8 @@ type FileResult = Result<Arc<BrokerFile>, String>;
 #[derive(Clone)]
 struct FileAttempt {
     epoch: BrokerEpoch,
-    started: Instant,
-    retry_after: Duration,
+    started_at: Instant,
+    retry_delay: Duration,
     result: Shared<BoxFuture<'static, FileResult>>,
 }
 
@@ -53,32 +53,33 @@ pub(crate) struct BrokerFileCache {
 impl BrokerFileCache {
     pub(crate) fn new(settings: &Arc<Settings>) -> Self {
         Self {
-            connector: BrokerConnector::of(settings),
+            connector: BrokerConnector::from_settings(settings),
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             attempts: Arc::default(),
         }
     }
 
     /// The files of the brokers that are unfenced in the requested state.
-    pub(crate) async fn of_unfenced(&self, seen: &RequestedState) -> BrokerFiles {
-        self.files(seen, |broker| !broker.fenced).await
+    pub(crate) async fn unfenced_files(&self, requested: &RequestedState) -> BrokerFiles {
+        self.files(requested, |broker| !broker.fenced).await
     }
 
     /// The files of these brokers of the requested state.
     pub(crate) async fn files(
         &self,
-        seen: &RequestedState,
-        is_wanted: impl Fn(&BrokerRegistration) -> bool,
+        requested: &RequestedState,
+        is_selected: impl Fn(&BrokerRegistration) -> bool,
     ) -> BrokerFiles {
-        let now = &seen.now.image;
-        lock(&self.attempts).retain(|id, _| now.broker(*id).is_some());
-        let wanted = seen.image().brokers().filter(|it| is_wanted(it));
-        let attempts: Vec<_> = wanted.map(|it| (it.id, self.attempt(it, now))).collect();
+        let latest = &requested.latest.image;
+        lock(&self.attempts).retain(|id, _| latest.broker(*id).is_some());
+        let selected = requested.image().brokers().filter(|broker| is_selected(broker));
+        let attempts: Vec<_> =
+            selected.map(|broker| (broker.id, self.attempt(broker, latest))).collect();
         let mut files = BrokerFiles::new();
         for (id, attempt) in attempts {
             let file = match attempt {
                 Err(reason) => Err(reason.to_owned()),
-                Ok(it) => timeout_at(it.started + CALLER_WAIT_MAX, it.result)
+                Ok(attempt) => timeout_at(attempt.started_at + CALLER_TIMEOUT, attempt.result)
                     .await
                     .unwrap_or_else(|_| Err("it has not responded yet".to_owned())),
             };
@@ -91,27 +92,28 @@ impl BrokerFileCache {
     fn attempt(
         &self,
         broker: &BrokerRegistration,
-        now: &Image,
+        latest: &Image,
     ) -> Result<FileAttempt, &'static str> {
         let connector = self.connector.clone().ok_or("yakt.moves.sizes is false")?;
         let mut attempts = lock(&self.attempts);
-        let last = attempts.get(&broker.id).filter(|it| it.epoch == broker.epoch);
+        let last = attempts.get(&broker.id).filter(|attempt| attempt.epoch == broker.epoch);
         if let Some(last) = last {
             let has_failed = matches!(last.result.peek(), Some(Err(_)));
-            if !has_failed || last.started.elapsed() < last.retry_after {
+            if !has_failed || last.started_at.elapsed() < last.retry_delay {
                 return Ok(last.clone());
             }
         }
-        let current = now.broker(broker.id).filter(|it| it.epoch == broker.epoch);
+        let current =
+            latest.broker(broker.id).filter(|registration| registration.epoch == broker.epoch);
         let current = current.ok_or("it has been restarted or unregistered since")?;
-        if now.is_sessionless(broker.id) {
+        if latest.is_sessionless(broker.id) {
             return Err("it was registered over HTTP");
         }
         if current.fenced {
             return Err("it is down");
         }
-        let retry_after =
-            last.map_or(RETRY_AFTER_MIN, |it| (it.retry_after * 2).min(RETRY_AFTER_MAX));
+        let retry_delay =
+            last.map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
         let (id, listeners) = (broker.id, current.end_points.clone());
         let connections = Arc::clone(&self.connections);
         let request = async move {
@@ -120,13 +122,14 @@ impl BrokerFileCache {
                 let security = connector.security().await?;
                 BrokerFile::request(&mut connector.connect(&listeners, &security).await?, id).await
             };
-            timeout(RESPONSE_WAIT_MAX, exchange).await.context("it did not respond in time")?
+            timeout(RESPONSE_TIMEOUT, exchange).await.context("it did not respond in time")?
         };
-        let result = request.map(|it| it.map(Arc::new).map_err(|error| format!("{error:#}")));
+        let result =
+            request.map(|result| result.map(Arc::new).map_err(|error| format!("{error:#}")));
         let result = result.boxed().shared();
         tokio::spawn(result.clone());
         let attempt =
-            FileAttempt { epoch: broker.epoch, started: Instant::now(), retry_after, result };
+            FileAttempt { epoch: broker.epoch, started_at: Instant::now(), retry_delay, result };
         attempts.insert(id, attempt.clone());
         Ok(attempt)
     }

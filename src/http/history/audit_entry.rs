@@ -60,10 +60,12 @@ pub(crate) struct EntryJson {
 impl EntryJson {
     /// Whether a batch of this time may belong to the same event, and come before this entry.
     pub(super) fn may_fold_batch_at(&self, time: Millis) -> bool {
-        let began = self.began.map_or(self.time, |it| it.time);
-        let is_event = |it: &ChangeDescription| it.action.starts_with("broker.") || is_election(it);
+        let start_time = self.began.map_or(self.time, |start| start.time);
+        let is_event = |change: &ChangeDescription| {
+            change.action.starts_with("broker.") || is_election(change)
+        };
         self.effects.is_some()
-            && began - time <= EVENT_GAP_MAX_MS
+            && start_time - time <= EVENT_GAP_MAX_MS
             && self.changes.iter().all(is_event)
     }
 
@@ -80,13 +82,13 @@ impl EntryJson {
         effects.add(older.effects.unwrap_or_default());
         self.changes.extend(older.changes);
         self.summary = effects.summary(&self.changes);
-        self.cut();
+        self.truncate_changes();
         self.began = Some(Stamp { offset: older.offset, time: older.time }.into());
         None
     }
 
     /// Leaves out all but the first changes, and counts the others.
-    pub(super) fn cut(&mut self) {
+    pub(super) fn truncate_changes(&mut self) {
         if self.changes.len() > CHANGES_MAX {
             self.more += self.changes.drain(CHANGES_MAX..).count();
             self.changes.shrink_to_fit();
@@ -101,26 +103,26 @@ impl EntryJson {
         mut changes: Vec<ChangeDescription>,
         effects: Option<PartitionEffects>,
     ) -> Self {
-        let summary = effects.as_ref().and_then(|it| it.summary(&changes));
-        let because = match origin.source {
+        let summary = effects.as_ref().and_then(|effects| effects.summary(&changes));
+        let cause = match origin.source {
             ChangeSource::BackgroundTask(task) => Some(reason(task)),
             _ => None,
         };
-        let said = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         if changes.len() > CHANGES_MAX {
             // The log has the change of a broker after those of its partitions. It must not be cut off.
-            changes.sort_by_key(|it| it.action.starts_with("partition."));
+            changes.sort_by_key(|change| change.action.starts_with("partition."));
         }
         Self {
             offset,
             time: batch.time(),
             epoch: batch.epoch(),
             batch_offset: batch.base_offset(),
-            principal: said(&origin.principal),
-            client_id: said(&origin.client_id),
-            host: said(&origin.host),
-            api: api(origin.source),
-            because,
+            principal: non_empty(&origin.principal),
+            client_id: non_empty(&origin.client_id),
+            host: non_empty(&origin.host),
+            api: api_name(origin.source),
+            because: cause,
             summary,
             records,
             changes,
@@ -137,7 +139,7 @@ fn is_election(change: &ChangeDescription) -> bool {
 }
 
 /// The name of the API; `None` for the controller's own work.
-pub(crate) fn api(source: ChangeSource) -> Option<String> {
+pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
     match source {
         ChangeSource::Kafka(api) => Some(format!("{api:?}")),
         ChangeSource::Newer(api) => Some(api.to_string()),

@@ -20,7 +20,7 @@ use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
 use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
-use crate::http::openapi::{MOMENT, Parameter};
+use crate::http::openapi::{POSITION_SCHEMA, Parameter};
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply, end_of, set_state_headers};
 use crate::ids::Offset;
@@ -28,7 +28,7 @@ use crate::refusal;
 use crate::time_and_random::utc;
 
 /// Default number of entries in a response.
-const ENTRIES: usize = 100;
+const DEFAULT_LIMIT: usize = 100;
 /// Maximum number of entries in a response. Those of one batch stay together, even beyond it.
 const ENTRIES_MAX: usize = 1_000;
 /// A page ends with the batch that brings it to this size, counted in changes and their values.
@@ -39,7 +39,7 @@ const NEWEST_BYTES: u64 = 64 * 1024;
 /// The parameter for old values.
 pub(super) const BEFORE: Parameter = Parameter {
     name: "before",
-    about: "true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.",
+    description: "true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.",
     kind: "boolean",
 };
 
@@ -47,25 +47,25 @@ pub(super) const BEFORE: Parameter = Parameter {
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "from",
-        about: "Start: an offset, a time, or how long ago, like -2h.",
-        kind: MOMENT,
+        description: "Start: an offset, a time, or how long ago, like -2h.",
+        kind: POSITION_SCHEMA,
     },
-    Parameter { name: "to", about: "End, in the same forms.", kind: MOMENT },
+    Parameter { name: "to", description: "End, in the same forms.", kind: POSITION_SCHEMA },
     Parameter {
         name: "order",
-        about: "desc: newest first; asc: oldest first.",
+        description: "desc: newest first; asc: oldest first.",
         kind: r#"{"type": "string", "enum": ["desc", "asc"]}"#,
     },
     BEFORE,
     Parameter {
         name: "fold",
-        about: "true: at most 20 changes in an entry, and one entry for an event that took several batches, like the \
+        description: "true: at most 20 changes in an entry, and one entry for an event that took several batches, like the \
                 fencing of a broker with many partitions. Only with the newest first.",
         kind: "boolean",
     },
     Parameter {
         name: "limit",
-        about: "Approximate maximum number of entries; default: 100 in JSON, all in CSV.",
+        description: "Approximate maximum number of entries; default: 100 in JSON, all in CSV.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 1000}"#,
     },
 ];
@@ -109,9 +109,9 @@ pub(crate) async fn audit(
     csv: Option<Extension<CsvRequested>>,
     _: KnownHost,
     positions: PositionParser,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<AuditQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<Response, HttpError> {
-    let AuditQuery { from, to, order, limit, before, fold, filter } = asked;
+    let AuditQuery { from, to, order, limit, before, fold, filter } = query;
     filter.check()?;
     let has_before = flag("before", before)?.unwrap_or_else(|| csv.is_some());
     // A file has no field for the changes that are left out.
@@ -120,21 +120,23 @@ pub(crate) async fn audit(
     let is_ascending = match order.as_deref() {
         None | Some("desc") => false,
         Some("asc") => true,
-        Some(_) => return Err(HttpError::bad("order must be asc or desc.")),
+        Some(_) => return Err(HttpError::bad_request("order must be asc or desc.")),
     };
     if folds && is_ascending {
-        return Err(HttpError::bad("fold works only with order=desc."));
+        return Err(HttpError::bad_request("fold works only with order=desc."));
     }
     let is_streamed = csv.is_some() && limit.is_none();
     let limit = match limit.as_deref().map(str::parse) {
         None if is_streamed => ENTRIES_MAX,
-        None => ENTRIES,
+        None => DEFAULT_LIMIT,
         Some(Ok(limit)) if (1..=ENTRIES_MAX).contains(&limit) => limit,
-        Some(_) => return Err(HttpError::bad(format!("limit must be from 1 to {ENTRIES_MAX}."))),
+        Some(_) => {
+            return Err(HttpError::bad_request(format!("limit must be from 1 to {ENTRIES_MAX}.")));
+        }
     };
-    let published = context.now();
-    let log = Arc::new(CommittedLog::of(&published)?);
-    log.until_written().await;
+    let published = context.current_state();
+    let log = Arc::new(CommittedLog::from_state(&published)?);
+    log.wait_until_written().await;
     let warnings = positions.warnings;
     let resolve = {
         let (log, warnings) = (Arc::clone(&log), warnings.clone());
@@ -145,19 +147,20 @@ pub(crate) async fn audit(
         }
     };
     let (from, to) = read_log(resolve).await?;
-    let previous = has_before.then(|| PreviousValues { context, states, recent: None, folds });
+    let previous =
+        has_before.then(|| PreviousValues { context, states, recent_image: None, folds });
     let range = AuditRange { from, to, limit, is_ascending, folds };
     let mut pages = AuditPages { log, index, filter, range, previous, warnings };
-    let (first, at) = (pages.next().await?, end_of(&published.image));
+    let (first, stamp) = (pages.next().await?, end_of(&published.image));
     if !is_streamed {
-        return Ok(JsonReply { body: first, at }.into_response());
+        return Ok(JsonReply { body: first, stamp }.into_response());
     }
     let others = stream::try_unfold(pages, async |mut pages| match pages.records_left() {
         0 => Ok(None),
-        left => {
+        remaining => {
             let page = pages.next().await?;
             // A log that cannot be read on must not cause an endless response.
-            if pages.records_left() < left {
+            if pages.records_left() < remaining {
                 Ok(Some((page, pages)))
             } else {
                 Err(HttpError::from(refusal::internal()))
@@ -165,7 +168,7 @@ pub(crate) async fn audit(
         }
     });
     let mut response = AUDIT.stream(stream::iter([Ok(first)]).chain(others));
-    set_state_headers(response.headers_mut(), at);
+    set_state_headers(response.headers_mut(), stamp);
     Ok(response)
 }
 
@@ -238,25 +241,26 @@ impl AuditPages {
 fn search_log(
     log: &CommittedLog,
     index: &LogIndex,
-    span: AuditRange,
+    range: AuditRange,
     filter: &ChangeFilter,
 ) -> anyhow::Result<AuditJson> {
-    let AuditRange { mut from, mut to, limit, is_ascending, folds } = span;
+    let AuditRange { mut from, mut to, limit, is_ascending, folds } = range;
     let (mut entries, oldest) = (Vec::<EntryJson>::new(), log.first());
     let (mut budget, newest, mut size) = (ReadBudget::default(), to, 0);
-    'search: while from < to && budget.is_left() {
+    'search: while from < to && budget.has_remaining() {
         let batches = if is_ascending {
-            if let Some(part) = index.known_part(log, from).filter(|it| !it.may_match(filter)) {
+            if let Some(part) = index.cached_part(log, from).filter(|part| !part.may_match(filter))
+            {
                 from = part.to;
                 continue;
             }
-            log.read_on(from, to)?
+            log.read_chunk(from, to)?
         } else {
             // Most requests end in the newest entries, and need not wait for the index. Nor does an open event.
-            let begun = if to == newest {
-                log.back(to, NEWEST_BYTES)
+            let start = if to == newest {
+                log.offset_before(to, NEWEST_BYTES)
             } else if entries.len() >= limit {
-                log.back(to, PART_BYTES)
+                log.offset_before(to, PART_BYTES)
             } else {
                 let part = index.part_before(log, to, &mut budget)?;
                 if !part.may_match(filter) {
@@ -265,39 +269,40 @@ fn search_log(
                 }
                 part.from
             };
-            log.read(begun.max(from), to)?.into_iter().rev().collect()
+            log.read(start.max(from), to)?.into_iter().rev().collect()
         };
         if batches.is_empty() {
             break;
         }
-        budget.spend_search();
+        budget.record_search();
         for logged in &batches {
             let is_full = entries.len() >= limit || size >= PAGE_SIZE_MAX;
             let is_open = |last: &EntryJson| folds && last.may_fold_batch_at(logged.batch.time());
             if is_full && !entries.last().is_some_and(is_open) {
                 break 'search;
             }
-            let mut found = log.entries(logged, filter)?;
+            let mut batch_entries = log.entries(logged, filter)?;
             if !is_ascending {
-                found.reverse();
+                batch_entries.reverse();
             }
-            for (nth, entry) in found.into_iter().enumerate() {
+            for (position, entry) in batch_entries.into_iter().enumerate() {
                 let rest = match entries.last_mut().filter(|_| folds) {
                     Some(newer) => newer.fold(entry),
                     None => Some(entry),
                 };
-                if rest.is_some() && is_full && nth == 0 {
+                if rest.is_some() && is_full && position == 0 {
                     break 'search;
                 }
                 let Some(mut entry) = rest else { continue };
                 if folds {
-                    entry.cut();
+                    entry.truncate_changes();
                 } else {
                     // The change of a partition can have a value for each record.
-                    let has_values = |it: &ChangeDescription| it.action.starts_with("partition.");
+                    let has_values =
+                        |change: &ChangeDescription| change.action.starts_with("partition.");
                     size += match entry.changes.iter().any(has_values) {
                         true => entry.records as usize,
-                        false => entry.changes.iter().map(|it| 1 + it.values.len()).sum(),
+                        false => entry.changes.iter().map(|change| 1 + change.values.len()).sum(),
                     };
                 }
                 entries.push(entry);

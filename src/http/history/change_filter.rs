@@ -3,7 +3,7 @@
 use axum::extract::Query;
 use serde::Deserialize;
 
-use super::audit_entry::{EntryJson, api};
+use super::audit_entry::{EntryJson, api_name};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::{ACTIONS, ChangeDescription, is_routine};
 use crate::http::extractors::flag;
@@ -54,43 +54,47 @@ pub(crate) struct ActionFilter {
 }
 
 /// The parameters of a [`ChangeFilter`] that select origins.
-pub(crate) const WHO: &[Parameter] = &[
+pub(crate) const ORIGIN_PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "principal",
-        about: "Only changes of this principal; User:a* matches a prefix, and *a* a part in any case, here and below.",
+        description: "Only changes of this principal; User:a* matches a prefix, and *a* a part in any case, here and below.",
         kind: "string",
     },
-    Parameter { name: "client", about: "Only changes of this client id.", kind: "string" },
-    Parameter { name: "host", about: "Only changes from this address.", kind: "string" },
+    Parameter { name: "client", description: "Only changes of this client id.", kind: "string" },
+    Parameter { name: "host", description: "Only changes from this address.", kind: "string" },
     Parameter {
         name: "api",
-        about: "Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like \
+        description: "Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like \
                 yakt restore.",
         kind: "string",
     },
     Parameter {
         name: "by",
-        about: "people: only changes by users and their programs; cluster: only those by brokers and controllers.",
+        description: "people: only changes by users and their programs; cluster: only those by brokers and controllers.",
         kind: r#"{"type": "string", "enum": ["people", "cluster"]}"#,
     },
 ];
 
 /// The parameters of an [`ActionFilter`].
-pub(crate) const WHAT: &[Parameter] = &[
+pub(crate) const ACTION_PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "action",
-        about: "Only these actions, separated by commas, like topic.delete or config.",
+        description: "Only these actions, separated by commas, like topic.delete or config.",
         kind: "string",
     },
-    Parameter { name: "topic", about: "Only changes of this topic.", kind: "string" },
-    Parameter { name: "key", about: "Only changes of the resource with this key.", kind: "string" },
-    Parameter { name: "q", about: "Only entries that contain this text.", kind: "string" },
+    Parameter { name: "topic", description: "Only changes of this topic.", kind: "string" },
+    Parameter {
+        name: "key",
+        description: "Only changes of the resource with this key.",
+        kind: "string",
+    },
+    Parameter { name: "q", description: "Only entries that contain this text.", kind: "string" },
     Parameter {
         name: "routine",
-        about: "true: include ISR changes and other routine changes of brokers.",
+        description: "true: include ISR changes and other routine changes of brokers.",
         kind: "boolean",
     },
-    Parameter { name: "chatter", about: "Another name of routine.", kind: "boolean" },
+    Parameter { name: "chatter", description: "Another name of routine.", kind: "boolean" },
 ];
 
 impl ChangeFilter {
@@ -103,19 +107,24 @@ impl ChangeFilter {
     pub(crate) fn unknown_value(name: &str, value: &str) -> Option<String> {
         match name {
             "action" => {
-                let is_known = |wanted: &&str| ACTIONS.iter().any(|action| selects(wanted, action));
-                let unknown = value.split(',').map(str::trim).find(|it| !is_known(it))?;
+                let is_known =
+                    |selector: &&str| ACTIONS.iter().any(|action| selects(selector, action));
+                let unknown =
+                    value.split(',').map(str::trim).find(|selector| !is_known(selector))?;
                 let kind = unknown.split('.').next().filter(is_known);
-                let mut known = match kind {
-                    Some(kind) => ACTIONS.into_iter().filter(|it| selects(kind, it)).collect(),
-                    None => {
-                        ACTIONS.iter().filter_map(|it| it.split('.').next()).collect::<Vec<_>>()
+                let mut known_actions = match kind {
+                    Some(kind) => {
+                        ACTIONS.into_iter().filter(|action| selects(kind, action)).collect()
                     }
+                    None => ACTIONS
+                        .iter()
+                        .filter_map(|action| action.split('.').next())
+                        .collect::<Vec<_>>(),
                 };
-                known.dedup();
+                known_actions.dedup();
                 Some(format!(
                     "Unknown action {unknown:?} matches nothing. Known: {}.",
-                    known.join(", ")
+                    known_actions.join(", ")
                 ))
             }
             "api" => {
@@ -124,8 +133,9 @@ impl ChangeFilter {
                     .map(ChangeSource::Kafka)
                     .chain([ChangeSource::Http, ChangeSource::Command]);
                 let pattern = Some(value.to_owned());
-                let is_known = sources.filter_map(api).any(|it| matches_pattern(&pattern, &it));
-                (!is_known && !value.bytes().all(|it| it.is_ascii_digit())).then(|| {
+                let is_known =
+                    sources.filter_map(api_name).any(|name| matches_pattern(&pattern, &name));
+                (!is_known && !value.bytes().all(|byte| byte.is_ascii_digit())).then(|| {
                     format!("Unknown api {value:?} matches nothing. Known: Kafka's names, like DeleteTopics; HTTP; yakt.")
                 })
             }
@@ -146,25 +156,25 @@ impl ChangeFilter {
 
     /// Whether changes with this origin may match.
     pub(crate) fn matches_origin(&self, origin: &RecordOrigin) -> bool {
-        let OriginFilter { principal, client, host, api: wanted_api, by } = &self.who;
-        let api = api(origin.source);
+        let OriginFilter { principal, client, host, api: api_pattern, by } = &self.who;
+        let api = api_name(origin.source);
         origin.source != ChangeSource::BackgroundTask(BackgroundTask::Idle)
             && matches_pattern(principal, &origin.principal)
             && matches_pattern(client, &origin.client_id)
             && matches_pattern(host, &origin.host)
-            && matches_pattern(wanted_api, api.as_deref().unwrap_or_default())
-            && !(by.as_deref() == Some("people") && is_of_nodes(api.as_deref()))
+            && matches_pattern(api_pattern, api.as_deref().unwrap_or_default())
+            && !(by.as_deref() == Some("people") && is_node_api(api.as_deref()))
     }
 
     /// Whether this change matches, apart from the search text.
-    pub(crate) fn takes(&self, change: &ChangeDescription) -> bool {
-        self.what.takes(change)
+    pub(crate) fn matches_change(&self, change: &ChangeDescription) -> bool {
+        self.what.matches_change(change)
     }
 
     /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.
-    pub(crate) fn may_take(&self, action: &str, topics: &[Box<str>]) -> bool {
-        self.what.takes_action(action)
-            && topics.iter().any(|it| matches_pattern(&self.what.topic, it))
+    pub(crate) fn may_match(&self, action: &str, topics: &[Box<str>]) -> bool {
+        self.what.matches_action(action)
+            && topics.iter().any(|topic| matches_pattern(&self.what.topic, topic))
     }
 
     /// Whether only changes of certain topics or resources match.
@@ -173,16 +183,16 @@ impl ChangeFilter {
     }
 
     /// Whether the entry has the wanted kind of author, and contains the search text.
-    pub(crate) fn finds(&self, entry: &EntryJson) -> bool {
+    pub(crate) fn matches_entry(&self, entry: &EntryJson) -> bool {
         match self.who.by.as_deref() {
             Some("people") if is_by_cluster(entry) => return false,
             Some("cluster") if !is_by_cluster(entry) => return false,
             _ => {}
         }
-        let Some(words) = self.what.search_text() else { return true };
-        let who = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
-        who.into_iter().flatten().any(|text| text.to_lowercase().contains(&words))
-            || entry.changes.iter().any(|change| contains_text(change, &words))
+        let Some(search_text) = self.what.search_text() else { return true };
+        let origin_fields = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
+        origin_fields.into_iter().flatten().any(|text| text.to_lowercase().contains(&search_text))
+            || entry.changes.iter().any(|change| contains_text(change, &search_text))
     }
 }
 
@@ -194,24 +204,25 @@ impl ActionFilter {
     }
 
     /// Whether this change matches, including the search text.
-    pub(crate) fn finds(&self, change: &ChangeDescription) -> bool {
-        self.takes(change) && self.search_text().is_none_or(|words| contains_text(change, &words))
+    pub(crate) fn matches_with_text(&self, change: &ChangeDescription) -> bool {
+        self.matches_change(change)
+            && self.search_text().is_none_or(|search_text| contains_text(change, &search_text))
     }
 
     fn search_text(&self) -> Option<String> {
-        self.q.as_ref().map(|words| words.to_lowercase())
+        self.q.as_ref().map(|search_text| search_text.to_lowercase())
     }
 
-    fn takes(&self, change: &ChangeDescription) -> bool {
-        self.takes_action(change.action)
+    fn matches_change(&self, change: &ChangeDescription) -> bool {
+        self.matches_action(change.action)
             && matches_pattern(&self.key, &change.key)
             && matches_pattern(&self.topic, change.topic.as_deref().unwrap_or_default())
     }
 
     /// Whether changes with this action may match.
-    pub(crate) fn takes_action(&self, action: &str) -> bool {
+    pub(crate) fn matches_action(&self, action: &str) -> bool {
         match &self.action {
-            Some(wanted) => wanted.split(',').any(|wanted| selects(wanted.trim(), action)),
+            Some(selector) => selector.split(',').any(|selector| selects(selector.trim(), action)),
             None => {
                 !is_routine(action)
                     || self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
@@ -221,34 +232,35 @@ impl ActionFilter {
 }
 
 /// Whether this is the action, or its first word: `topic` selects all actions on topics.
-fn selects(wanted: &str, action: &str) -> bool {
-    action.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+fn selects(selector: &str, action: &str) -> bool {
+    action.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Whether only brokers and controllers use this API. `None`: the controller's own work.
-fn is_of_nodes(api: Option<&str>) -> bool {
+fn is_node_api(api: Option<&str>) -> bool {
     api.is_none_or(|api| NODE_APIS.contains(&api))
 }
 
 /// Brokers also create internal topics, with their node id as the client id.
 fn is_by_cluster(entry: &EntryJson) -> bool {
-    let is_internal =
-        |it: &ChangeDescription| it.action == "topic.create" && it.key.starts_with("__");
+    let is_internal = |change: &ChangeDescription| {
+        change.action == "topic.create" && change.key.starts_with("__")
+    };
     let has_node_id = entry.client_id.as_deref().is_some_and(|id| id.parse::<u32>().is_ok());
-    is_of_nodes(entry.api.as_deref()) || (has_node_id && entry.changes.iter().all(is_internal))
+    is_node_api(entry.api.as_deref()) || (has_node_id && entry.changes.iter().all(is_internal))
 }
 
 /// Whether the change contains this text, which is in lowercase.
-fn contains_text(change: &ChangeDescription, words: &str) -> bool {
-    [&change.text, &change.key].into_iter().any(|text| text.to_lowercase().contains(words))
+fn contains_text(change: &ChangeDescription, search_text: &str) -> bool {
+    [&change.text, &change.key].into_iter().any(|text| text.to_lowercase().contains(search_text))
 }
 
-fn matches_pattern(wanted: &Option<String>, name: &str) -> bool {
-    wanted.as_deref().is_none_or(|wanted| match wanted.strip_suffix('*') {
-        Some(beginning) => match beginning.strip_prefix('*') {
+fn matches_pattern(pattern: &Option<String>, name: &str) -> bool {
+    pattern.as_deref().is_none_or(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => match prefix.strip_prefix('*') {
             Some(part) => name.to_lowercase().contains(&part.to_lowercase()),
-            None => name.starts_with(beginning),
+            None => name.starts_with(prefix),
         },
-        None => name == wanted,
+        None => name == pattern,
     })
 }

@@ -14,28 +14,28 @@ use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost};
-use crate::http::openapi::{MOMENT, Parameter};
+use crate::http::openapi::{POSITION_SCHEMA, Parameter};
 use crate::http::response::{HttpError, JsonReply, end_of};
 use crate::ids::{Millis, Offset};
 
 /// Default number of slots.
-const SLOTS: i64 = 240;
+const DEFAULT_SLOTS: i64 = 240;
 /// Maximum number of slots.
 const SLOTS_MAX: i64 = 2_000;
 /// Default length of the timeline.
-const SPAN_MS: Millis = 24 * 60 * 60 * 1_000;
+const DEFAULT_RANGE_MS: Millis = 24 * 60 * 60 * 1_000;
 
 /// The parameters, besides those of the filter.
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "from",
-        about: "Start: an offset, a time, or how long ago; default: one day ago.",
-        kind: MOMENT,
+        description: "Start: an offset, a time, or how long ago; default: one day ago.",
+        kind: POSITION_SCHEMA,
     },
-    Parameter { name: "to", about: "End; default: now.", kind: MOMENT },
+    Parameter { name: "to", description: "End; default: now.", kind: POSITION_SCHEMA },
     Parameter {
         name: "slots",
-        about: "Number of time slots.",
+        description: "Number of time slots.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 2000}"#,
     },
 ];
@@ -86,71 +86,74 @@ struct TimelineRange {
 /// `GET /v1/timeline`.
 pub(crate) async fn timeline(
     State(context): State<HttpContext>,
-    Extension(TimelineCounter(turns)): Extension<TimelineCounter>,
+    Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
     _: KnownHost,
     positions: PositionParser,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<TimelineQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
-    let TimelineQuery { from, to, slots, filter } = asked;
+    let TimelineQuery { from, to, slots, filter } = query;
     filter.check()?;
     let slots = match slots.as_deref().map(str::parse) {
-        None => SLOTS,
+        None => DEFAULT_SLOTS,
         Some(Ok(slots)) if (1..=SLOTS_MAX).contains(&slots) => slots,
-        Some(_) => return Err(HttpError::bad(format!("slots must be from 1 to {SLOTS_MAX}."))),
+        Some(_) => {
+            return Err(HttpError::bad_request(format!("slots must be from 1 to {SLOTS_MAX}.")));
+        }
     };
-    let clock = context.clock.now();
+    let now_ms = context.clock.now();
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
-    let now = context.now();
-    let at = end_of(&now.image);
-    let log = CommittedLog::of(&now)?;
-    log.until_written().await;
+    let state = context.current_state();
+    let stamp = end_of(&state.image);
+    let log = CommittedLog::from_state(&state)?;
+    log.wait_until_written().await;
     let count = move || {
-        let time = |moment| match moment {
+        let time = |position| match position {
             OffsetOrTime::Offset(offset) => log.time_at(offset.clamp(log.first(), log.end())),
             OffsetOrTime::Time(time) => Ok(time),
         };
-        let to = to.map_or(Ok(clock), time)?;
-        let from = from.map_or(Ok(to - SPAN_MS), time)?;
+        let to = to.map_or(Ok(now_ms), time)?;
+        let from = from.map_or(Ok(to - DEFAULT_RANGE_MS), time)?;
         count(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &index)
     };
-    Ok(JsonReply { body: turns.run(count).await?, at })
+    Ok(JsonReply { body: queue.run(count).await?, stamp })
 }
 
 /// Counts the newest parts of the log first, up to the limit for one response.
 fn count(
     log: &CommittedLog,
-    span: &TimelineRange,
+    range: &TimelineRange,
     filter: &ChangeFilter,
     index: &LogIndex,
 ) -> anyhow::Result<TimelineJson> {
-    let TimelineRange { from, to, slots } = *span;
+    let TimelineRange { from, to, slots } = *range;
     let slot_ms = ((to - from) / slots).max(1);
     let first: Offset = log.offset_of(OffsetOrTime::Time(from))?;
-    let mut at = log.offset_of(OffsetOrTime::Time(to))?;
+    let mut cursor = log.offset_of(OffsetOrTime::Time(to))?;
     let mut counts: BTreeMap<Millis, BTreeMap<&'static str, u32>> = BTreeMap::new();
     let mut budget = ReadBudget::default();
-    while at > first && budget.is_left() {
-        let part = index.part_before(log, at, &mut budget)?;
-        let begun = part.from.max(first);
+    while cursor > first && budget.has_remaining() {
+        let part = index.part_before(log, cursor, &mut budget)?;
+        let start = part.from.max(first);
         let mut filtered = ChangeCounts::default();
         let is_filtered = *filter != ChangeFilter::default();
         if is_filtered && part.may_match(filter) {
-            budget.spend_search();
-            for logged in log.read(begun, at)? {
+            budget.record_search();
+            for logged in log.read(start, cursor)? {
                 let entries = log.entries(&logged, filter)?;
-                entries.iter().for_each(|it| filtered.add(it.time, it.changes.iter()));
+                entries.iter().for_each(|entry| filtered.add(entry.time, entry.changes.iter()));
             }
         }
-        let counted = if is_filtered { &filtered } else { &part.counts };
-        for (time, kind, count) in counted.iter().filter(|(time, ..)| (from..to).contains(time)) {
+        let part_counts = if is_filtered { &filtered } else { &part.counts };
+        for (time, kind, count) in part_counts.iter().filter(|(time, ..)| (from..to).contains(time))
+        {
             let slot = from + (time - from) / slot_ms * slot_ms;
             *counts.entry(slot).or_default().entry(kind).or_default() += count;
         }
-        at = begun;
+        cursor = start;
     }
-    let is_all = at <= first && (first > log.first() || first == 0);
-    let counted_from = if is_all { from } else { log.time_at(at)?.max(from) };
+    let is_complete = cursor <= first && (first > log.first() || first == 0);
+    let counted_from = if is_complete { from } else { log.time_at(cursor)?.max(from) };
     let slots = counts.into_iter().map(|(time, changes)| SlotJson { time, changes }).collect();
     Ok(TimelineJson { from, to, slot_ms, counted_from, slots })
 }

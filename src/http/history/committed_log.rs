@@ -20,8 +20,8 @@ use crate::image::Image;
 const READ_BYTES: usize = 1024 * 1024;
 /// Committed entries are on this node's disk within a moment. Maximum number of checks for them, with a pause
 /// in between.
-const LOOKS_MAX: usize = 200;
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const POLL_ATTEMPTS_MAX: usize = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The committed log of this node at the time of a request.
 pub(crate) struct CommittedLog {
@@ -34,15 +34,15 @@ pub(crate) struct CommittedLog {
 
 impl CommittedLog {
     /// The log up to this state.
-    pub(crate) fn of(now: &PublishedState) -> Result<Self, HttpError> {
-        let history = now.log.history().cloned();
+    pub(crate) fn from_state(state: &PublishedState) -> Result<Self, HttpError> {
+        let history = state.log.history().cloned();
         let history = history.ok_or_else(|| {
             let status = StatusCode::SERVICE_UNAVAILABLE;
             HttpError::new(status, "This node has no log yet.")
         })?;
-        let end = Stamp { offset: now.log.end(), time: now.image.last_time() };
+        let end = Stamp { offset: state.log.end(), time: state.image.last_time() };
         let first = history.first_offset().min(end.offset);
-        let (names, epochs) = (ResourceNames::new(now.image.clone()), now.log.epochs().clone());
+        let (names, epochs) = (ResourceNames::new(state.image.clone()), state.log.epochs().clone());
         Ok(Self { history, names, epochs, first, end })
     }
 
@@ -57,58 +57,58 @@ impl CommittedLog {
     }
 
     /// The first offset that was not in the log yet at this moment.
-    pub(crate) fn offset_of(&self, moment: OffsetOrTime) -> Result<Offset> {
-        let found = match moment {
+    pub(crate) fn offset_of(&self, position: OffsetOrTime) -> Result<Offset> {
+        let resolved = match position {
             OffsetOrTime::Offset(offset) => Some(offset),
             OffsetOrTime::Time(time) => self.history.offset_for_time(time)?,
         };
-        Ok(found.unwrap_or(Offset::MAX).clamp(self.first, self.end.offset))
+        Ok(resolved.unwrap_or(Offset::MAX).clamp(self.first, self.end.offset))
     }
 
     /// The beginning of a batch, about this many bytes before this offset.
-    pub(crate) fn back(&self, offset: Offset, bytes: u64) -> Offset {
+    pub(crate) fn offset_before(&self, offset: Offset, bytes: u64) -> Offset {
         self.history.back(offset, bytes).max(self.first)
     }
 
     /// Whole batches from the one that holds `from` to the last one that begins before `to`.
     pub(crate) fn read(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
-        let (mut read, mut at) = (Vec::new(), from);
-        while at < to {
-            let more = self.read_on(at, to)?;
-            let Some(last) = more.last() else { break };
-            at = last.batch.next_offset();
-            read.extend(more);
+        let (mut batches, mut offset) = (Vec::new(), from);
+        while offset < to {
+            let chunk = self.read_chunk(offset, to)?;
+            let Some(last) = chunk.last() else { break };
+            offset = last.batch.next_offset();
+            batches.extend(chunk);
         }
-        Ok(read)
+        Ok(batches)
     }
 
     /// About [`READ_BYTES`] of batches, from the one that holds `from`. None of them begins at `to` or behind
     /// it.
-    pub(crate) fn read_on(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
-        self.read_some(from, to, READ_BYTES)
+    pub(crate) fn read_chunk(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
+        self.read_bytes(from, to, READ_BYTES)
     }
 
     /// The same with a different number of bytes.
-    pub(crate) fn read_some(
+    pub(crate) fn read_bytes(
         &self,
         from: Offset,
         to: Offset,
         bytes: usize,
     ) -> Result<Vec<LoggedBatch>> {
-        let mut read = self.history.logged(from, bytes)?;
-        read.retain(|it| it.batch.base_offset() < to);
-        Ok(read)
+        let mut batches = self.history.logged(from, bytes)?;
+        batches.retain(|logged| logged.batch.base_offset() < to);
+        Ok(batches)
     }
 
     /// Waits until this node's disk has the whole log, which takes a moment after a commit.
-    pub(crate) async fn until_written(&self) {
-        for _ in 0..LOOKS_MAX {
+    pub(crate) async fn wait_until_written(&self) {
+        for _ in 0..POLL_ATTEMPTS_MAX {
             let (history, last) = (Arc::clone(&self.history), self.end.offset - 1);
-            let look = move || last < 0 || history.logged(last, 1).is_ok();
-            if tokio::task::spawn_blocking(look).await.unwrap_or(true) {
+            let is_written = move || last < 0 || history.logged(last, 1).is_ok();
+            if tokio::task::spawn_blocking(is_written).await.unwrap_or(true) {
                 return;
             }
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -118,20 +118,20 @@ impl CommittedLog {
     }
 
     /// The newest stored state with an end offset after `after`, up to `last`.
-    pub(crate) fn kept_state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
+    pub(crate) fn stored_state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
         self.history.state(after, last)
     }
 
     /// The log time of the batch that begins here; at the end of the log, that of the last batch.
     pub(crate) fn time_at(&self, offset: Offset) -> Result<Millis> {
-        let found =
+        let batches =
             if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
-        Ok(found.first().map_or(self.end.time, |logged| logged.batch.time()))
+        Ok(batches.first().map_or(self.end.time, |logged| logged.batch.time()))
     }
 
     /// Where this epoch began.
     pub(crate) fn epoch_start(&self, epoch: Epoch) -> Option<Offset> {
-        let found = self.epochs.binary_search_by_key(&epoch, |start: &EpochStart| start.epoch);
-        self.epochs.get(found.ok()?).map(|start| start.offset)
+        let index = self.epochs.binary_search_by_key(&epoch, |start: &EpochStart| start.epoch);
+        self.epochs.get(index.ok()?).map(|start| start.offset)
     }
 }

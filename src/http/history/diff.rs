@@ -13,11 +13,11 @@ use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost, required};
-use crate::http::openapi::{MOMENT, Parameter};
+use crate::http::openapi::{POSITION_SCHEMA, Parameter};
 use crate::http::response::{HttpError, JsonReply, end_of};
 
 /// Default number of changes in a response.
-const CHANGES: usize = 1_000;
+const DEFAULT_LIMIT: usize = 1_000;
 /// Maximum number of changes in a response.
 const CHANGES_MAX: usize = 10_000;
 
@@ -25,18 +25,18 @@ const CHANGES_MAX: usize = 10_000;
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "from",
-        about: "First state: an end offset, a time, or how long ago, like -2h.",
-        kind: MOMENT,
+        description: "First state: an end offset, a time, or how long ago, like -2h.",
+        kind: POSITION_SCHEMA,
     },
-    Parameter { name: "to", about: "Second state; default: now.", kind: MOMENT },
+    Parameter { name: "to", description: "Second state; default: now.", kind: POSITION_SCHEMA },
     Parameter {
         name: "skip",
-        about: "Leave out this many changes, for the next page.",
+        description: "Leave out this many changes, for the next page.",
         kind: r#"{"type": "integer", "minimum": 0}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of changes.",
+        description: "Maximum number of changes.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -70,36 +70,38 @@ pub(crate) async fn diff(
     Extension(states): Extension<PastStates>,
     _: KnownHost,
     positions: PositionParser,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<DiffQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<JsonReply<DiffJson>, HttpError> {
-    let DiffQuery { from, to, skip, limit, what } = asked;
-    what.check()?;
+    let DiffQuery { from, to, skip, limit, what: filter } = query;
+    filter.check()?;
     let limit = match limit.as_deref().map(str::parse) {
-        None => CHANGES,
+        None => DEFAULT_LIMIT,
         Some(Ok(limit)) if (1..=CHANGES_MAX).contains(&limit) => limit,
-        Some(_) => return Err(HttpError::bad(format!("limit must be from 1 to {CHANGES_MAX}."))),
+        Some(_) => {
+            return Err(HttpError::bad_request(format!("limit must be from 1 to {CHANGES_MAX}.")));
+        }
     };
     let skip: usize = skip
         .as_deref()
         .map_or(Ok(0), str::parse)
-        .map_err(|_| HttpError::bad("skip must be a number."))?;
+        .map_err(|_| HttpError::bad_request("skip must be a number."))?;
     let (from, to) =
         (positions.parse("from", &required("from", from)?)?, positions.parse_optional("to", to)?);
-    let now = context.now();
-    let from = states.at(&now, from, &context.clock).await?.image;
+    let state = context.current_state();
+    let from = states.state_at(&state, from, &context.clock).await?.image;
     let to = match to {
-        Some(to) => states.at(&now, to, &context.clock).await?.image,
-        None => now.image.clone(),
+        Some(to) => states.state_at(&state, to, &context.clock).await?.image,
+        None => state.image.clone(),
     };
-    let at = end_of(&to);
+    let stamp = end_of(&to);
     let compare = move || {
         let mut changes =
-            describe::diff_states_of_one_log(&from, &to, &|action| what.takes_action(action));
-        changes.retain(|change| what.finds(change));
+            describe::diff_states_of_one_log(&from, &to, &|action| filter.matches_action(action));
+        changes.retain(|change| filter.matches_with_text(change));
         changes.drain(..skip.min(changes.len()));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);
         Ok(DiffJson { from: end_of(&from).into(), to: end_of(&to).into(), changes, more })
     };
-    Ok(JsonReply { body: states.turns.run(compare).await?, at })
+    Ok(JsonReply { body: states.queue.run(compare).await?, stamp })
 }

@@ -36,16 +36,17 @@ pub(super) fn entries_of_batch(
     before: Option<&Image>,
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
-    let is_wanted = |origin: &RecordOrigin| filter.matches_origin(origin);
+    let is_selected = |origin: &RecordOrigin| filter.matches_origin(origin);
     describe_by_origin(
         logged,
         names,
         before,
-        is_wanted,
+        is_selected,
         |OriginChanges { offset, count, origin, records, mut changes }| {
-            changes.retain(|change| filter.takes(change));
+            changes.retain(|change| filter.matches_change(change));
             if !changes.is_empty() {
-                let effects = (!filter.selects_resource()).then(|| PartitionEffects::of(records));
+                let effects =
+                    (!filter.selects_resource()).then(|| PartitionEffects::from_records(records));
                 entries.push(EntryJson::new(
                     &logged.batch,
                     offset,
@@ -57,7 +58,7 @@ pub(super) fn entries_of_batch(
             }
         },
     )?;
-    entries.retain(|entry| filter.finds(entry));
+    entries.retain(|entry| filter.matches_entry(entry));
     Ok(entries)
 }
 
@@ -76,11 +77,11 @@ pub(super) fn describe_by_origin(
     logged: &LoggedBatch,
     names: &ResourceNames,
     before: Option<&Image>,
-    is_wanted: impl Fn(&RecordOrigin) -> bool,
-    mut take: impl FnMut(OriginChanges<'_>),
+    is_selected: impl Fn(&RecordOrigin) -> bool,
+    mut visit: impl FnMut(OriginChanges<'_>),
 ) -> Result<()> {
     let LoggedBatch { batch, origins, .. } = logged;
-    if !origins.iter().any(|(_, origin)| is_wanted(origin)) {
+    if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(());
     }
     let (records, control) = (batch.decode()?, batch.decode_control()?);
@@ -88,21 +89,27 @@ pub(super) fn describe_by_origin(
     let mut rest = &*records;
     let mut offset = batch.base_offset();
     for (count, origin) in origins {
-        let own = rest.get(..*count as usize).unwrap_or(rest);
-        rest = rest.get(own.len()..).unwrap_or_default();
+        let origin_records = rest.get(..*count as usize).unwrap_or(rest);
+        rest = rest.get(origin_records.len()..).unwrap_or_default();
         let first = offset;
         offset += i64::from(*count);
-        if !is_wanted(origin) && previous.is_none() {
+        if !is_selected(origin) && previous.is_none() {
             continue;
         }
         let mut changes = describe::describe_control_records(&control);
         // The registration of a broker with many partitions takes several entries, and its epoch is as old as
         // the first of them.
-        let is_changed = matches!(origin.source, ChangeSource::Http);
-        let since = if is_changed { first } else { 0 };
-        changes.extend(describe::describe_changes(since, own, names, previous.as_mut()));
-        if is_wanted(origin) {
-            take(OriginChanges { offset: first, count: *count, records: own, origin, changes });
+        let is_http = matches!(origin.source, ChangeSource::Http);
+        let since = if is_http { first } else { 0 };
+        changes.extend(describe::describe_changes(since, origin_records, names, previous.as_mut()));
+        if is_selected(origin) {
+            visit(OriginChanges {
+                offset: first,
+                count: *count,
+                records: origin_records,
+                origin,
+                changes,
+            });
         }
     }
     Ok(())
@@ -120,16 +127,16 @@ pub(crate) fn matching_audit_entries(
     filter: &ChangeFilter,
     before: Option<&Image>,
 ) -> Result<Vec<Value>> {
-    let is_known = !logged.origins.is_empty();
+    let has_origins = !logged.origins.is_empty();
     let count = u32::try_from(logged.batch.record_count()).unwrap_or(0);
     let without_origin = || LoggedBatch {
         origins: vec![(count, RecordOrigin::background_task(BackgroundTask::Unknown))],
         ..logged.clone()
     };
-    let logged = if is_known { Cow::Borrowed(logged) } else { Cow::Owned(without_origin()) };
-    let told = entries_of_batch(&logged, names, filter, before)?.into_iter().map(|mut entry| {
-        entry.because = entry.because.filter(|_| is_known);
+    let logged = if has_origins { Cow::Borrowed(logged) } else { Cow::Owned(without_origin()) };
+    let entries = entries_of_batch(&logged, names, filter, before)?.into_iter().map(|mut entry| {
+        entry.because = entry.because.filter(|_| has_origins);
         Ok(serde_json::to_value(entry)?)
     });
-    told.collect()
+    entries.collect()
 }

@@ -34,11 +34,11 @@ pub(super) struct ReadBudget {
 }
 
 impl ReadBudget {
-    pub(super) fn is_left(&self) -> bool {
+    pub(super) fn has_remaining(&self) -> bool {
         self.indexed < INDEXED_MAX && self.searched < SEARCHED_MAX
     }
 
-    pub(super) fn spend_search(&mut self) {
+    pub(super) fn record_search(&mut self) {
         self.searched += 1;
     }
 }
@@ -70,7 +70,8 @@ impl ChangeCounts {
         time: Millis,
         changes: impl Iterator<Item = &'a ChangeDescription>,
     ) {
-        let kinds: BTreeSet<_> = changes.filter_map(|it| it.action.split('.').next()).collect();
+        let kinds: BTreeSet<_> =
+            changes.filter_map(|change| change.action.split('.').next()).collect();
         kinds.into_iter().for_each(|kind| *self.0.entry((time, kind)).or_default() += 1);
     }
 
@@ -81,7 +82,7 @@ impl ChangeCounts {
 
 impl LogIndex {
     /// The part with this offset, if it is indexed.
-    pub(super) fn known_part(&self, log: &CommittedLog, offset: Offset) -> Option<Arc<LogPart>> {
+    pub(super) fn cached_part(&self, log: &CommittedLog, offset: Offset) -> Option<Arc<LogPart>> {
         let parts = lock(&self.0);
         let (_, part) = parts.range(..=offset).next_back()?;
         (part.from >= log.first() && offset < part.to).then(|| Arc::clone(part))
@@ -97,18 +98,20 @@ impl LogIndex {
     ) -> Result<Arc<LogPart>> {
         let mut parts = lock(&self.0);
         *parts = parts.split_off(&log.first());
-        let below = parts.range(..to).next_back().map(|(_, part)| part);
-        if let Some(part) = below.filter(|part| part.to >= to) {
+        let previous = parts.range(..to).next_back().map(|(_, part)| part);
+        if let Some(part) = previous.filter(|part| part.to >= to) {
             return Ok(Arc::clone(part));
         }
-        let (whole, gap_from) =
-            (log.back(to, PART_BYTES), below.map_or_else(|| log.first(), |it| it.to));
-        let part = Arc::new(LogPart::read(log, whole.max(gap_from), to)?);
+        let (full_start, gap_from) = (
+            log.offset_before(to, PART_BYTES),
+            previous.map_or_else(|| log.first(), |part| part.to),
+        );
+        let part = Arc::new(LogPart::read(log, full_start.max(gap_from), to)?);
         budget.indexed += 1;
         // The short end of the log is read again next time. Otherwise each request would add a part.
-        if whole > gap_from || parts.contains_key(&part.to) {
+        if full_start > gap_from || parts.contains_key(&part.to) {
             parts.insert(part.from, Arc::clone(&part));
-            let mut bytes: usize = parts.values().map(|it| it.memory_bytes).sum();
+            let mut bytes: usize = parts.values().map(|part| part.memory_bytes).sum();
             while bytes > INDEX_BYTES_MAX
                 && let Some((_, oldest)) = parts.pop_first()
             {
@@ -127,10 +130,13 @@ impl LogPart {
             ends.with_context(|| format!("the log has no batch at offset {from}"))?;
         let (mut counts, mut origins) = (ChangeCounts::default(), Vec::new());
         let mut topics: BTreeMap<_, BTreeSet<Box<str>>> = BTreeMap::new();
-        let all = ChangeFilter::default();
+        let default_filter = ChangeFilter::default();
         for logged in &batches {
             let add = |OriginChanges { origin, changes, .. }: OriginChanges<'_>| {
-                counts.add(logged.batch.time(), changes.iter().filter(|it| all.takes(it)));
+                counts.add(
+                    logged.batch.time(),
+                    changes.iter().filter(|change| default_filter.matches_change(change)),
+                );
                 if origins.len() <= ORIGINS_MAX && !origins.contains(origin) {
                     origins.push(origin.clone());
                 }
@@ -139,13 +145,20 @@ impl LogPart {
                     topics.entry(change.action).or_default().insert(topic.into());
                 }
             };
-            describe_by_origin(logged, &log.names, None, |origin| all.matches_origin(origin), add)?;
+            describe_by_origin(
+                logged,
+                &log.names,
+                None,
+                |origin| default_filter.matches_origin(origin),
+                add,
+            )?;
         }
         /// What a count, a name or an origin takes beside its text.
         const ITEM_BYTES: usize = 48;
         let names = topics.values().flatten().map(|name| name.len());
-        let callers =
-            origins.iter().map(|it| it.principal.len() + it.client_id.len() + it.host.len());
+        let callers = origins
+            .iter()
+            .map(|origin| origin.principal.len() + origin.client_id.len() + origin.host.len());
         let texts: usize = names.chain(callers).map(|bytes| bytes + ITEM_BYTES).sum();
         Ok(Self {
             from: first.batch.base_offset(),
@@ -163,8 +176,8 @@ impl LogPart {
     /// False if it has no entry for this filter.
     pub(super) fn may_match(&self, filter: &ChangeFilter) -> bool {
         (self.origins.len() > ORIGINS_MAX
-            || self.origins.iter().any(|it| filter.matches_origin(it)))
-            && self.topics.iter().any(|(action, topics)| filter.may_take(action, topics))
+            || self.origins.iter().any(|origin| filter.matches_origin(origin)))
+            && self.topics.iter().any(|(action, topics)| filter.may_match(action, topics))
     }
 }
 
@@ -187,7 +200,7 @@ mod tests {
             Batch::build(offset, 1, offset, 30, &[record.into()]).unwrap()
         };
         let store = Store((0..batches).map(batch).collect());
-        CommittedLog::of(&PublishedState {
+        CommittedLog::from_state(&PublishedState {
             log: MetadataLog::new(batches, [], Arc::new(store)),
             ..PublishedState::default()
         })
@@ -196,37 +209,41 @@ mod tests {
 
     /// The parts from the end of the log to its beginning, and how many of them had to be read.
     fn parts(index: &LogIndex, log: &CommittedLog, mut to: Offset) -> (Vec<Arc<LogPart>>, usize) {
-        let (mut found, mut budget) = (Vec::new(), ReadBudget::default());
+        let (mut log_parts, mut budget) = (Vec::new(), ReadBudget::default());
         while to > 0 {
             let part = index.part_before(log, to, &mut budget).unwrap();
             assert!((part.from..part.to).contains(&(to - 1)));
             to = part.from;
-            found.push(part);
+            log_parts.push(part);
         }
-        (found, budget.indexed)
+        (log_parts, budget.indexed)
     }
 
     #[test]
-    fn each_batch_is_in_one_part_and_is_read_once() {
+    fn each_batch_is_indexed_exactly_once() {
         let index = LogIndex::default();
         for (end, to) in
             [(20, 20), (45, 45), (46, 46), (170, 100), (170, 170), (171, 171), (220, 220)]
         {
-            let (found, _) = parts(&index, &log(end), to);
-            let counts = found.iter().flat_map(|it| it.counts.iter());
+            let (log_parts, _) = parts(&index, &log(end), to);
+            let counts = log_parts.iter().flat_map(|part| part.counts.iter());
             // The time of a batch is its offset.
             let sum: u32 = counts.filter(|(time, ..)| *time < to).map(|(.., count)| count).sum();
             assert_eq!(i64::from(sum), to, "up to {to} of {end}");
         }
-        let (found, read) = parts(&index, &log(221), 221);
-        assert!(found.len() > 5 && read == 1, "{read} of {} parts were read", found.len());
+        let (log_parts, indexed) = parts(&index, &log(221), 221);
+        assert!(
+            log_parts.len() > 5 && indexed == 1,
+            "{indexed} of {} parts were read",
+            log_parts.len()
+        );
     }
 
     #[test]
-    fn a_part_matches_only_what_it_contains() {
-        let (found, _) = parts(&LogIndex::default(), &log(100), 100);
+    fn log_part_matches_only_its_contents() {
+        let (log_parts, _) = parts(&LogIndex::default(), &log(100), 100);
         for (query, expected) in [
-            (serde_json::json!({}), found.len()),
+            (serde_json::json!({}), log_parts.len()),
             (serde_json::json!({"topic": "t50"}), 1),
             (serde_json::json!({"topic": "*T50*", "action": "broker,config"}), 1),
             (serde_json::json!({"topic": "t50", "action": "topic"}), 0),
@@ -234,7 +251,7 @@ mod tests {
         ] {
             let filter: ChangeFilter = serde_json::from_value(query.clone()).unwrap();
             assert_eq!(
-                found.iter().filter(|it| it.may_match(&filter)).count(),
+                log_parts.iter().filter(|part| part.may_match(&filter)).count(),
                 expected,
                 "{query}"
             );

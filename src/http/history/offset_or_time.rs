@@ -23,7 +23,7 @@ const OFFSET_MAX: Offset = 100_000_000_000;
 /// The Unix times from 2001 to 2286, which can be offsets as well.
 pub(crate) const UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// An offset that is this close to the present as a Unix time causes a warning.
-const AMBIGUOUS_WITHIN_MS: Millis = 30 * 86_400_000;
+const AMBIGUITY_WINDOW_MS: Millis = 30 * 86_400_000;
 
 /// A position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,8 @@ impl OffsetOrTime {
         now: Millis,
         log_end: Offset,
     ) -> Result<(Self, Option<String>), String> {
-        let number = trim(text).parse::<Offset>().ok().filter(|it| (0..OFFSET_MAX).contains(it));
+        let number =
+            trim(text).parse::<Offset>().ok().filter(|number| (0..OFFSET_MAX).contains(number));
         let Some(number) = number else {
             return Ok((Self::Time(parse_time(text, now, 0)?.time), None));
         };
@@ -74,7 +75,7 @@ impl OffsetOrTime {
             );
             return Ok((Self::Time(time), Some(warning)));
         }
-        let warning = ((now - time).abs() < AMBIGUOUS_WITHIN_MS && UNIX_SECONDS.contains(&number))
+        let warning = ((now - time).abs() < AMBIGUITY_WINDOW_MS && UNIX_SECONDS.contains(&number))
             .then(|| format!("{number} is read as an offset; for a Unix time, write @{number}"));
         Ok((Self::Offset(number), warning))
     }
@@ -95,7 +96,11 @@ impl FromRequestParts<HttpContext> for PositionParser {
         context: &HttpContext,
     ) -> Result<Self, Infallible> {
         let warnings = parts.extensions.get::<QueryWarnings>().cloned().unwrap_or_default();
-        Ok(Self { now: context.clock.now(), log_end: context.now().image.end_offset(), warnings })
+        Ok(Self {
+            now: context.clock.now(),
+            log_end: context.current_state().image.end_offset(),
+            warnings,
+        })
     }
 }
 
@@ -103,7 +108,7 @@ impl PositionParser {
     pub(crate) fn parse(&self, name: &str, text: &str) -> Result<OffsetOrTime, HttpError> {
         let parsed = OffsetOrTime::parse(text, self.now, self.log_end);
         let (position, warning) =
-            parsed.map_err(|reason| HttpError::bad(format!("{name}={text}: {reason}.")))?;
+            parsed.map_err(|reason| HttpError::bad_request(format!("{name}={text}: {reason}.")))?;
         if let Some(warning) = warning {
             self.warnings.add(format!("{warning}."));
         }
@@ -123,12 +128,12 @@ impl PositionParser {
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "text",
-        about: "A time, such as -10m, yesterday or 2026-12-26 06:14; default: now.",
+        description: "A time, such as -10m, yesterday or 2026-12-26 06:14; default: now.",
         kind: "string",
     },
     Parameter {
         name: "zone",
-        about: "The zone of a text without one, such as +01:00; default: UTC.",
+        description: "The zone of a text without one, such as +01:00; default: UTC.",
         kind: "string",
     },
 ];
@@ -155,13 +160,14 @@ pub(crate) async fn time(
 ) -> Result<JsonReply<TimeJson>, HttpError> {
     let text = query.text.unwrap_or_else(|| "now".to_owned());
     let zone = parse_zone(query.zone.as_deref().unwrap_or_default());
-    let zone =
-        zone.ok_or_else(|| HttpError::bad("zone must be UTC or an offset such as +01:00."))?;
+    let zone = zone
+        .ok_or_else(|| HttpError::bad_request("zone must be UTC or an offset such as +01:00."))?;
     let parsed = parse_time(&text, context.clock.now(), zone);
-    let parsed = parsed
-        .map_err(|reason| HttpError::bad(format!("{text} is not a valid time: {reason}.")))?;
+    let parsed = parsed.map_err(|reason| {
+        HttpError::bad_request(format!("{text} is not a valid time: {reason}."))
+    })?;
     Ok(JsonReply::at_end(
-        &context.now().image,
+        &context.current_state().image,
         TimeJson { time: parsed.time, is_relative: parsed.is_relative },
     ))
 }
@@ -172,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_an_offset_unless_the_log_is_much_shorter() {
+    fn number_is_offset_unless_far_beyond_log_end() {
         let now = 1_700_000_000_000;
         for (text, log_end, expected, warning) in [
             ("0", 9, Offset(0), ""),
@@ -185,9 +191,13 @@ mod tests {
             ("1200000000", 1_300_000_000, Offset(1_200_000_000), ""),
             ("-15m", 9, Time(now - 900_000), ""),
         ] {
-            let (position, warned) = OffsetOrTime::parse(text, now, log_end).expect(text);
-            assert_eq!((position, warned.is_none()), (expected, warning.is_empty()), "{text}");
-            assert!(warned.unwrap_or_default().contains(warning), "{text}");
+            let (position, actual_warning) = OffsetOrTime::parse(text, now, log_end).expect(text);
+            assert_eq!(
+                (position, actual_warning.is_none()),
+                (expected, warning.is_empty()),
+                "{text}"
+            );
+            assert!(actual_warning.unwrap_or_default().contains(warning), "{text}");
         }
         assert_eq!(parse_offset_or_time("-5", now), None);
     }

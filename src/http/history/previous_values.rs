@@ -33,7 +33,7 @@ pub(super) struct PreviousValues {
     pub(super) context: HttpContext,
     pub(super) states: PastStates,
     /// An earlier state, from which the next one can be built.
-    pub(super) recent: Option<Image>,
+    pub(super) recent_image: Option<Image>,
     /// Whether the entries are cut for the console.
     pub(super) folds: bool,
 }
@@ -47,22 +47,22 @@ impl PreviousValues {
         log: &Arc<CommittedLog>,
         filter: &ChangeFilter,
     ) -> Result<(Vec<EntryJson>, usize), HttpError> {
-        if !entries.iter().any(|entry| self.is_wanted(entry)) {
+        if !entries.iter().any(|entry| self.needs_old_values(entry)) {
             return Ok((entries, 0));
         }
-        let (mut own, log, filter) = (self.clone(), Arc::clone(log), filter.clone());
+        let (mut lookup, log, filter) = (self.clone(), Arc::clone(log), filter.clone());
         let add = move || {
-            let missing = own.describe_again(&mut entries, &log, &filter)?;
-            Ok((entries, missing, own.recent))
+            let missing = lookup.fill_old_values(&mut entries, &log, &filter)?;
+            Ok((entries, missing, lookup.recent_image))
         };
-        let (entries, missing, recent) = self.states.turns.run(add).await?;
-        self.recent = recent;
+        let (entries, missing, recent_image) = self.states.queue.run(add).await?;
+        self.recent_image = recent_image;
         self.states.expire_later(&self.context.clock);
         Ok((entries, missing))
     }
 
-    fn is_wanted(&self, entry: &EntryJson) -> bool {
-        let has_old_value = |it: &ChangeDescription| match it.action {
+    fn needs_old_values(&self, entry: &EntryJson) -> bool {
+        let has_old_value = |change: &ChangeDescription| match change.action {
             "config.set" | "config.unset" | "quota.set" | "quota.unset" | "partition.move" => true,
             "topic.delete" | "feature.set" | "partition.leader" | "partition.isr" => !self.folds,
             _ => false,
@@ -71,36 +71,39 @@ impl PreviousValues {
     }
 
     /// Blocks.
-    fn describe_again(
+    fn fill_old_values(
         &mut self,
         entries: &mut [EntryJson],
         log: &CommittedLog,
         filter: &ChangeFilter,
     ) -> Result<usize> {
-        let mut wanted: Vec<_> = entries.iter_mut().filter(|entry| self.is_wanted(entry)).collect();
-        wanted.sort_by_key(|entry| entry.offset);
+        let mut selected: Vec<_> =
+            entries.iter_mut().filter(|entry| self.needs_old_values(entry)).collect();
+        selected.sort_by_key(|entry| entry.offset);
         let clock = Arc::clone(&self.context.clock);
         let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
-        let (mut missing, begun) = (wanted.len(), clock.ticks());
-        for of_batch in wanted.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
-            let offset = of_batch[0].batch_offset;
-            if clock.ticks().ms_since(begun) > timeout_ms {
+        let (mut missing, started_at) = (selected.len(), clock.ticks());
+        for batch_entries in selected.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
+            let offset = batch_entries[0].batch_offset;
+            if clock.ticks().ms_since(started_at) > timeout_ms {
                 break;
             }
             let Some(before) = self.state_at(log, offset)? else { continue };
-            let Some(logged) = log.read_some(offset, offset + 1, 1)?.pop() else { continue };
-            for again in entries_of_batch(&logged, &log.names, filter, Some(&before))? {
-                let Some(entry) = of_batch.iter_mut().find(|it| it.offset == again.offset) else {
+            let Some(logged) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
+            for described in entries_of_batch(&logged, &log.names, filter, Some(&before))? {
+                let Some(entry) =
+                    batch_entries.iter_mut().find(|entry| entry.offset == described.offset)
+                else {
                     continue;
                 };
-                entry.changes = again.changes;
+                entry.changes = described.changes;
                 entry
                     .changes
                     .iter_mut()
                     .for_each(|change| self.add_defaults(before.visible(), change));
                 if self.folds {
                     entry.more = 0;
-                    entry.cut();
+                    entry.truncate_changes();
                 }
                 missing -= 1;
             }
@@ -109,14 +112,18 @@ impl PreviousValues {
     }
 
     fn state_at(&mut self, log: &CommittedLog, offset: Offset) -> Result<Option<Image>> {
-        let near = log.first().max(offset - REPLAYED_RECORDS_MAX)..=offset;
+        let replay_range = log.first().max(offset - REPLAYED_RECORDS_MAX)..=offset;
         let clock = &*self.context.clock;
-        self.recent = match self.recent.take().filter(|it| near.contains(&it.end_offset())) {
-            Some(recent) => Some(replay(log, recent, offset, clock)?.0),
+        self.recent_image = match self
+            .recent_image
+            .take()
+            .filter(|image| replay_range.contains(&image.end_offset()))
+        {
+            Some(recent_image) => Some(replay(log, recent_image, offset, clock)?.0),
             None if offset < log.oldest_state() => None,
-            None => self.states.make(log, offset, clock)?.map(|past| past.image),
+            None => self.states.build(log, offset, clock)?.map(|past| past.image),
         };
-        Ok(self.recent.clone().filter(|it| it.end_offset() == offset))
+        Ok(self.recent_image.clone().filter(|image| image.end_offset() == offset))
     }
 
     fn add_defaults(&self, before: &Image, change: &mut ChangeDescription) {
@@ -136,7 +143,7 @@ impl PreviousValues {
             return None;
         }
         let caller = Caller::internal();
-        let quorum = &self.context.now().quorum;
+        let quorum = &self.context.current_state().quorum;
         let random = RandomSource::from_entropy;
         let settings = &*self.context.settings;
         let view = ReadContext { image, quorum, caller: &caller, settings, version: 0, random };
@@ -147,8 +154,8 @@ impl PreviousValues {
                 effective_layers(&view).resolve(key).value.map(|value| value.into_owned())
             }
             ConfigKind::Broker if !resource.name.is_empty() => {
-                let for_all = image.config_value(&ConfigResource::cluster(), name);
-                for_all.map(str::to_owned).or_else(|| default(BROKER))
+                let cluster_value = image.config_value(&ConfigResource::cluster(), name);
+                cluster_value.map(str::to_owned).or_else(|| default(BROKER))
             }
             kind => default(config_keys::of(kind)),
         }

@@ -19,7 +19,7 @@ use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
-use crate::http::openapi::{MOMENT, Parameter};
+use crate::http::openapi::{POSITION_SCHEMA, Parameter};
 use crate::http::response::HttpError;
 use crate::http::site_check::check_name;
 use crate::ids::{Millis, Offset, Stamp};
@@ -29,25 +29,25 @@ use crate::records::control::ControlRecord;
 use crate::time_and_random::{Clock, Ticks};
 
 /// Maximum number of past states to keep.
-const KEPT_MAX: usize = 3;
+const CACHED_STATES_MAX: usize = 3;
 /// How long a past state is kept after its last use.
-const KEPT_FOR: Duration = Duration::from_secs(30);
+const CACHE_TTL: Duration = Duration::from_secs(30);
 /// After this time a replay stops, and the next request continues it.
-const REPLAY_MAX_MS: i64 = 10_000;
+const REPLAY_TIMEOUT_MS: i64 = 10_000;
 /// A caller's clock may be this far ahead of the node's.
-const AHEAD_MAX_MS: Millis = 60_000;
+const CLOCK_SKEW_MAX_MS: Millis = 60_000;
 
 /// The parameter of all routes that answer from a state.
 pub(crate) const AT: &[Parameter] = &[Parameter {
     name: "at",
-    about: "Return a past state: an end offset, a time, or how long ago, like -2h.",
-    kind: MOMENT,
+    description: "Return a past state: an end offset, a time, or how long ago, like -2h.",
+    kind: POSITION_SCHEMA,
 }];
 
 /// The state for a response. Permissions are always checked against the newest state.
 pub(crate) struct RequestedState {
     /// The newest state.
-    pub(crate) now: Arc<PublishedState>,
+    pub(crate) latest: Arc<PublishedState>,
     /// The state that `at` selects; `None`: the newest.
     past: Option<PastState>,
 }
@@ -63,7 +63,7 @@ pub(crate) struct PastState {
 impl RequestedState {
     /// The requested state.
     pub(crate) fn image(&self) -> &Image {
-        self.past.as_ref().map_or(&self.now.image, |past| &past.image)
+        self.past.as_ref().map_or(&self.latest.image, |past| &past.image)
     }
 
     /// The requested state, if it is not the newest.
@@ -84,17 +84,17 @@ impl FromRequestParts<HttpContext> for RequestedState {
         parts: &mut Parts,
         context: &HttpContext,
     ) -> Result<Self, HttpError> {
-        let asked = Query::<StateAtQuery>::try_from_uri(&parts.uri);
+        let query = Query::<StateAtQuery>::try_from_uri(&parts.uri);
         let Query(StateAtQuery { at }) =
-            asked.map_err(|error| HttpError::bad(format!("{error}.")))?;
-        let now = context.now();
-        let Some(at) = at else { return Ok(Self { now, past: None }) };
+            query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
+        let latest = context.current_state();
+        let Some(at) = at else { return Ok(Self { latest, past: None }) };
         check_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
-        let moment = positions.parse("at", &at)?;
+        let position = positions.parse("at", &at)?;
         let states = parts.extensions.get::<PastStates>().cloned().unwrap_or_default();
-        let past = states.at(&now, moment, &context.clock).await?;
-        Ok(Self { now, past: Some(past) })
+        let past = states.state_at(&latest, position, &context.clock).await?;
+        Ok(Self { latest, past: Some(past) })
     }
 }
 
@@ -102,37 +102,38 @@ impl FromRequestParts<HttpContext> for RequestedState {
 #[derive(Clone, Default)]
 pub(crate) struct PastStates {
     /// Each with the time of its last use.
-    kept: Arc<Mutex<Vec<(Ticks, PastState)>>>,
-    pub(crate) turns: WorkQueue,
+    cache: Arc<Mutex<Vec<(Ticks, PastState)>>>,
+    pub(crate) queue: WorkQueue,
 }
 
 impl PastStates {
     /// The state as of this moment.
-    pub(crate) async fn at(
+    pub(crate) async fn state_at(
         &self,
-        now: &Arc<PublishedState>,
-        moment: OffsetOrTime,
+        latest: &Arc<PublishedState>,
+        position: OffsetOrTime,
         clock: &Arc<dyn Clock>,
     ) -> Result<PastState, HttpError> {
-        let log = CommittedLog::of(now)?;
-        log.until_written().await;
-        let (states, ticking) = (self.clone(), Arc::clone(clock));
-        let made = self.turns.run(move || states.find(&log, moment, &*ticking)).await??;
+        let log = CommittedLog::from_state(latest)?;
+        log.wait_until_written().await;
+        let (states, task_clock) = (self.clone(), Arc::clone(clock));
+        let state = self.queue.run(move || states.find(&log, position, &*task_clock)).await??;
         self.expire_later(clock);
-        Ok(made)
+        Ok(state)
     }
 
     /// Drops the kept states when they have not been used for a while.
     pub(super) fn expire_later(&self, clock: &Arc<dyn Clock>) {
-        if lock(&self.kept).is_empty() {
+        if lock(&self.cache).is_empty() {
             return;
         }
         let (states, clock) = (self.clone(), Arc::clone(clock));
         tokio::spawn(async move {
-            tokio::time::sleep(KEPT_FOR).await;
+            tokio::time::sleep(CACHE_TTL).await;
             let now = clock.ticks();
-            let is_wanted = |used: Ticks| now.ms_since(used) < KEPT_FOR.as_millis() as i64;
-            lock(&states.kept).retain(|(used, _)| is_wanted(*used));
+            let is_fresh =
+                |last_used: Ticks| now.ms_since(last_used) < CACHE_TTL.as_millis() as i64;
+            lock(&states.cache).retain(|(last_used, _)| is_fresh(*last_used));
         });
     }
 
@@ -140,33 +141,33 @@ impl PastStates {
     fn find(
         &self,
         log: &CommittedLog,
-        moment: OffsetOrTime,
+        position: OffsetOrTime,
         clock: &dyn Clock,
     ) -> Result<Result<PastState, HttpError>> {
         let (oldest, end) = (log.oldest_state(), log.end());
-        let offset = match moment {
+        let offset = match position {
             OffsetOrTime::Offset(offset) if offset > end => {
                 let text = format!("Offset {offset} is beyond the end, {end}.");
-                return Ok(Err(HttpError::bad(text)));
+                return Ok(Err(HttpError::bad_request(text)));
             }
-            OffsetOrTime::Time(time) if time > clock.now() + AHEAD_MAX_MS => {
-                return Ok(Err(HttpError::bad("That time is in the future.")));
+            OffsetOrTime::Time(time) if time > clock.now() + CLOCK_SKEW_MAX_MS => {
+                return Ok(Err(HttpError::bad_request("That time is in the future.")));
             }
             OffsetOrTime::Offset(offset) => offset,
             OffsetOrTime::Time(time) => {
                 log.offset_of(OffsetOrTime::Time(time.saturating_add(1)))?
             }
         };
-        let is_older = |past: &PastState| match moment {
+        let is_older = |past: &PastState| match position {
             OffsetOrTime::Offset(_) => false,
             OffsetOrTime::Time(time) => past.image.last_time() > time,
         };
-        let gone = |time| HttpError::history_deleted(Stamp { offset: oldest, time });
+        let deleted_error = |time| HttpError::history_deleted(Stamp { offset: oldest, time });
         if offset < oldest {
-            return Ok(Err(gone(log.time_at(oldest)?)));
+            return Ok(Err(deleted_error(log.time_at(oldest)?)));
         }
-        Ok(match self.make(log, offset, clock)? {
-            Some(past) if is_older(&past) => Err(gone(log.time_at(oldest)?)),
+        Ok(match self.build(log, offset, clock)? {
+            Some(past) if is_older(&past) => Err(deleted_error(log.time_at(oldest)?)),
             Some(past) => Ok(past),
             None => {
                 let text = "The state at that moment is still being computed. Repeat the request \
@@ -177,44 +178,45 @@ impl PastStates {
     }
 
     /// The state at this offset; `None`: the replay took too long.
-    pub(super) fn make(
+    pub(super) fn build(
         &self,
         log: &CommittedLog,
         offset: Offset,
         clock: &dyn Clock,
     ) -> Result<Option<PastState>> {
         // The log does not continue from a state before its first offset.
-        let before = |past: &PastState| (log.first()..=offset).contains(&past.image.end_offset());
+        let is_usable =
+            |past: &PastState| (log.first()..=offset).contains(&past.image.end_offset());
         let nearest = {
-            let mut kept = lock(&self.kept);
-            let found = kept.iter_mut().filter(|(_, past)| before(past));
-            found.max_by_key(|(_, past)| past.image.end_offset()).map(|(used, past)| {
-                *used = clock.ticks();
+            let mut cache = lock(&self.cache);
+            let candidates = cache.iter_mut().filter(|(_, past)| is_usable(past));
+            candidates.max_by_key(|(_, past)| past.image.end_offset()).map(|(last_used, past)| {
+                *last_used = clock.ticks();
                 past.clone()
             })
         };
-        let at = nearest.as_ref().map_or(-1, |past| past.image.end_offset());
-        if let Some(past) = nearest.clone().filter(|_| at == offset) {
+        let nearest_offset = nearest.as_ref().map_or(-1, |past| past.image.end_offset());
+        if let Some(past) = nearest.clone().filter(|_| nearest_offset == offset) {
             return Ok(Some(past.visible()));
         }
-        let image = match log.kept_state(at, offset)? {
-            Some(nearer) => nearer,
+        let image = match log.stored_state(nearest_offset, offset)? {
+            Some(stored) => stored,
             None => {
                 ensure!(nearest.is_some(), "no state before offset {offset} is available");
                 nearest.map(|past| past.image).unwrap_or_default()
             }
         };
-        let (image, is_there) = replay(log, image, offset, clock)?;
-        let made = PastState { leader: leader(log, &image), image };
-        let mut kept = lock(&self.kept);
-        kept.retain(|(_, past)| past.image.end_offset() != made.image.end_offset());
-        kept.push((clock.ticks(), made.clone()));
-        if kept.len() > KEPT_MAX {
-            kept.sort_by_key(|(used, _)| *used);
-            kept.remove(0);
+        let (image, is_complete) = replay(log, image, offset, clock)?;
+        let state = PastState { leader: leader(log, &image), image };
+        let mut cache = lock(&self.cache);
+        cache.retain(|(_, past)| past.image.end_offset() != state.image.end_offset());
+        cache.push((clock.ticks(), state.clone()));
+        if cache.len() > CACHED_STATES_MAX {
+            cache.sort_by_key(|(last_used, _)| *last_used);
+            cache.remove(0);
         }
-        drop(kept);
-        Ok(is_there.then(|| made.visible()))
+        drop(cache);
+        Ok(is_complete.then(|| state.visible()))
     }
 }
 
@@ -232,12 +234,12 @@ pub(super) fn replay(
     to: Offset,
     clock: &dyn Clock,
 ) -> Result<(Image, bool)> {
-    let begun = clock.ticks();
+    let started_at = clock.ticks();
     while image.end_offset() < to {
-        if clock.ticks().ms_since(begun) > REPLAY_MAX_MS {
+        if clock.ticks().ms_since(started_at) > REPLAY_TIMEOUT_MS {
             return Ok((image, false));
         }
-        for logged in log.read_on(image.end_offset(), to)? {
+        for logged in log.read_chunk(image.end_offset(), to)? {
             if logged.batch.next_offset() > to {
                 return Ok((image, true));
             }
@@ -250,8 +252,8 @@ pub(super) fn replay(
 
 /// The leader at the time of this state: the first record of each epoch names it.
 fn leader(log: &CommittedLog, image: &Image) -> Option<i32> {
-    let begun = log.epoch_start(image.last_epoch())?;
-    let first = log.read_on(begun, begun + 1).ok()?;
+    let epoch_start = log.epoch_start(image.last_epoch())?;
+    let first = log.read_chunk(epoch_start, epoch_start + 1).ok()?;
     let records = first.first()?.batch.decode_control().ok()?;
     records.iter().find_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => Some(leader.0),

@@ -19,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch as news;
+use tokio::sync::watch as watch_channel;
 use tokio::time::{Instant, timeout_at};
 
 use super::audit_trail::BEFORE;
@@ -41,19 +41,23 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The same if there are too many connections.
 const OVERLOAD_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 /// Longest pause in a stream, because proxies close idle connections.
-const MARK_EVERY: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Longest wait until this node reaches a given offset.
-const LAG_WAIT_MAX: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The parameters, besides those of the filter.
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "after",
-        about: "An end offset: only changes after it; default: only new changes.",
+        description: "An end offset: only changes after it; default: only new changes.",
         kind: "integer",
     },
     BEFORE,
-    Parameter { name: "fold", about: "true: at most 20 changes in an entry.", kind: "boolean" },
+    Parameter {
+        name: "fold",
+        description: "true: at most 20 changes in an entry.",
+        kind: "boolean",
+    },
 ];
 
 #[derive(Deserialize)]
@@ -68,74 +72,74 @@ pub(crate) struct WatchQuery {
 /// `GET /v1/watch`.
 pub(crate) async fn watch(
     State(context): State<HttpContext>,
-    Extension(looks): Extension<SharedLogReader>,
+    Extension(reader): Extension<SharedLogReader>,
     Extension(states): Extension<PastStates>,
-    brief: Option<Extension<ShortConnection>>,
-    stopping: Option<Extension<ShutdownSignal>>,
+    short_connection: Option<Extension<ShortConnection>>,
+    shutdown: Option<Extension<ShutdownSignal>>,
     _: KnownHost,
     headers: HeaderMap,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<WatchQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
-    asked.filter.check()?;
+    query.filter.check()?;
     let (has_before, folds) =
-        (flag("before", asked.before)?, flag("fold", asked.fold)?.unwrap_or(false));
+        (flag("before", query.before)?, flag("fold", query.fold)?.unwrap_or(false));
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
-    let after = last.or(asked.after);
+    let after = last.or(query.after);
     let after = after.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
     let after = match after {
-        Some(None) => return Err(HttpError::bad("after must be an end offset.")),
-        known => known.flatten(),
+        Some(None) => return Err(HttpError::bad_request("after must be an end offset.")),
+        parsed => parsed.flatten(),
     };
     if let Some(after) = after {
         // The client may have changes from another node that this one does not have yet.
-        context.wait_for_offset(after, LAG_WAIT_MAX).await;
+        context.wait_for_offset(after, CATCH_UP_TIMEOUT).await;
     }
-    let now = context.published_for_users();
-    let (end, quorum) = (now.log.end(), QuorumUpdate::from(&*now));
-    let at = after.unwrap_or(end);
-    let retry = if brief.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
-    let hello = event("hello", at, &quorum);
-    let news = looks.subscribe(&context);
+    let state = context.published_for_users();
+    let (end, quorum) = (state.log.end(), QuorumUpdate::from(&*state));
+    let position = after.unwrap_or(end);
+    let retry = if short_connection.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
+    let hello = event("hello", position, &quorum);
+    let updates = reader.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
-    let quorum = news.borrow().quorum.clone();
+    let quorum = updates.borrow().quorum.clone();
     let hello = [format!("retry: {}\n", retry.as_millis()).into(), hello];
-    let watcher = brief.is_none().then(|| Watcher {
-        news,
-        looks,
-        filter: asked.filter,
+    let watcher = short_connection.is_none().then(|| Watcher {
+        updates,
+        reader,
+        filter: query.filter,
         folds,
         previous: (has_before == Some(true)).then(|| PreviousValues {
             context,
             states,
-            recent: Some(now.image.clone()),
+            recent_image: Some(state.image.clone()),
             folds,
         }),
         quorum,
-        seen: end,
-        at,
-        mark_every: MARK_EVERY,
-        mark_at: Instant::now() + MARK_EVERY,
+        min_update_end: end,
+        position,
+        heartbeat_interval: HEARTBEAT_INTERVAL,
+        next_heartbeat: Instant::now() + HEARTBEAT_INTERVAL,
     });
-    let told = stream::unfold(watcher, async |watcher| {
+    let change_events = stream::unfold(watcher, async |watcher| {
         let mut watcher = watcher?;
-        watcher.next().await.map(|told| (told, Some(watcher)))
+        watcher.next().await.map(|next_event| (next_event, Some(watcher)))
     });
     // A response without an end would delay the shutdown of the node.
     let stop = async {
-        match stopping {
+        match shutdown {
             Some(Extension(ShutdownSignal(mut stop))) => drop(stop.wait_for(|stop| *stop).await),
             None => future::pending().await,
         }
     };
-    let events = stream::iter(hello).chain(told.take_until(stop)).map(Ok::<_, Infallible>);
-    let head = [
+    let events = stream::iter(hello).chain(change_events.take_until(stop)).map(Ok::<_, Infallible>);
+    let response_headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-cache"),
         // Without this, nginx buffers events.
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    Ok((head, Body::from_stream(events)).into_response())
+    Ok((response_headers, Body::from_stream(events)).into_response())
 }
 
 /// An event in the format of the stream.
@@ -153,8 +157,8 @@ fn id_event(id: Offset) -> Bytes {
 /// The stream of one client. The next event is created only after the client has read the previous one, so a
 /// slow client takes the memory of a single piece of text.
 struct Watcher {
-    looks: SharedLogReader,
-    news: news::Receiver<Arc<WatchUpdate>>,
+    reader: SharedLogReader,
+    updates: watch_channel::Receiver<Arc<WatchUpdate>>,
     filter: ChangeFilter,
     folds: bool,
     /// `None`: the client wants no old values.
@@ -162,64 +166,71 @@ struct Watcher {
     /// The last state of the quorum that was sent.
     quorum: QuorumUpdate,
     /// Updates that end before this offset are older than the client's position.
-    seen: Offset,
+    min_update_end: Offset,
     /// The client has everything below this offset.
-    at: Offset,
+    position: Offset,
     /// Interval of events, or of ids without an event.
-    mark_every: Duration,
-    mark_at: Instant,
+    heartbeat_interval: Duration,
+    next_heartbeat: Instant,
 }
 
 impl Watcher {
     /// The next event, as soon as there is one. `None`: the stream ends.
     async fn next(&mut self) -> Option<Bytes> {
-        let told = loop {
-            let look = self.news.wait_for(|look| look.end >= self.seen).await.ok()?.clone();
-            if look.quorum != self.quorum {
-                self.quorum.clone_from(&look.quorum);
-                break event("quorum", self.at, &self.quorum);
+        let next_event = loop {
+            let update = self
+                .updates
+                .wait_for(|update| update.end >= self.min_update_end)
+                .await
+                .ok()?
+                .clone();
+            if update.quorum != self.quorum {
+                self.quorum.clone_from(&update.quorum);
+                break event("quorum", self.position, &self.quorum);
             }
-            if let Some(log) = &look.log {
-                if !(log.first()..=look.end).contains(&self.at) {
+            if let Some(log) = &update.log {
+                if !(log.first()..=update.end).contains(&self.position) {
                     // The client's position is too old, or from another cluster.
-                    (self.at, self.seen) = (look.end, look.end);
-                    break event("reset", self.at, &Reset { oldest: log.first() });
+                    (self.position, self.min_update_end) = (update.end, update.end);
+                    break event("reset", self.position, &Reset { oldest: log.first() });
                 }
-                if self.at < look.end {
+                if self.position < update.end {
                     let (text, end) = match &mut self.previous {
                         Some(previous) => {
-                            self.looks
-                                .render_with_old_values(self.at, log, &self.filter, previous)
+                            self.reader
+                                .render_with_old_values(self.position, log, &self.filter, previous)
                                 .await?
                         }
                         None => {
-                            self.looks.render_next(self.at, log, &self.filter, self.folds).await?
+                            self.reader
+                                .render_next(self.position, log, &self.filter, self.folds)
+                                .await?
                         }
                     };
                     // This part may have been read for a client with a newer state.
-                    (self.at, self.seen) = (end, end);
+                    (self.position, self.min_update_end) = (end, end);
                     if !text.is_empty() {
                         break text;
                     }
                     // A filter may remove most of a long log.
-                    if Instant::now() < self.mark_at {
+                    if Instant::now() < self.next_heartbeat {
                         continue;
                     }
-                    break id_event(self.at);
+                    break id_event(self.position);
                 }
             }
             if let Some(previous) = &mut self.previous {
-                previous.recent = Some(look.image.clone());
+                previous.recent_image = Some(update.image.clone());
             }
-            drop(look);
+            drop(update);
             // A leader writes regularly, but the client does not see what the filter removes.
-            match timeout_at(self.mark_at, self.news.changed()).await {
+            match timeout_at(self.next_heartbeat, self.updates.changed()).await {
                 Ok(changed) => changed.ok()?,
-                Err(_) => break id_event(self.at),
+                Err(_) => break id_event(self.position),
             }
         };
-        self.mark_at = Instant::now() + self.mark_every;
-        Some(told)
+        self.next_heartbeat = Instant::now() + self.heartbeat_interval;
+        Some(next_event)
     }
 }
 
@@ -242,75 +253,81 @@ mod tests {
     const EPOCH: Epoch = 1;
 
     /// An idle log with this many records, for a client that knows it up to `end`.
-    fn idle(records: Offset, end: Offset) -> Arc<WatchUpdate> {
+    fn idle_update(records: Offset, end: Offset) -> Arc<WatchUpdate> {
         let batches = (0..records).map(|offset| batch(offset, EPOCH, 1)).collect();
         let history = Arc::new(Store(batches)) as Arc<dyn LogHistory>;
         let tail = MetadataLog::new(end, [], history);
         Arc::new(WatchUpdate::from(&PublishedState { log: tail, ..PublishedState::default() }))
     }
 
-    fn watcher(news: news::Receiver<Arc<WatchUpdate>>, mark_every: Duration) -> Watcher {
+    fn watcher(
+        updates: watch_channel::Receiver<Arc<WatchUpdate>>,
+        heartbeat_interval: Duration,
+    ) -> Watcher {
         let quorum = QuorumUpdate::from(&PublishedState::default());
-        let (looks, filter, mark_at) =
-            (SharedLogReader::default(), ChangeFilter::default(), Instant::now() + mark_every);
+        let (reader, filter, next_heartbeat) = (
+            SharedLogReader::default(),
+            ChangeFilter::default(),
+            Instant::now() + heartbeat_interval,
+        );
         Watcher {
-            looks,
-            news,
+            reader,
+            updates,
             filter,
             folds: false,
             previous: None,
             quorum,
-            seen: 0,
-            at: 0,
-            mark_every,
-            mark_at,
+            min_update_end: 0,
+            position: 0,
+            heartbeat_interval,
+            next_heartbeat,
         }
     }
 
     /// A leader writes regularly, and a filter may remove all of it. Proxies must not take that for a dead
     /// connection, and a client that reconnects must not ask for the removed records again.
     #[tokio::test]
-    async fn a_watcher_without_matching_changes_still_gets_the_offset() {
-        let mark_every = Duration::from_millis(30);
-        let (update_sender, news) = news::channel(idle(7, 7));
-        let mut watcher = watcher(news, mark_every);
-        let committing = async {
+    async fn watcher_without_matches_still_receives_offsets() {
+        let heartbeat_interval = Duration::from_millis(30);
+        let (update_sender, updates) = watch_channel::channel(idle_update(7, 7));
+        let mut watcher = watcher(updates, heartbeat_interval);
+        let commits = async {
             for end in 8.. {
-                tokio::time::sleep(mark_every / 10).await;
-                update_sender.send_replace(idle(end, end));
+                tokio::time::sleep(heartbeat_interval / 10).await;
+                update_sender.send_replace(idle_update(end, end));
             }
         };
-        let mark = tokio::select! {
-            () = committing => panic!("it has no end"),
-            mark = watcher.next() => mark.expect("nobody has ended it"),
+        let heartbeat = tokio::select! {
+            () = commits => panic!("it has no end"),
+            heartbeat = watcher.next() => heartbeat.expect("nobody has ended it"),
         };
-        let mark = std::str::from_utf8(&mark).expect("text");
-        let offset = mark.strip_prefix("id: ").expect("a mark that wakes nobody").trim_end();
-        assert!(offset.parse::<Offset>().is_ok_and(|offset| offset >= 7), "{mark}");
+        let heartbeat = std::str::from_utf8(&heartbeat).expect("text");
+        let offset = heartbeat.strip_prefix("id: ").expect("a mark that wakes nobody").trim_end();
+        assert!(offset.parse::<Offset>().is_ok_and(|offset| offset >= 7), "{heartbeat}");
     }
 
     /// A part that was read for another client may end after the state that this stream knows.
     #[tokio::test]
-    async fn a_watcher_ahead_of_an_update_waits_for_the_next_one() {
-        let (update_sender, news) = news::channel(idle(10, 4));
-        let mut watcher = watcher(news, Duration::from_millis(30));
-        let newer = idle(10, 10);
+    async fn watcher_ahead_of_update_waits_for_next() {
+        let (update_sender, updates) = watch_channel::channel(idle_update(10, 4));
+        let mut watcher = watcher(updates, Duration::from_millis(30));
+        let newer = idle_update(10, 10);
         let log = newer.log.as_ref().expect("it has a log");
-        let ahead = watcher
-            .looks
+        let rendered = watcher
+            .reader
             .render_next(0, log, &ChangeFilter::default(), false)
             .await
             .expect("it can be read");
-        assert_eq!(ahead.1, 10);
-        let committing = async {
+        assert_eq!(rendered.1, 10);
+        let commits = async {
             tokio::task::yield_now().await;
             update_sender.send_replace(Arc::clone(&newer));
             future::pending::<()>().await;
         };
-        let told = tokio::select! {
-            () = committing => None,
-            told = watcher.next() => told,
+        let next_event = tokio::select! {
+            () = commits => None,
+            next_event = watcher.next() => next_event,
         };
-        assert_eq!(told.as_deref(), Some(&b"id: 10\n\n"[..]));
+        assert_eq!(next_event.as_deref(), Some(&b"id: 10\n\n"[..]));
     }
 }

@@ -16,7 +16,7 @@ const WAITING_MAX: usize = 64;
 #[derive(Clone)]
 pub(crate) struct WorkQueue {
     waiting: Arc<Semaphore>,
-    turn: Arc<Semaphore>,
+    running: Arc<Semaphore>,
 }
 
 /// The queue for long lists of the current state, so that they do not wait for past states.
@@ -25,8 +25,8 @@ pub(crate) struct ListQueue(pub(crate) WorkQueue);
 
 impl Default for WorkQueue {
     fn default() -> Self {
-        let only = |count| Arc::new(Semaphore::new(count));
-        Self { waiting: only(WAITING_MAX), turn: only(1) }
+        let semaphore = |count| Arc::new(Semaphore::new(count));
+        Self { waiting: semaphore(WAITING_MAX), running: semaphore(1) }
     }
 }
 
@@ -40,13 +40,13 @@ impl WorkQueue {
             let text = "Too many long requests are running. Try again later.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
-        let turn = Arc::clone(&self.turn).acquire_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
+        let permit = Arc::clone(&self.running).acquire_owned().await;
+        let result = tokio::task::spawn_blocking(move || {
             // The work continues if the caller stops waiting, and the next one has to wait for its end.
-            let _turn = turn;
+            let _permit = permit;
             work()
         });
-        done.await.map_err(anyhow::Error::from).flatten().map_err(|error| {
+        result.await.map_err(anyhow::Error::from).flatten().map_err(|error| {
             tracing::error!("a long request failed: {error:#}");
             refusal::internal().into()
         })
@@ -60,25 +60,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_works_some_wait_and_the_rest_hears_so() {
-        let turns = WorkQueue::default();
-        let (go, wait) = mpsc::channel::<()>();
-        let ask = |work: Box<dyn FnOnce() -> Result<()> + Send>| {
-            let turns = turns.clone();
-            tokio::spawn(async move { turns.run(work).await.is_ok() })
+    async fn full_queue_rejects_further_work() {
+        let queue = WorkQueue::default();
+        let (release, released) = mpsc::channel::<()>();
+        let submit = |work: Box<dyn FnOnce() -> Result<()> + Send>| {
+            let queue = queue.clone();
+            tokio::spawn(async move { queue.run(work).await.is_ok() })
         };
-        let first = ask(Box::new(move || Ok(wait.recv()?)));
-        let others: Vec<_> = (0..WAITING_MAX).map(|_| ask(Box::new(|| Ok(())))).collect();
+        let first = submit(Box::new(move || Ok(released.recv()?)));
+        let others: Vec<_> = (0..WAITING_MAX).map(|_| submit(Box::new(|| Ok(())))).collect();
         // They run in the order of arrival, and the last one is refused.
-        let mut done = Vec::new();
-        for (nth, other) in others.into_iter().enumerate().rev() {
-            if nth == WAITING_MAX - 1 {
+        let mut results = Vec::new();
+        for (index, other) in others.into_iter().enumerate().rev() {
+            if index == WAITING_MAX - 1 {
                 assert!(!other.await.expect("it ends"));
-                go.send(()).expect("it waits");
+                release.send(()).expect("it waits");
             } else {
-                done.push(other.await.expect("it ends"));
+                results.push(other.await.expect("it ends"));
             }
         }
-        assert!(first.await.expect("it ends") && done.iter().all(|done| *done));
+        assert!(first.await.expect("it ends") && results.iter().all(|succeeded| *succeeded));
     }
 }

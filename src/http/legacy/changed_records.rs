@@ -10,21 +10,27 @@ use crate::http::extractors::{JsonObject, LenientFields, required};
 use crate::http::legacy::record_json;
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_of};
-use crate::http::v1::deltas::{DeltaCursor, Since, by_offset, by_time, json};
+use crate::http::v1::deltas::{DeltaCursor, Since, cursor_from_offset, cursor_from_time, json};
 use crate::ids::Millis;
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
 
 /// A caller that is further behind the newest change gets the full state.
-const BEHIND_MAX_MS: Millis = 10 * 60 * 1000;
+const LAG_MAX_MS: Millis = 10 * 60 * 1000;
 
 /// `POST broker_mgmt`.
 pub(in crate::http) async fn broker_mgmt(
     State(context): State<HttpContext>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = original_cursor(&context, &body).await?;
-    let few = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
-    changed_records_by_key(context.now().image.clone(), context.clock.now(), cursor, few, |_| true)
+    let cursor = parse_cursor(&context, &body).await?;
+    let small_kinds = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
+    changed_records_by_key(
+        context.current_state().image.clone(),
+        context.clock.now(),
+        cursor,
+        small_kinds,
+        |_| true,
+    )
 }
 
 /// `POST client_mgmt`.
@@ -32,10 +38,10 @@ pub(in crate::http) async fn client_mgmt(
     State(context): State<HttpContext>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = original_cursor(&context, &body).await?;
+    let cursor = parse_cursor(&context, &body).await?;
     let for_clients = |key: &str| !key.starts_with("RegistrationChangeBrokerRecord:");
     changed_records_by_key(
-        context.now().image.clone(),
+        context.current_state().image.clone(),
         context.clock.now(),
         cursor,
         ObjectKinds::BROKER,
@@ -43,41 +49,42 @@ pub(in crate::http) async fn client_mgmt(
     )
 }
 
-async fn original_cursor(
+async fn parse_cursor(
     context: &HttpContext,
     body: &LenientFields,
 ) -> Result<DeltaCursor, HttpError> {
     if let Some(offset) = body.number("offset")? {
-        return by_offset(context, offset).await;
+        return cursor_from_offset(context, offset).await;
     }
     let time = required("timestamp", body.seconds("timestamp")?)?;
-    by_time(context, "timestamp", time)
+    cursor_from_time(context, "timestamp", time)
 }
 
-/// The response, with records by key: topics, partitions, and the requested ones of the `few` kinds.
+/// The response, with records by key: topics, partitions, and the requested ones of the `small_kinds` kinds.
 pub(crate) fn changed_records_by_key(
     image: Image,
     now: Millis,
     cursor: DeltaCursor,
-    few: ObjectKinds,
-    is_wanted: fn(&str) -> bool,
+    small_kinds: ObjectKinds,
+    is_selected: fn(&str) -> bool,
 ) -> Result<Response, HttpError> {
-    let mut since = Since::of(&image, cursor)?;
+    let mut since = Since::new(&image, cursor)?;
     if let (DeltaCursor::Time(time), false) = (cursor, since.full) {
-        let changes = since.changes(&image, few | many());
+        let changes = since.changes(&image, small_kinds | large_kinds());
         // If a leader's clock was wrong, the log has times in the future.
-        let newest = changes.map(|it| it.stamp.time).max().map(|it| it.min(now));
-        if newest.is_some_and(|newest| newest.saturating_sub(time) > BEHIND_MAX_MS) {
-            since = Since::EVER;
+        let newest =
+            changes.map(|candidate| candidate.stamp.time).max().map(|candidate| candidate.min(now));
+        if newest.is_some_and(|newest| newest.saturating_sub(time) > LAG_MAX_MS) {
+            since = Since::FULL;
         }
     }
-    let at = end_of(&image);
-    let write = async move |pieces| write_map(&image, since, few, is_wanted, pieces).await;
-    Ok(response::stream_json(since.full, at, write))
+    let stamp = end_of(&image);
+    let write = async move |body| write_map(&image, since, small_kinds, is_selected, body).await;
+    Ok(response::stream_json(since.full, stamp, write))
 }
 
 /// The kinds with up to millions of objects.
-fn many() -> ObjectKinds {
+fn large_kinds() -> ObjectKinds {
     ObjectKinds::TOPIC | ObjectKinds::PARTITION
 }
 
@@ -86,29 +93,29 @@ fn many() -> ObjectKinds {
 async fn write_map(
     image: &Image,
     since: Since,
-    few: ObjectKinds,
-    is_wanted: fn(&str) -> bool,
-    pieces: BodyStream,
+    small_kinds: ObjectKinds,
+    is_selected: fn(&str) -> bool,
+    body: BodyStream,
 ) {
-    let records = |change: ObjectChange<'_>| record_json::of_change(image, &change);
-    let rows = image.changed_since(since.after, many()).flat_map(records);
+    let records = |change: ObjectChange<'_>| record_json::change_records(image, &change);
+    let rows = image.changed_since(since.after, large_kinds()).flat_map(records);
     // Of an object that was deleted several times, the last deletion counts. One that exists again is left
     // out.
-    let gone = since.deleted(image, many()).filter(|it| !is_back(image, it));
-    let others = image.changed_since(since.after, few).chain(gone).flat_map(records);
-    let others: BTreeMap<_, _> = others.filter(|(key, _)| is_wanted(key)).collect();
+    let deleted = since.deleted(image, large_kinds()).filter(|change| !is_recreated(image, change));
+    let others = image.changed_since(since.after, small_kinds).chain(deleted).flat_map(records);
+    let others: BTreeMap<_, _> = others.filter(|(key, _)| is_selected(key)).collect();
     let entries = others.into_iter().chain(rows).map(|(key, record)| {
         let mut entry = json(&key);
         entry.push(b':');
         entry.extend(json(&record));
         entry
     });
-    pieces.write(b"{", entries, b"}").await;
+    body.write(b"{", entries, b"}").await;
 }
 
 /// Whether a topic or a partition of the same name exists now.
-fn is_back(image: &Image, gone: &ObjectChange<'_>) -> bool {
-    match gone.what {
+fn is_recreated(image: &Image, deleted: &ObjectChange<'_>) -> bool {
+    match deleted.what {
         ChangedObject::Deleted(DeletedObject::Topic { name, .. }) => {
             image.topic_by_name(name).is_some()
         }

@@ -52,8 +52,11 @@ pub(crate) const CHANGE_BROKER: &str = r#"{"type": "metadata", "name": "Registra
     "securityProtocol": "PLAINTEXT", "brokerStatus": "FENCED"}}"#;
 
 /// The parameter of `unregister_broker`, because many clients send no body with DELETE.
-pub(crate) const BROKER_ID: &[Parameter] =
-    &[Parameter { name: "brokerId", about: "The internalUUID of the broker.", kind: "string" }];
+pub(crate) const BROKER_ID: &[Parameter] = &[Parameter {
+    name: "brokerId",
+    description: "The internalUUID of the broker.",
+    kind: "string",
+}];
 
 /// This node.
 #[derive(Serialize, ToSchema)]
@@ -74,10 +77,10 @@ pub(crate) struct NodeInfo {
 
 /// `GET get_node_info`.
 pub(crate) async fn node_info(State(context): State<HttpContext>) -> JsonReply<NodeInfo> {
-    let now = context.published_for_users();
-    let quorum = &now.quorum;
+    let state = context.published_for_users();
+    let quorum = &state.quorum;
     let caller = Caller { listener: String::new(), ..Caller::internal() };
-    let view = view(&now, &context.settings, &caller, 0);
+    let view = view(&state, &context.settings, &caller, 0);
     let (ip, port) = client_endpoints::own_address(&view).unwrap_or_else(|| {
         let bound = context.settings.controller_endpoint();
         let host = if bound.is_wildcard() { sockets::host_name() } else { &bound.host };
@@ -87,16 +90,16 @@ pub(crate) async fn node_info(State(context): State<HttpContext>) -> JsonReply<N
         nid: quorum.node_id,
         ip,
         port,
-        role: role(&now),
+        role: role(&state),
         leader: quorum.leader.map(|leader| leader.0),
         term: quorum.epoch,
     };
-    JsonReply::at_end(&now.image, info)
+    JsonReply::at_end(&state.image, info)
 }
 
 /// The role of this node in its quorum.
-pub(crate) fn role(now: &PublishedState) -> &'static str {
-    let quorum = &now.quorum;
+pub(crate) fn role(state: &PublishedState) -> &'static str {
+    let quorum = &state.quorum;
 
     match quorum.leader {
         _ if quorum.leads() => "leader",
@@ -147,9 +150,9 @@ pub(crate) struct Registered {
 
 /// `POST register_broker`.
 pub(crate) async fn register_broker(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<Registered>, HttpError> {
-    let fields = asked.body.of_record(&["RegisterBrokerRecord"])?;
+    let fields = http_request.body.record_fields(&["RegisterBrokerRecord"])?;
     let request = RegisterSessionlessBroker {
         broker_id: required("brokerId", fields.number("brokerId")?)?,
         host: fields.text("brokerHost")?,
@@ -160,16 +163,16 @@ pub(crate) async fn register_broker(
             None | Some(SessionlessStatus::Alive) => false,
             Some(SessionlessStatus::Fenced) => true,
             Some(SessionlessStatus::Closed) => {
-                return Err(HttpError::bad("A new broker cannot be CLOSED."));
+                return Err(HttpError::bad_request("A new broker cannot be CLOSED."));
             }
         },
     };
-    let (done, now) = asked.write(YaktRequest::RegisterBroker(request)).await?;
-    let YaktResponse::Broker { incarnation_id, broker_id } = done else {
-        return Err(unexpected());
+    let (response, state) = http_request.write(YaktRequest::RegisterBroker(request)).await?;
+    let YaktResponse::Broker { incarnation_id, broker_id } = response else {
+        return Err(unexpected_response());
     };
-    let answer = Registered { internal_uuid: json_views::id(incarnation_id), broker_id };
-    Ok(JsonReply::at_end(&now.image, answer))
+    let body = Registered { internal_uuid: json_views::id(incarnation_id), broker_id };
+    Ok(JsonReply::at_end(&state.image, body))
 }
 
 /// The brokers that are ALIVE.
@@ -181,10 +184,10 @@ pub(crate) struct ActiveBrokers {
 
 /// `GET get_active_brokers`.
 pub(crate) async fn active_brokers(State(context): State<HttpContext>) -> JsonReply<ActiveBrokers> {
-    let now = context.now();
-    let live = now.image.brokers().filter(|broker| !broker.fenced);
-    let ids = live.map(|broker| json_views::id(broker.incarnation_id)).collect();
-    JsonReply::at_end(&now.image, ActiveBrokers { active_brokers_ids: ids })
+    let state = context.current_state();
+    let unfenced = state.image.brokers().filter(|broker| !broker.fenced);
+    let ids = unfenced.map(|broker| json_views::id(broker.incarnation_id)).collect();
+    JsonReply::at_end(&state.image, ActiveBrokers { active_brokers_ids: ids })
 }
 
 /// `POST get_broker_by_id`.
@@ -193,15 +196,18 @@ pub(crate) async fn broker_by_id(
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let id = required_id(&body, "internalUUID")?;
-    let now = context.now();
-    let record = broker_record(&now.image, id)?;
-    Ok(JsonReply::at_end(&now.image, record))
+    let state = context.current_state();
+    let record = broker_record(&state.image, id)?;
+    Ok(JsonReply::at_end(&state.image, record))
 }
 
 fn broker_record(image: &Image, id: Uuid) -> Result<RecordJson, HttpError> {
-    let found = image.incarnation(id).and_then(|life| Some((life, image.broker_of(life)?)));
-    let (life, broker) = found.ok_or_else(|| HttpError::from(refusal::no_incarnation(id)))?;
-    Ok(record_json::broker(image, broker, life))
+    let registration = image
+        .incarnation(id)
+        .and_then(|incarnation| Some((incarnation, image.broker_of(incarnation)?)));
+    let (incarnation, broker) =
+        registration.ok_or_else(|| HttpError::from(refusal::no_incarnation(id)))?;
+    Ok(record_json::broker(image, broker, incarnation))
 }
 
 /// A topic that was created.
@@ -216,17 +222,17 @@ pub(crate) struct TopicCreated {
 
 /// `POST create_topic`.
 pub(crate) async fn create_topic(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<TopicCreated>, HttpError> {
-    let fields = asked.body.of_record(&["TopicRecord"])?;
+    let fields = http_request.body.record_fields(&["TopicRecord"])?;
     let name = required("name", fields.text("name")?)?;
     let request = CreateEmptyTopic { name: name.clone() };
-    let (done, now) = asked.write(YaktRequest::CreateTopic(request)).await?;
-    let YaktResponse::Topic { topic_id } = done else {
-        return Err(unexpected());
+    let (response, state) = http_request.write(YaktRequest::CreateTopic(request)).await?;
+    let YaktResponse::Topic { topic_id } = response else {
+        return Err(unexpected_response());
     };
-    let answer = TopicCreated { topic_name: name, topic_uuid: json_views::id(topic_id) };
-    Ok(JsonReply::at_end(&now.image, answer))
+    let body = TopicCreated { topic_name: name, topic_uuid: json_views::id(topic_id) };
+    Ok(JsonReply::at_end(&state.image, body))
 }
 
 /// `POST get_topic_by_name`.
@@ -236,12 +242,12 @@ pub(crate) async fn topic_by_name(
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let name = required("topic_name", body.text("topic_name")?)?;
-    let now = context.now();
-    let view = client.view(&now, &context.settings);
+    let state = context.current_state();
+    let view = client.view(&state, &context.settings);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, AclResource::Topic(&name))?;
-    let topic = now.image.topic_by_name(&name);
+    let topic = state.image.topic_by_name(&name);
     let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
-    Ok(JsonReply::at_end(&now.image, record_json::topic(topic)))
+    Ok(JsonReply::at_end(&state.image, record_json::topic(topic)))
 }
 
 /// A partition that was created or changed.
@@ -254,39 +260,40 @@ pub(crate) struct PartitionChanged {
 
 /// `POST create_partition`.
 pub(crate) async fn create_partition(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = asked.body.of_record(&["PartitionRecord"])?;
+    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
     let request = CreateOnePartition {
-        topic_id: topic_id(&fields)?.ok_or_else(|| HttpError::bad("topicUUID is missing."))?,
+        topic_id: topic_id(&fields)?
+            .ok_or_else(|| HttpError::bad_request("topicUUID is missing."))?,
         index: required("partitionId", fields.number("partitionId")?)?,
         replicas: fields.numbers("replicas")?,
         isr: fields.numbers("ISR")?,
         leader: fields.number("leader")?,
     };
-    partition_changed(&asked, YaktRequest::CreatePartition(request)).await
+    partition_changed(&http_request, YaktRequest::CreatePartition(request)).await
 }
 
 /// `POST add_replica`.
 pub(crate) async fn add_replica(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = asked.body.of_record(&["PartitionRecord"])?;
+    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
     let adding = fields.numbers("addingReplicas")?;
-    move_replicas(&asked, &fields, adding, Vec::new()).await
+    move_replicas(&http_request, &fields, adding, Vec::new()).await
 }
 
 /// `POST remove_replica`.
 pub(crate) async fn remove_replica(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = asked.body.of_record(&["PartitionRecord"])?;
+    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
     let removing = fields.numbers("removingReplicas")?;
-    move_replicas(&asked, &fields, Vec::new(), removing).await
+    move_replicas(&http_request, &fields, Vec::new(), removing).await
 }
 
 async fn move_replicas(
-    asked: &LegacyRequest,
+    http_request: &LegacyRequest,
     fields: &LenientFields,
     adding: Vec<i32>,
     removing: Vec<i32>,
@@ -297,18 +304,18 @@ async fn move_replicas(
         adding,
         removing,
     };
-    partition_changed(asked, YaktRequest::MoveReplicas(request)).await
+    partition_changed(http_request, YaktRequest::MoveReplicas(request)).await
 }
 
 async fn partition_changed(
-    asked: &LegacyRequest,
+    http_request: &LegacyRequest,
     change: YaktRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let (done, now) = asked.write(change).await?;
-    let YaktResponse::Partition { index } = done else {
-        return Err(unexpected());
+    let (response, state) = http_request.write(change).await?;
+    let YaktResponse::Partition { index } = response else {
+        return Err(unexpected_response());
     };
-    Ok(JsonReply::at_end(&now.image, PartitionChanged { partition_id: index }))
+    Ok(JsonReply::at_end(&state.image, PartitionChanged { partition_id: index }))
 }
 
 /// A block of producer ids that was given.
@@ -324,25 +331,25 @@ pub(crate) struct ProducerRecorded {
 
 /// `POST record_producer`.
 pub(crate) async fn record_producer(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<ProducerRecorded>, HttpError> {
-    let fields = asked.body.of_record(&["ProducerIdsRecord", "ProducerIDsRecord"])?;
+    let fields = http_request.body.record_fields(&["ProducerIdsRecord", "ProducerIDsRecord"])?;
     let incarnation_id = required_id(&fields, "brokerId")?;
-    let (done, now) = asked.write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
-    let YaktResponse::ProducerIds { first } = done else {
-        return Err(unexpected());
+    let (response, state) =
+        http_request.write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
+    let YaktResponse::ProducerIds { first } = response else {
+        return Err(unexpected_response());
     };
-    let answer =
-        ProducerRecorded { producer_id: first, broker_uuid: json_views::id(incarnation_id) };
-    Ok(JsonReply::at_end(&now.image, answer))
+    let body = ProducerRecorded { producer_id: first, broker_uuid: json_views::id(incarnation_id) };
+    Ok(JsonReply::at_end(&state.image, body))
 }
 
 /// `POST register_broker_change`.
 pub(crate) async fn register_broker_change(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let names = ["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"];
-    let fields = asked.body.of_record(&names)?;
+    let fields = http_request.body.record_fields(&names)?;
     let request = UpdateSessionlessBroker {
         incarnation_id: required_id(&fields, "brokerId")?,
         host: fields.text("brokerHost")?,
@@ -350,11 +357,11 @@ pub(crate) async fn register_broker_change(
         security_protocol: security_protocol(&fields)?,
         status: status(&fields)?,
     };
-    let (done, now) = asked.write(YaktRequest::ChangeBroker(request)).await?;
-    let YaktResponse::Broker { incarnation_id, .. } = done else {
-        return Err(unexpected());
+    let (response, state) = http_request.write(YaktRequest::ChangeBroker(request)).await?;
+    let YaktResponse::Broker { incarnation_id, .. } = response else {
+        return Err(unexpected_response());
     };
-    Ok(JsonReply::at_end(&now.image, broker_record(&now.image, incarnation_id)?))
+    Ok(JsonReply::at_end(&state.image, broker_record(&state.image, incarnation_id)?))
 }
 
 /// A sentence for people.
@@ -367,13 +374,13 @@ pub(crate) struct MessageJson {
 
 /// `DELETE unregister_broker`.
 pub(crate) async fn unregister_broker(
-    asked: LegacyRequest,
+    http_request: LegacyRequest,
 ) -> Result<JsonReply<MessageJson>, HttpError> {
-    let incarnation_id = required_id(&asked.body, "brokerId")?;
-    let (_, now) = asked.write(YaktRequest::UnregisterBroker { incarnation_id }).await?;
+    let incarnation_id = required_id(&http_request.body, "brokerId")?;
+    let (_, state) = http_request.write(YaktRequest::UnregisterBroker { incarnation_id }).await?;
     let id = json_views::id(incarnation_id);
     let message = format!("Broker with ID {id} has been marked as CLOSED.");
-    Ok(JsonReply::at_end(&now.image, MessageJson { message }))
+    Ok(JsonReply::at_end(&state.image, MessageJson { message }))
 }
 
 /// Refuses callers whose writes the listener does not accept.
@@ -382,7 +389,7 @@ pub(crate) fn check_writes(client: &HttpCaller) -> Result<(), HttpError> {
 }
 
 /// The controller's response has the wrong type, which only a bug can cause.
-fn unexpected() -> HttpError {
+fn unexpected_response() -> HttpError {
     HttpError::from(refusal::internal())
 }
 
@@ -390,10 +397,13 @@ fn security_protocol(fields: &LenientFields) -> Result<Option<i16>, HttpError> {
     let Some(name) = fields.text("securityProtocol")? else {
         return Ok(None);
     };
-    let number = PROTOCOLS.iter().position(|known| known.eq_ignore_ascii_case(&name));
+    let number = PROTOCOLS.iter().position(|protocol| protocol.eq_ignore_ascii_case(&name));
     match number {
         Some(number) => Ok(Some(number as i16)),
-        None => Err(HttpError::bad(format!("securityProtocol must be {}.", PROTOCOLS.join(", ")))),
+        None => Err(HttpError::bad_request(format!(
+            "securityProtocol must be {}.",
+            PROTOCOLS.join(", ")
+        ))),
     }
 }
 
@@ -406,7 +416,9 @@ fn status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, HttpError
         "INIT" | "FENCED" => Ok(Some(SessionlessStatus::Fenced)),
         "UNFENCED" | "ALIVE" => Ok(Some(SessionlessStatus::Alive)),
         "CLOSED" => Ok(Some(SessionlessStatus::Closed)),
-        _ => Err(HttpError::bad("brokerStatus must be INIT, FENCED, UNFENCED, ALIVE or CLOSED.")),
+        _ => Err(HttpError::bad_request(
+            "brokerStatus must be INIT, FENCED, UNFENCED, ALIVE or CLOSED.",
+        )),
     }
 }
 

@@ -137,46 +137,51 @@ struct ProducerFields {
 pub(crate) type KeyedRecordJson = (String, RecordJson);
 
 /// A broker's record.
-pub(crate) fn broker(image: &Image, it: &BrokerRegistration, life: &Incarnation) -> RecordJson {
-    let end_point = it.end_points.first();
+pub(crate) fn broker(
+    image: &Image,
+    registration: &BrokerRegistration,
+    incarnation: &Incarnation,
+) -> RecordJson {
+    let end_point = registration.end_points.first();
     let fields = BrokerFields {
-        internal_uuid: id(life.id),
-        broker_id: it.id.0,
-        broker_host: end_point.map(|it| it.host.clone()),
-        broker_port: end_point.map(|it| it.port),
-        security_protocol: end_point.map(|it| protocol(it.security_protocol)),
-        broker_status: image.status(life).into(),
-        rack_id: it.rack.clone(),
-        epoch: life.changes,
-        broker_epoch: it.epoch,
+        internal_uuid: id(incarnation.id),
+        broker_id: registration.id.0,
+        broker_host: end_point.map(|endpoint| endpoint.host.clone()),
+        broker_port: end_point.map(|endpoint| endpoint.port),
+        security_protocol: end_point.map(|endpoint| protocol(endpoint.security_protocol)),
+        broker_status: image.status(incarnation).into(),
+        rack_id: registration.rack.clone(),
+        epoch: incarnation.changes,
+        broker_epoch: registration.epoch,
     };
-    record("RegisterBrokerRecord", FieldsJson::Broker(fields), life.stamp())
+    record("RegisterBrokerRecord", FieldsJson::Broker(fields), incarnation.stamp())
 }
 
 /// A topic's record.
-pub(crate) fn topic(it: TopicView<'_>) -> RecordJson {
-    topic_named(it.name(), it.id(), it.stamp())
+pub(crate) fn topic(topic: TopicView<'_>) -> RecordJson {
+    topic_record(topic.name(), topic.id(), topic.stamp())
 }
 
 /// The records for a change, with their keys. A broker that changed after its registration has two.
-pub(crate) fn of_change(image: &Image, change: &ObjectChange<'_>) -> Vec<KeyedRecordJson> {
+pub(crate) fn change_records(image: &Image, change: &ObjectChange<'_>) -> Vec<KeyedRecordJson> {
     match &change.what {
-        ChangedObject::Broker(it, Some(life)) | ChangedObject::Closed(life, it) => {
-            of_broker(image, it, life)
+        ChangedObject::Broker(registration, Some(incarnation))
+        | ChangedObject::Closed(incarnation, registration) => {
+            broker_records(image, registration, incarnation)
         }
-        ChangedObject::Topic(it) => vec![(topic_key(it.name()), topic(*it))],
-        ChangedObject::Partition(it) => {
+        ChangedObject::Topic(view) => vec![(topic_key(view.name()), topic(*view))],
+        ChangedObject::Partition(view) => {
             vec![(
-                partition_key(it.topic_name(), it.index()),
-                partition(&PartitionView::to_owned(*it), change.stamp),
+                partition_key(view.topic_name(), view.index()),
+                partition(&PartitionView::to_owned(*view), change.stamp),
             )]
         }
-        ChangedObject::ProducerBlock(it) => vec![(producer_key(it), producer(it))],
+        ChangedObject::ProducerBlock(block) => vec![(producer_key(block), producer(block))],
         ChangedObject::Deleted(DeletedObject::Topic { id, name }) => {
-            vec![(topic_key(name), deleted(topic_named(name, *id, change.stamp)))]
+            vec![(topic_key(name), deleted(topic_record(name, *id, change.stamp)))]
         }
-        ChangedObject::Deleted(DeletedObject::Partition { topic, partition: it }) => {
-            vec![(partition_key(topic, it.index), deleted(partition(it, change.stamp)))]
+        ChangedObject::Deleted(DeletedObject::Partition { topic, partition: state }) => {
+            vec![(partition_key(topic, state.index), deleted(partition(state, change.stamp)))]
         }
         // The original endpoints have no other records. A deleted broker is a closed one there.
         ChangedObject::Broker(_, None)
@@ -191,31 +196,37 @@ pub(crate) fn of_change(image: &Image, change: &ObjectChange<'_>) -> Vec<KeyedRe
     }
 }
 
-fn of_broker(image: &Image, it: &BrokerRegistration, life: &Incarnation) -> Vec<KeyedRecordJson> {
-    let mut records =
-        vec![(format!("RegisterBrokerRecord:{}", id(life.id)), broker(image, it, life))];
-    if let Some(changed) = life.changed {
-        let key = format!("RegistrationChangeBrokerRecord:{}", id(life.id));
-        records.push((key, broker_change(image, it, life, changed)));
+fn broker_records(
+    image: &Image,
+    registration: &BrokerRegistration,
+    incarnation: &Incarnation,
+) -> Vec<KeyedRecordJson> {
+    let mut records = vec![(
+        format!("RegisterBrokerRecord:{}", id(incarnation.id)),
+        broker(image, registration, incarnation),
+    )];
+    if let Some(changed) = incarnation.changed {
+        let key = format!("RegistrationChangeBrokerRecord:{}", id(incarnation.id));
+        records.push((key, broker_change(image, registration, incarnation, changed)));
     }
     records
 }
 
 fn broker_change(
     image: &Image,
-    it: &BrokerRegistration,
-    life: &Incarnation,
+    registration: &BrokerRegistration,
+    incarnation: &Incarnation,
     changed: Stamp,
 ) -> RecordJson {
-    let end_point = it.end_points.first();
+    let end_point = registration.end_points.first();
     let fields = ChangeFields {
-        broker_id: id(life.id),
-        broker_host: end_point.map(|it| it.host.clone()),
-        broker_port: end_point.map(|it| it.port),
-        security_protocol: end_point.map(|it| protocol(it.security_protocol)),
-        broker_status: image.status(life).into(),
-        epoch: life.changes,
-        broker_epoch: it.epoch,
+        broker_id: id(incarnation.id),
+        broker_host: end_point.map(|endpoint| endpoint.host.clone()),
+        broker_port: end_point.map(|endpoint| endpoint.port),
+        security_protocol: end_point.map(|endpoint| protocol(endpoint.security_protocol)),
+        broker_status: image.status(incarnation).into(),
+        epoch: incarnation.changes,
+        broker_epoch: registration.epoch,
     };
     record("RegistrationChangeBrokerRecord", FieldsJson::Change(fields), changed)
 }
@@ -224,7 +235,7 @@ fn topic_key(name: &str) -> String {
     format!("TopicRecord:{name}")
 }
 
-fn topic_named(name: &str, topic_id: Uuid, stamp: Stamp) -> RecordJson {
+fn topic_record(name: &str, topic_id: Uuid, stamp: Stamp) -> RecordJson {
     let fields = TopicFields { topic_uuid: id(topic_id), name: name.to_owned() };
     record("TopicRecord", FieldsJson::Topic(fields), stamp)
 }
@@ -233,32 +244,32 @@ fn partition_key(topic: &str, index: i32) -> String {
     format!("PartitionRecord:{topic}-{index}")
 }
 
-fn partition(it: &Partition, stamp: Stamp) -> RecordJson {
+fn partition(partition: &Partition, stamp: Stamp) -> RecordJson {
     let fields = PartitionFields {
-        partition_id: it.index,
-        topic_uuid: id(it.topic_id),
-        replicas: ids(&it.replicas),
-        isr: ids(&it.isr),
-        removing_replicas: ids(&it.removing),
-        adding_replicas: ids(&it.adding),
-        leader: it.leader.map(|leader| leader.0),
-        partition_epoch: it.partition_epoch,
-        leader_epoch: it.leader_epoch,
+        partition_id: partition.index,
+        topic_uuid: id(partition.topic_id),
+        replicas: ids(&partition.replicas),
+        isr: ids(&partition.isr),
+        removing_replicas: ids(&partition.removing),
+        adding_replicas: ids(&partition.adding),
+        leader: partition.leader.map(|leader| leader.0),
+        partition_epoch: partition.partition_epoch,
+        leader_epoch: partition.leader_epoch,
     };
     record("PartitionRecord", FieldsJson::Partition(fields), stamp)
 }
 
-fn producer_key(it: &ProducerBlock) -> String {
-    format!("ProducerIdsRecord:{}", it.first)
+fn producer_key(block: &ProducerBlock) -> String {
+    format!("ProducerIdsRecord:{}", block.first)
 }
 
-fn producer(it: &ProducerBlock) -> RecordJson {
+fn producer(block: &ProducerBlock) -> RecordJson {
     let fields = ProducerFields {
-        broker_id: it.incarnation_id.map(id),
-        broker_epoch: it.broker_epoch,
-        producer_id: it.first,
+        broker_id: block.incarnation_id.map(id),
+        broker_epoch: block.broker_epoch,
+        producer_id: block.first,
     };
-    record("ProducerIdsRecord", FieldsJson::Producer(fields), it.stamp)
+    record("ProducerIdsRecord", FieldsJson::Producer(fields), block.stamp)
 }
 
 fn record(name: &'static str, fields: FieldsJson, stamp: Stamp) -> RecordJson {

@@ -84,6 +84,6 @@ const TABLE: &[(&str, &str)] = &[
 ];
 
 /// The description of the metric with this name.
-pub(super) fn about(name: &str) -> &'static str {
-    TABLE.iter().find(|(known, _)| *known == name).map_or("", |(_, about)| about)
+pub(super) fn help_text(name: &str) -> &'static str {
+    TABLE.iter().find(|(metric, _)| *metric == name).map_or("", |(_, help)| help)
 }

@@ -14,6 +14,6 @@ pub(super) fn add_to(page: &mut MetricsPage, metrics: &Metrics, image: &Image) {
     let series = counts.into_iter().map(|((rule, mode), count)| {
         (format!("{},{}", label("rule", &rule), label("mode", mode)), count as f64)
     });
-    let about = "Violations of topic policies by requests that this node decided; (protected): protection by name";
-    page.one("yakt_policy_violations_total", "counter", about, series);
+    let help = "Violations of topic policies by requests that this node decided; (protected): protection by name";
+    page.metric("yakt_policy_violations_total", "counter", help, series);
 }

@@ -15,15 +15,15 @@ const ENTRIES_MAX: usize = 10_000;
 
 /// Values that cannot be read are left out.
 pub(super) fn add_to(page: &mut MetricsPage, data: &Path) {
-    let mut gauge = |name, about, value: Option<f64>| {
-        page.one(name, "gauge", about, value.into_iter().flat_map(single));
+    let mut gauge = |name, help, value: Option<f64>| {
+        page.metric(name, "gauge", help, value.into_iter().flat_map(single));
     };
     let disk = statvfs(data).ok();
     let bytes = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
         disk.as_ref().map(|disk| blocks(disk) as f64 * disk.f_frsize as f64)
     };
-    let about = "Free space on the disk of the metadata log directory";
-    gauge("yakt_disk_free_bytes", about, bytes(|disk| disk.f_bavail));
+    let help = "Free space on the disk of the metadata log directory";
+    gauge("yakt_disk_free_bytes", help, bytes(|disk| disk.f_bavail));
     gauge(
         "yakt_disk_size_bytes",
         "Size of the disk of the metadata log directory",
@@ -32,31 +32,33 @@ pub(super) fn add_to(page: &mut MetricsPage, data: &Path) {
     gauge(
         "yakt_disk_used_bytes",
         "Disk space that the metadata log directory uses",
-        Some(used(data)),
+        Some(disk_usage(data)),
     );
 
     let stat = Stat::read();
-    let start = stat.as_ref().and_then(|stat| Some(booted_s()? + stat.started_s));
+    let start = stat.as_ref().and_then(|stat| Some(boot_time_s()? + stat.started_s));
     gauge("process_start_time_seconds", "Start of the process, in seconds since 1970", start);
     gauge("process_resident_memory_bytes", "Resident memory", resident_bytes());
     let open = std::fs::read_dir("/proc/self/fd").ok().map(|open| open.count() as f64);
     gauge("process_open_fds", "Open file descriptors", open);
-    let most = getrlimit(Resource::Nofile).current.map_or(f64::INFINITY, |most| most as f64);
-    gauge("process_max_fds", "Maximum number of open file descriptors", Some(most));
-    let spent = stat.into_iter().flat_map(|stat| single(stat.spent_s));
-    page.one("process_cpu_seconds_total", "counter", "CPU time used, in seconds", spent);
+    let limit = getrlimit(Resource::Nofile).current.map_or(f64::INFINITY, |limit| limit as f64);
+    gauge("process_max_fds", "Maximum number of open file descriptors", Some(limit));
+    let cpu_time = stat.into_iter().flat_map(|stat| single(stat.cpu_time_s));
+    page.metric("process_cpu_seconds_total", "counter", "CPU time used, in seconds", cpu_time);
 }
 
 /// Bytes that the files below a directory use on its disk.
-fn used(directory: &Path) -> f64 {
-    let (mut bytes, mut entries, mut todo) = (0, 0, vec![directory.to_owned()]);
-    while let Some(directory) = todo.pop() {
+fn disk_usage(directory: &Path) -> f64 {
+    let (mut bytes, mut entries, mut pending) = (0, 0, vec![directory.to_owned()]);
+    while let Some(directory) = pending.pop() {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             entries += 1;
             // The file may have been deleted.
             match entry.metadata() {
-                Ok(it) if it.is_dir() && entries < ENTRIES_MAX => todo.push(entry.path()),
-                Ok(it) => bytes += std::os::unix::fs::MetadataExt::blocks(&it) * 512,
+                Ok(metadata) if metadata.is_dir() && entries < ENTRIES_MAX => {
+                    pending.push(entry.path())
+                }
+                Ok(metadata) => bytes += std::os::unix::fs::MetadataExt::blocks(&metadata) * 512,
                 Err(_) => {}
             }
         }
@@ -66,7 +68,7 @@ fn used(directory: &Path) -> f64 {
 
 /// Values from `/proc/self/stat`.
 struct Stat {
-    spent_s: f64,
+    cpu_time_s: f64,
     /// In seconds after the start of the machine.
     started_s: f64,
 }
@@ -77,14 +79,14 @@ impl Stat {
         // The program's name is in parentheses and may contain blanks. Fields have the numbers of
         // `proc_pid_stat(5)`, minus three.
         let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-        let ticks = |at: usize| fields.get(at)?.parse::<f64>().ok();
-        let spent = ticks(11)? + ticks(12)?;
-        Some(Self { spent_s: spent / TICKS_PER_S, started_s: ticks(19)? / TICKS_PER_S })
+        let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
+        let cpu_time = ticks(11)? + ticks(12)?;
+        Some(Self { cpu_time_s: cpu_time / TICKS_PER_S, started_s: ticks(19)? / TICKS_PER_S })
     }
 }
 
 /// When the machine was started, in seconds since 1970.
-fn booted_s() -> Option<f64> {
+fn boot_time_s() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()
 }
@@ -101,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_figures_are_those_of_this_process() {
+    fn process_metrics_have_plausible_values() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("log")).unwrap();
         std::fs::write(directory.path().join("log/a"), vec![1; 100_000]).unwrap();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::help_texts::about;
+use super::help_texts::help_text;
 use crate::metrics::Timer;
 
 /// The quantiles of Kafka's histograms.
@@ -42,8 +42,8 @@ impl MetricsPage {
     ) {
         let series: Vec<_> = series.into_iter().collect();
         let base = base(domain, kind, name);
-        self.one(&base, "gauge", about(name), series.iter().cloned());
-        self.one(&format!("{base}_value"), "gauge", about(name), series);
+        self.metric(&base, "gauge", help_text(name), series.iter().cloned());
+        self.metric(&format!("{base}_value"), "gauge", help_text(name), series);
     }
 
     /// A meter whose MBean is called `<name>PerSec`.
@@ -56,8 +56,8 @@ impl MetricsPage {
     ) {
         let series: Vec<_> = series.into_iter().collect();
         let base = base(domain, kind, name);
-        self.one(&format!("{base}_total"), "counter", about(name), series.iter().cloned());
-        self.one(&format!("{base}persec_count"), "counter", about(name), series);
+        self.metric(&format!("{base}_total"), "counter", help_text(name), series.iter().cloned());
+        self.metric(&format!("{base}persec_count"), "counter", help_text(name), series);
     }
 
     /// A histogram.
@@ -69,28 +69,38 @@ impl MetricsPage {
         series: &[(String, &Timer)],
     ) {
         let base = base(domain, kind, name);
-        let of = |value: fn(&Timer) -> f64| {
+        let series_of = |value: fn(&Timer) -> f64| {
             series.iter().map(move |(labels, timer)| (labels.clone(), value(timer)))
         };
-        let about = |share: &str| format!("{}: {share}", about(name));
-        let count = of(|timer| timer.count() as f64);
-        self.one(&format!("{base}_count"), "counter", &about("count"), count);
+        let help = |suffix: &str| format!("{}: {suffix}", help_text(name));
+        let count = series_of(|timer| timer.count() as f64);
+        self.metric(&format!("{base}_count"), "counter", &help("count"), count);
         let quantiles = series.iter().flat_map(|(labels, timer)| {
-            QUANTILES.iter().map(move |(digits, share)| {
+            QUANTILES.iter().map(move |(digits, fraction)| {
                 let quantile = label("quantile", &format!("0.{digits}"));
                 let comma = if labels.is_empty() { "" } else { "," };
-                (format!("{labels}{comma}{quantile}"), timer.quantile_ms(*share))
+                (format!("{labels}{comma}{quantile}"), timer.quantile_ms(*fraction))
             })
         });
-        self.one(&base, "untyped", &about("quantiles, in ms"), quantiles);
-        for (digits, share) in QUANTILES {
+        self.metric(&base, "untyped", &help("quantiles, in ms"), quantiles);
+        for (digits, fraction) in QUANTILES {
             let values =
-                series.iter().map(|(labels, timer)| (labels.clone(), timer.quantile_ms(share)));
-            let about = about(&format!("quantile 0.{digits}, in ms"));
-            self.one(&format!("{base}_{digits}thpercentile"), "gauge", &about, values);
+                series.iter().map(|(labels, timer)| (labels.clone(), timer.quantile_ms(fraction)));
+            let help = help(&format!("quantile 0.{digits}, in ms"));
+            self.metric(&format!("{base}_{digits}thpercentile"), "gauge", &help, values);
         }
-        self.one(&format!("{base}_mean"), "gauge", &about("mean, in ms"), of(Timer::mean_ms));
-        self.one(&format!("{base}_max"), "gauge", &about("maximum, in ms"), of(Timer::max_ms));
+        self.metric(
+            &format!("{base}_mean"),
+            "gauge",
+            &help("mean, in ms"),
+            series_of(Timer::mean_ms),
+        );
+        self.metric(
+            &format!("{base}_max"),
+            "gauge",
+            &help("maximum, in ms"),
+            series_of(Timer::max_ms),
+        );
     }
 
     /// An attribute of an MBean `kafka.server:type=<kind>`.
@@ -101,33 +111,33 @@ impl MetricsPage {
         series: impl IntoIterator<Item = Series>,
     ) {
         let series: Vec<_> = series.into_iter().collect();
-        let (about, name) = (about(name), name.replace('-', "_"));
-        let says = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let (help, name) = (help_text(name), name.replace('-', "_"));
+        let metric_type = if name.ends_with("_total") { "counter" } else { "gauge" };
         let joined = format!("kafka_server_{}_{name}", kind.replace('-', ""));
-        self.one(&joined, says, about, series.iter().cloned());
-        let apart = format!("kafka_server_{}_{name}", kind.replace('-', "_"));
-        self.one(&apart, says, about, series);
+        self.metric(&joined, metric_type, help, series.iter().cloned());
+        let underscored = format!("kafka_server_{}_{name}", kind.replace('-', "_"));
+        self.metric(&underscored, metric_type, help, series);
     }
 
-    /// A metric with a single name. `about` is one line without a backslash.
+    /// A metric with a single name. `help` is one line without a backslash.
     ///
     /// Some names that dashboards use have an ending that Prometheus reserves for other types. These metrics
     /// are `untyped`, which changes no query.
-    pub(super) fn one(
+    pub(super) fn metric(
         &mut self,
         name: &str,
         kind: &str,
-        about: &str,
+        help: &str,
         series: impl IntoIterator<Item = Series>,
     ) {
         let is_misnamed =
             name.ends_with("_count") || (kind == "counter" && !name.ends_with("_total"));
         let kind = if is_misnamed { "untyped" } else { kind };
-        let mut begun = false;
+        let mut has_header = false;
         for (labels, value) in series {
-            if !begun {
-                put(&mut self.0, format_args!("# HELP {name} {about}\n# TYPE {name} {kind}\n"));
-                begun = true;
+            if !has_header {
+                put(&mut self.0, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
+                has_header = true;
             }
             match labels.is_empty() {
                 true => put(&mut self.0, format_args!("{name} {value}\n")),
@@ -150,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_comes_in_both_spellings() {
+    fn metrics_appear_under_both_names() {
         let mut page = MetricsPage::default();
         let timer = Timer::default();
         timer.note_us(2000);
@@ -174,7 +184,7 @@ mod tests {
             "kafka_server_raftmetrics_current_leader -1",
             "kafka_server_raft_metrics_current_leader -1",
         ] {
-            assert!(text.lines().any(|it| it == line), "{line} is not in\n{text}");
+            assert!(text.lines().any(|actual| actual == line), "{line} is not in\n{text}");
         }
         assert!(!text.contains("empty"));
     }

@@ -79,7 +79,7 @@ pub(crate) async fn health(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.ask(&context.leader).await;
-    let now = context.now();
-    health.hide_topics(&http_caller.view(&now, &context.settings));
-    JsonReply::at_end(&now.image, ClusterHealthJson::from(health))
+    let state = context.current_state();
+    health.hide_topics(&http_caller.view(&state, &context.settings));
+    JsonReply::at_end(&state.image, ClusterHealthJson::from(health))
 }

@@ -74,50 +74,52 @@ struct ReplicaJson {
 /// `GET /v1/quorum`.
 pub(crate) async fn quorum(
     State(context): State<HttpContext>,
-    seen: RequestedState,
+    requested: RequestedState,
 ) -> JsonReply<QuorumJson> {
-    let now = context.published_for_users();
-    if let Some(past) = seen.past() {
-        return JsonReply::at_end(&past.image, quorum_of(past, role(&now)));
+    let state = context.published_for_users();
+    if let Some(past) = requested.past() {
+        return JsonReply::at_end(&past.image, past_quorum(past, role(&state)));
     }
-    let (quorum, mut end) = (&now.quorum, now.image.end_offset());
-    let (mut replicas, mut clock) = (context.replicas(&now), context.clock.now());
+    let (quorum, mut end) = (&state.quorum, state.image.end_offset());
+    let (mut replicas, mut now_ms) = (context.replicas(&state), context.clock.now());
     let leaders_view = context.replicas_by_leader().await;
     let is_complete = quorum.active || leaders_view.is_some();
     if let Some(view) = leaders_view {
-        (replicas, clock, end) = (view.replicas, view.now, end.max(view.end_offset));
+        (replicas, now_ms, end) = (view.replicas, view.now, end.max(view.end_offset));
     }
-    let ago = |time: Millis| Some(time).filter(|at| *at >= 0).map(|at| (clock - at).max(0));
-    let known = |it: &ReplicaState| ReplicaPosition {
-        end_offset: it.end_offset,
-        behind_ms: ago(it.last_caught_up_ms),
-        silent_ms: ago(it.last_fetch_ms),
+    let age_ms =
+        |time: Millis| Some(time).filter(|time| *time >= 0).map(|time| (now_ms - time).max(0));
+    let position_of = |replica: &ReplicaState| ReplicaPosition {
+        end_offset: replica.end_offset,
+        behind_ms: age_ms(replica.last_caught_up_ms),
+        silent_ms: age_ms(replica.last_fetch_ms),
     };
-    let own = ReplicaPosition {
-        end_offset: now.image.end_offset(),
+    let own_position = ReplicaPosition {
+        end_offset: state.image.end_offset(),
         behind_ms: quorum.active.then_some(0),
         silent_ms: Some(0),
     };
     let voters = quorum.voters.iter().map(|voter| {
-        let known = replicas.iter().find(|it| voter.is_replica(it)).map(known);
-        let is_own = voter.id.0 == quorum.node_id && (quorum.active || known.is_none());
-        let at = if is_own { Some(own) } else { known };
+        let reported = replicas.iter().find(|replica| voter.is_replica(replica)).map(position_of);
+        let is_local = voter.id.0 == quorum.node_id && (quorum.active || reported.is_none());
+        let position = if is_local { Some(own_position) } else { reported };
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
-        replica(voter.id.0, voter.directory_id, endpoint, at, end)
+        replica(voter.id.0, voter.directory_id, endpoint, position, end)
     });
-    let observers = replicas.iter().filter(|it| !quorum.has_vote(it));
-    let observers =
-        observers.map(|it| replica(it.id.0, it.directory_id, None, Some(known(it)), end));
-    let answer = QuorumJson {
+    let observers = replicas.iter().filter(|observer| !quorum.has_vote(observer));
+    let observers = observers.map(|observer| {
+        replica(observer.id.0, observer.directory_id, None, Some(position_of(observer)), end)
+    });
+    let body = QuorumJson {
         leader: quorum.leader.map(|leader| leader.0),
         term: quorum.epoch,
-        role: role(&now),
-        high_watermark: now.image.end_offset(),
+        role: role(&state),
+        high_watermark: state.image.end_offset(),
         is_complete,
         voters: voters.collect(),
         observers: observers.collect(),
     };
-    JsonReply::at_end(&now.image, answer)
+    JsonReply::at_end(&state.image, body)
 }
 
 /// The log position of a replica. Unknown times are `None`.
@@ -129,7 +131,7 @@ struct ReplicaPosition {
 }
 
 /// A past quorum, as the log describes it. The log does not have the positions of the replicas.
-fn quorum_of(past: &PastState, role: &'static str) -> QuorumJson {
+fn past_quorum(past: &PastState, role: &'static str) -> QuorumJson {
     let image = &past.image;
     let voters = image.features().voters().iter().map(|voter| {
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
@@ -146,24 +148,24 @@ fn quorum_of(past: &PastState, role: &'static str) -> QuorumJson {
     }
 }
 
-/// `at`: its position, if that is known. `end`: the end of the leader's log.
+/// `position`: its position, if that is known. `end`: the end of the leader's log.
 fn replica(
     id: i32,
     directory_id: Uuid,
     endpoint: Option<EndpointJson>,
-    at: Option<ReplicaPosition>,
+    position: Option<ReplicaPosition>,
     end: Offset,
 ) -> ReplicaJson {
-    let at = at.filter(|at| at.end_offset >= 0);
-    let end_offset = at.map(|at| at.end_offset);
+    let position = position.filter(|position| position.end_offset >= 0);
+    let end_offset = position.map(|position| position.end_offset);
     ReplicaJson {
         id,
         directory_id: json_views::id(directory_id),
         endpoint,
         end_offset,
         lag: end_offset.map(|offset| (end - offset).max(0)),
-        behind_ms: at.and_then(|at| at.behind_ms),
-        silent_ms: at.and_then(|at| at.silent_ms),
+        behind_ms: position.and_then(|position| position.behind_ms),
+        silent_ms: position.and_then(|position| position.silent_ms),
     }
 }
 
@@ -205,23 +207,23 @@ pub(crate) struct ClusterJson {
 /// `GET /v1/cluster`.
 pub(crate) async fn cluster(
     State(context): State<HttpContext>,
-    seen: RequestedState,
+    requested: RequestedState,
 ) -> JsonReply<ClusterJson> {
-    let now = context.published_for_users();
-    let image = seen.past().map_or(&now.image, |past| &past.image);
-    let controller = match seen.past() {
+    let state = context.published_for_users();
+    let image = requested.past().map_or(&state.image, |past| &past.image);
+    let controller = match requested.past() {
         Some(past) => past.leader,
-        None => now.quorum.leader.map(|leader| leader.0),
+        None => state.quorum.leader.map(|leader| leader.0),
     };
     let counts = image.counts();
     let level = image.features().metadata_version();
     let features = image.features().iter();
     let features = features.map(|(name, level, _)| FeatureJson { name: name.to_owned(), level });
-    let answer = ClusterJson {
+    let body = ClusterJson {
         cluster_id: context.settings.cluster_id.clone(),
         name: context.settings.yakt_cluster_name.clone(),
         metadata_version: level.and_then(features::metadata_version).map(ToString::to_string),
-        node_id: now.quorum.node_id,
+        node_id: state.quorum.node_id,
         controller,
         brokers: image.brokers().count(),
         live_brokers: image.brokers().filter(|broker| !broker.fenced).count(),
@@ -233,7 +235,7 @@ pub(crate) async fn cluster(
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
     };
-    JsonReply::at_end(image, answer)
+    JsonReply::at_end(image, body)
 }
 
 /// A snapshot.
@@ -269,28 +271,31 @@ pub(crate) struct SnapshotsJson {
 
 /// `GET /v1/snapshots`.
 pub(crate) async fn snapshots(State(context): State<HttpContext>) -> JsonReply<SnapshotsJson> {
-    let now = context.now();
-    let kept = now.snapshots.iter().map(|it| SnapshotJson::new(it.id(), Some(it.bytes())));
-    JsonReply::at_end(&now.image, SnapshotsJson { snapshots: kept.collect() })
+    let state = context.current_state();
+    let snapshots = state
+        .snapshots
+        .iter()
+        .map(|snapshot| SnapshotJson::new(snapshot.id(), Some(snapshot.bytes())));
+    JsonReply::at_end(&state.image, SnapshotsJson { snapshots: snapshots.collect() })
 }
 
 /// `POST /v1/snapshots`.
 pub(crate) async fn make_snapshot(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<DryRun>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
     check_writes(&client)?;
-    let id = match asked.is_meant()? {
+    let id = match query.is_requested()? {
         true => {
-            let image = &context.now().image;
+            let image = &context.current_state().image;
             SnapshotId { end_offset: image.end_offset(), epoch: image.last_epoch() }
         }
         false => context.snapshots.make().await?,
     };
-    let now = context.now();
-    let bytes = find(&now, id).map(|snapshot| snapshot.bytes());
-    Ok(JsonReply::at_end(&now.image, SnapshotJson::new(id, bytes)))
+    let state = context.current_state();
+    let bytes = find(&state, id).map(|snapshot| snapshot.bytes());
+    Ok(JsonReply::at_end(&state.image, SnapshotJson::new(id, bytes)))
 }
 
 /// `GET /v1/snapshots/{id}`: the whole file, even if it is deleted during the transfer. It has everything
@@ -298,30 +303,32 @@ pub(crate) async fn make_snapshot(
 pub(crate) async fn snapshot(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
-    CheckedExtractor(Path(asked)): CheckedExtractor<Path<String>>,
+    CheckedExtractor(Path(snapshot_id)): CheckedExtractor<Path<String>>,
     request: Request,
 ) -> Result<Response, HttpError> {
     client.check_secrets()?;
     check_name(request.headers(), request.extensions())?;
-    let file_name = format!("{}.checkpoint", asked.trim_end_matches(".checkpoint"));
-    let found = SnapshotId::parse(&file_name).and_then(|id| find(&context.now(), id).cloned());
-    let found =
-        found.ok_or_else(|| HttpError::not_found(format!("There is no snapshot {asked}.")))?;
+    let file_name = format!("{}.checkpoint", snapshot_id.trim_end_matches(".checkpoint"));
+    let snapshot =
+        SnapshotId::parse(&file_name).and_then(|id| find(&context.current_state(), id).cloned());
+    let snapshot = snapshot
+        .ok_or_else(|| HttpError::not_found(format!("There is no snapshot {snapshot_id}.")))?;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_LENGTH, found.bytes().to_string()),
+        (header::CONTENT_LENGTH, snapshot.bytes().to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\"")),
     ];
-    let at = end_of(&found).await?;
-    let mut response = (StatusCode::OK, headers, Body::from_stream(chunks(found))).into_response();
-    response::set_state_headers(response.headers_mut(), at);
+    let stamp = end_of(&snapshot).await?;
+    let mut response =
+        (StatusCode::OK, headers, Body::from_stream(chunks(snapshot))).into_response();
+    response::set_state_headers(response.headers_mut(), stamp);
     Ok(response)
 }
 
 /// The end of the state in a snapshot. A client that loads the snapshot continues from there.
 async fn end_of(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
-    let opened = Arc::clone(snapshot);
-    let read = tokio::task::spawn_blocking(move || opened.head());
+    let file = Arc::clone(snapshot);
+    let read = tokio::task::spawn_blocking(move || file.head());
     match read.await.map_err(anyhow::Error::from).flatten() {
         Ok(head) => {
             Ok(Stamp { offset: snapshot.id().end_offset, time: head.last_contained_log_time })
@@ -333,8 +340,8 @@ async fn end_of(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
     }
 }
 
-fn find(now: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot>> {
-    now.snapshots.iter().find(|snapshot| snapshot.id() == id)
+fn find(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot>> {
+    state.snapshots.iter().find(|snapshot| snapshot.id() == id)
 }
 
 /// The file in chunks. Each is read on a blocking thread after the previous one was taken.

@@ -39,9 +39,9 @@ use delta_json::{DeltaJson, delta};
 /// A given time counts as this much earlier.
 const TIME_SLACK_MS: Millis = 1000;
 /// A caller's clock may be this far ahead.
-const AHEAD_MAX_MS: Millis = 24 * 60 * 60 * 1000;
+const CLOCK_SKEW_MAX_MS: Millis = 24 * 60 * 60 * 1000;
 /// Longest wait until this node reaches a given offset, in addition to the wait for a change.
-const LAG_WAIT_MAX: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for a change.
 const WAIT_SECONDS_MAX: u64 = 60;
 /// Maximum number of changes in a response. Those of one record stay together, even beyond it.
@@ -59,15 +59,15 @@ pub(in crate::http) enum DeltaCursor {
 }
 
 /// Refuses times in micro- or nanoseconds, after which nothing would ever change.
-pub(in crate::http) fn by_time(
+pub(in crate::http) fn cursor_from_time(
     context: &HttpContext,
     name: &str,
     time: Millis,
 ) -> Result<DeltaCursor, HttpError> {
     // If a leader's clock was wrong, the log has times in the future, and callers send them back.
-    let newest = end_of(&context.now().image).time.max(context.clock.now());
-    if time.saturating_sub(newest) > AHEAD_MAX_MS {
-        return Err(HttpError::bad(format!(
+    let newest = end_of(&context.current_state().image).time.max(context.clock.now());
+    if time.saturating_sub(newest) > CLOCK_SKEW_MAX_MS {
+        return Err(HttpError::bad_request(format!(
             "{name} is more than a day ahead of this node's clock; it must be a time since 1970 in {}milliseconds.",
             if name == "since" { "" } else { "seconds or " }
         )));
@@ -77,11 +77,11 @@ pub(in crate::http) fn by_time(
 
 /// An offset from another node may be ahead of this one. Only when this node has caught up can it tell
 /// whether the offset exists.
-pub(in crate::http) async fn by_offset(
+pub(in crate::http) async fn cursor_from_offset(
     context: &HttpContext,
     offset: Offset,
 ) -> Result<DeltaCursor, HttpError> {
-    if context.wait_for_offset(offset, LAG_WAIT_MAX).await.is_none() {
+    if context.wait_for_offset(offset, CATCH_UP_TIMEOUT).await.is_none() {
         context.catch_up().await?;
     }
     Ok(DeltaCursor::Offset(offset))
@@ -97,19 +97,21 @@ pub(in crate::http) struct Since {
 
 impl Since {
     /// The full state.
-    pub(in crate::http) const EVER: Self = Self { after: -1, full: true };
+    pub(in crate::http) const FULL: Self = Self { after: -1, full: true };
 
-    pub(in crate::http) fn of(image: &Image, cursor: DeltaCursor) -> Result<Self, HttpError> {
+    pub(in crate::http) fn new(image: &Image, cursor: DeltaCursor) -> Result<Self, HttpError> {
         let after = match cursor {
             DeltaCursor::Offset(offset) if offset > image.end_offset() => {
                 let end = image.end_offset();
-                return Err(HttpError::bad(format!("Offset {offset} is beyond the end, {end}.")));
+                return Err(HttpError::bad_request(format!(
+                    "Offset {offset} is beyond the end, {end}."
+                )));
             }
             DeltaCursor::Offset(offset) => offset.max(0) - 1,
             DeltaCursor::Time(time) => image.offset_before(time.saturating_sub(TIME_SLACK_MS)),
         };
         let full = after < 0 || after < image.complete_since();
-        Ok(if full { Self::EVER } else { Self { after, full } })
+        Ok(if full { Self::FULL } else { Self { after, full } })
     }
 
     pub(in crate::http) fn changes(
@@ -134,28 +136,28 @@ impl Since {
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "after",
-        about: "An end offset: the next of an answer, its YAKt-Offset, or the offset of a change.",
+        description: "An end offset: the next of an answer, its YAKt-Offset, or the offset of a change.",
         kind: "integer",
     },
     Parameter {
         name: "since",
-        about: "A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.",
+        description: "A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.",
         kind: r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#,
     },
     Parameter {
         name: "wait",
-        about: "Seconds to wait for a change if there is none, up to 60.",
+        description: "Seconds to wait for a change if there is none, up to 60.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 60}"#,
     },
     Parameter {
         name: "kinds",
-        about: "Only these, separated by commas: feature, broker, controller, topic, partition, \
+        description: "Only these, separated by commas: feature, broker, controller, topic, partition, \
             config, quota, producer_ids, acl, credential, token.",
         kind: r#"{"type": "string", "pattern": "^(feature|broker|controller|topic|partition|config|quota|producer_ids|acl|credential|token|,)*$"}"#,
     },
     Parameter {
         name: "limit",
-        about: "Approximate maximum number of changes; continue with next.",
+        description: "Approximate maximum number of changes; continue with next.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 100000}"#,
     },
 ];
@@ -169,7 +171,7 @@ pub(crate) struct DeltasQuery {
     limit: Option<String>,
 }
 
-/// Changes in the order of offsets. They come last: [`answer`] adds them one by one.
+/// Changes in the order of offsets. They come last: [`stream_page`] adds them one by one.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Deltas {
     /// Ask with this next.
@@ -185,65 +187,70 @@ pub(crate) struct Deltas {
 /// `GET /v1/deltas`.
 pub(crate) async fn since(
     State(context): State<HttpContext>,
-    brief: Option<Extension<ShortConnection>>,
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<DeltasQuery>>,
+    short_connection: Option<Extension<ShortConnection>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
 ) -> Result<Response, HttpError> {
-    let cursor = match (&asked.after, &asked.since) {
-        (Some(_), Some(_)) => return Err(HttpError::bad("Give after or since, not both.")),
-        (Some(after), None) => by_offset(&context, number("after", after)?).await?,
+    let cursor = match (&query.after, &query.since) {
+        (Some(_), Some(_)) => return Err(HttpError::bad_request("Give after or since, not both.")),
+        (Some(after), None) => cursor_from_offset(&context, number("after", after)?).await?,
         (None, Some(since)) => {
             let millis = since.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
-            let time = millis
-                .map_or_else(|| parse_time(since, context.clock.now(), 0).map(|it| it.time), Ok);
+            let time = millis.map_or_else(
+                || parse_time(since, context.clock.now(), 0).map(|parsed| parsed.time),
+                Ok,
+            );
             let time =
-                time.map_err(|reason| HttpError::bad(format!("since={since}: {reason}.")))?;
-            by_time(&context, "since", time)?
+                time.map_err(|reason| HttpError::bad_request(format!("since={since}: {reason}.")))?;
+            cursor_from_time(&context, "since", time)?
         }
         (None, None) => DeltaCursor::Offset(0),
     };
-    let kinds = asked.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), kinds)?;
-    let limit = asked.limit.as_deref().map_or(Ok(CHANGES_MAX), |text| number("limit", text))?;
+    let kinds = query.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), kinds)?;
+    let limit = query.limit.as_deref().map_or(Ok(CHANGES_MAX), |text| number("limit", text))?;
     if !(1..=CHANGES_MAX).contains(&limit) {
-        return Err(HttpError::bad(format!("limit must be from 1 to {CHANGES_MAX}.")));
+        return Err(HttpError::bad_request(format!("limit must be from 1 to {CHANGES_MAX}.")));
     }
     let seconds = |text: &str| match parse_duration_ms(text) {
         Ok(ms) => Ok(ms.unsigned_abs().div_ceil(1_000)),
         Err(_) => number("wait", text),
     };
-    let wait: u64 = asked.wait.as_deref().map_or(Ok(0), seconds)?;
+    let wait: u64 = query.wait.as_deref().map_or(Ok(0), seconds)?;
     if wait > WAIT_SECONDS_MAX {
-        return Err(HttpError::bad(format!("wait must be from 0 to {WAIT_SECONDS_MAX} seconds.")));
+        return Err(HttpError::bad_request(format!(
+            "wait must be from 0 to {WAIT_SECONDS_MAX} seconds."
+        )));
     }
 
-    let look = |image: Image| {
-        let span = DeltaPage::of(&image, cursor, kinds, limit)?;
-        Ok((image, span))
+    let compute_page = |image: Image| {
+        let page = DeltaPage::new(&image, cursor, kinds, limit)?;
+        Ok((image, page))
     };
-    if let Some(past) = seen.past() {
+    if let Some(past) = requested.past() {
         // A past state does not change.
-        let (image, span) = look(past.image.clone())?;
-        return Ok(answer(image, span));
+        let (image, page) = compute_page(past.image.clone())?;
+        return Ok(stream_page(image, page));
     }
-    let wait = if brief.is_some() { 0 } else { wait };
-    let news = wait_for_changes(context.published.clone(), look);
-    let found = tokio::time::timeout(Duration::from_secs(wait), news).await;
-    let (image, span) = found.unwrap_or_else(|_| look(context.now().image.clone()))?;
-    Ok(answer(image, span))
+    let wait = if short_connection.is_some() { 0 } else { wait };
+    let changes = wait_for_changes(context.published.clone(), compute_page);
+    let result = tokio::time::timeout(Duration::from_secs(wait), changes).await;
+    let (image, page) =
+        result.unwrap_or_else(|_| compute_page(context.current_state().image.clone()))?;
+    Ok(stream_page(image, page))
 }
 
-/// The result of `look` as soon as it has changes. `look` gets a copy of the image, because it may take long,
+/// The result of `compute_page` as soon as it has changes. `compute_page` gets a copy of the image, because it may take long,
 /// and no new state can be published while the current one is borrowed.
 async fn wait_for_changes(
     mut published: watch::Receiver<Arc<PublishedState>>,
-    look: impl Fn(Image) -> Result<(Image, DeltaPage), HttpError>,
+    compute_page: impl Fn(Image) -> Result<(Image, DeltaPage), HttpError>,
 ) -> Result<(Image, DeltaPage), HttpError> {
     let mut is_last = false;
     loop {
         let image = published.borrow_and_update().image.clone();
-        let (image, span) = look(image)?;
-        if is_last || span.count > 0 || span.since.full {
-            return Ok((image, span));
+        let (image, page) = compute_page(image)?;
+        if is_last || page.count > 0 || page.since.full {
+            return Ok((image, page));
         }
         // The copy is not kept while nothing changes.
         drop(image);
@@ -253,20 +260,20 @@ async fn wait_for_changes(
 }
 
 fn number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, HttpError> {
-    text.parse().map_err(|_| HttpError::bad(format!("{name} must be a whole number.")))
+    text.parse().map_err(|_| HttpError::bad_request(format!("{name} must be a whole number.")))
 }
 
 fn kinds(list: &str) -> Result<ObjectKinds, HttpError> {
-    let mut all = None;
+    let mut combined = None;
     for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        let known = KINDS.iter().find(|(known, _)| *known == name);
-        let (_, kind) = known.ok_or_else(|| {
+        let entry = KINDS.iter().find(|(entry, _)| *entry == name);
+        let (_, kind) = entry.ok_or_else(|| {
             let names: Vec<_> = KINDS.iter().map(|(name, _)| *name).collect();
-            HttpError::bad(format!("There is no kind {name}: {}.", names.join(", ")))
+            HttpError::bad_request(format!("There is no kind {name}: {}.", names.join(", ")))
         })?;
-        all = Some(all.map_or(*kind, |all| all | *kind));
+        combined = Some(combined.map_or(*kind, |combined| combined | *kind));
     }
-    Ok(all.unwrap_or(ObjectKinds::ALL))
+    Ok(combined.unwrap_or(ObjectKinds::ALL))
 }
 
 const KINDS: &[(&str, ObjectKinds)] = &[
@@ -297,67 +304,69 @@ struct DeltaPage {
 impl DeltaPage {
     /// About `limit` changes. Those of one record stay together, and there are enough of them to continue
     /// with differences alone.
-    fn of(
+    fn new(
         image: &Image,
         cursor: DeltaCursor,
         kinds: ObjectKinds,
         limit: usize,
     ) -> Result<Self, HttpError> {
-        let since = Since::of(image, cursor)?;
-        let mut span = Self { since, kinds, count: 0, end: end_of(image) };
-        let mut stamps: Vec<Stamp> = span.changes(image).map(|it| it.stamp).collect();
-        let all = stamps.len();
-        if all > limit {
+        let since = Since::new(image, cursor)?;
+        let mut page = Self { since, kinds, count: 0, end: end_of(image) };
+        let mut stamps: Vec<Stamp> = page.changes(image).map(|change| change.stamp).collect();
+        let total = stamps.len();
+        if total > limit {
             let (_, last, _) = stamps.select_nth_unstable(limit - 1);
-            let complete_since = if since.full { complete_for_long(image) } else { since.after };
+            let complete_since =
+                if since.full { stable_complete_since(image) } else { since.after };
             // The response also has all remaining changes up to the offset where differences begin.
-            let told = last.offset.max(complete_since);
-            stamps.retain(|it| it.offset <= told);
+            let last_offset = last.offset.max(complete_since);
+            stamps.retain(|stamp| stamp.offset <= last_offset);
             if let Some(last) = stamps.iter().max()
-                && stamps.len() < all
+                && stamps.len() < total
             {
-                span.end = Stamp { offset: told + 1, time: last.time };
+                page.end = Stamp { offset: last_offset + 1, time: last.time };
             }
         }
-        span.count = stamps.len();
-        Ok(span)
+        page.count = stamps.len();
+        Ok(page)
     }
 
     fn changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
         // The tombstone of a broker reports its end. A replaced incarnation is no change here.
         let changes = self.since.changes(image, self.kinds);
-        changes.filter(|it| !matches!(it.what, ChangedObject::Closed(..)))
+        changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
 
     /// The changes in the response, without spare capacity, because a slow reader holds them for long.
     fn into_changes(self, image: &Image) -> Vec<ObjectChange<'_>> {
-        let mut told = in_order(self.changes(image).filter(|it| it.stamp.offset < self.end.offset));
-        told.shrink_to_fit();
-        told
+        let mut changes =
+            in_order(self.changes(image).filter(|change| change.stamp.offset < self.end.offset));
+        changes.shrink_to_fit();
+        changes
     }
 }
 
 /// The offset from which differences will still be complete after [`DELETIONS_BETWEEN_PAGES`] more deletions.
 /// Each of them may displace the oldest tombstone.
-fn complete_for_long(image: &Image) -> Offset {
+fn stable_complete_since(image: &Image) -> Offset {
     let complete_since = image.complete_since();
     if complete_since < 0 {
         return complete_since;
     }
     let oldest =
         image.deleted_since(complete_since, ObjectKinds::ALL).take(DELETIONS_BETWEEN_PAGES);
-    oldest.last().map_or(complete_since, |it| it.stamp.offset)
+    oldest.last().map_or(complete_since, |change| change.stamp.offset)
 }
 
-fn answer(image: Image, span: DeltaPage) -> Response {
-    let DeltaPage { since: Since { full, .. }, end, .. } = span;
-    response::stream_json(full, end, async move |pieces| {
+fn stream_page(image: Image, page: DeltaPage) -> Response {
+    let DeltaPage { since: Since { full, .. }, end, .. } = page;
+    response::stream_json(full, end, async move |body| {
         let empty = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
-        let mut before = json(&empty);
-        let behind = before.split_off(before.len() - "]}".len());
-        let told = span.into_changes(&image);
-        let changes = told.iter().map(|change| json(&delta(&image, change)));
-        pieces.write(&before, changes, &behind).await;
+        let mut prefix = json(&empty);
+        let suffix = prefix.split_off(prefix.len() - "]}".len());
+        let page_changes = page.into_changes(&image);
+        let changes = page_changes.iter().map(|change| json(&delta(&image, change)));
+        body.write(&prefix, changes, &suffix).await;
     })
 }
 

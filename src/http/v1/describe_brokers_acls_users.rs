@@ -22,15 +22,15 @@ pub(crate) const ELEMENTS_MAX: usize = 10_000;
 
 /// The query parameters of all three routes.
 pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter { name: "q", about: "Only entries that contain this text.", kind: "string" },
+    Parameter { name: "q", description: "Only entries that contain this text.", kind: "string" },
     Parameter {
         name: "from",
-        about: "Start of the page: the next of the previous answer.",
+        description: "Start of the page: the next of the previous answer.",
         kind: r#"{"type": "integer", "minimum": 0}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of entries.",
+        description: "Maximum number of entries.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -43,32 +43,34 @@ pub(crate) struct ListQuery {
 }
 
 impl ListQuery {
-    /// The requested part of a list, and where the next one begins. `unasked`: the number of elements without
+    /// The requested part of a list, and where the next one begins. `default_limit`: the number of elements without
     /// `limit`.
     pub(crate) fn page<T>(
         &self,
-        all: impl Iterator<Item = T>,
-        unasked: usize,
+        elements: impl Iterator<Item = T>,
+        default_limit: usize,
         text: impl Fn(&T) -> String,
     ) -> Result<(Vec<T>, Option<usize>), HttpError> {
         let from = match self.from.as_deref().map(str::parse::<usize>) {
             None => 0,
             Some(Ok(from)) => from,
             Some(Err(_)) => {
-                return Err(HttpError::bad(
+                return Err(HttpError::bad_request(
                     "from must be a number: the next of the previous answer.",
                 ));
             }
         };
         let limit = match self.limit.as_deref() {
-            None => unasked,
-            asked => limit(asked, ELEMENTS_MAX)?,
+            None => default_limit,
+            requested => limit(requested, ELEMENTS_MAX)?,
         };
-        let words = self.q.as_deref().unwrap_or_default().to_lowercase();
-        let is_found = |it: &T| words.is_empty() || text(it).to_lowercase().contains(&words);
-        let mut found = all.filter(is_found).skip(from);
-        let page: Vec<T> = found.by_ref().take(limit).collect();
-        let next = found.next().map(|_| from.saturating_add(limit));
+        let search_text = self.q.as_deref().unwrap_or_default().to_lowercase();
+        let is_match = |element: &T| {
+            search_text.is_empty() || text(element).to_lowercase().contains(&search_text)
+        };
+        let mut matching = elements.filter(is_match).skip(from);
+        let page: Vec<T> = matching.by_ref().take(limit).collect();
+        let next = matching.next().map(|_| from.saturating_add(limit));
         Ok((page, next))
     }
 }
@@ -78,7 +80,7 @@ pub(crate) fn limit(text: Option<&str>, max: usize) -> Result<usize, HttpError> 
     match text.map(str::parse) {
         None => Ok(max),
         Some(Ok(limit)) if (1..=max).contains(&limit) => Ok(limit),
-        Some(_) => Err(HttpError::bad(format!("limit must be from 1 to {max}."))),
+        Some(_) => Err(HttpError::bad_request(format!("limit must be from 1 to {max}."))),
     }
 }
 
@@ -94,25 +96,25 @@ pub(crate) struct BrokersJson {
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn brokers(
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<ListQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Result<JsonReply<BrokersJson>, HttpError> {
-    let image = seen.image();
-    let words = |it: &&BrokerRegistration| {
-        let hosts: Vec<_> = it.end_points.iter().map(|it| &*it.host).collect();
-        let state = if it.fenced { "fenced" } else { "alive" };
-        let rack = it.rack.as_deref().unwrap_or_default();
-        format!("{} {state} {rack} {}", it.id.0, hosts.join(" "))
+    let image = requested.image();
+    let search_text = |broker: &&BrokerRegistration| {
+        let hosts: Vec<_> = broker.end_points.iter().map(|endpoint| &*endpoint.host).collect();
+        let state = if broker.fenced { "fenced" } else { "alive" };
+        let rack = broker.rack.as_deref().unwrap_or_default();
+        format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
     };
-    let (page, next) = asked.page(image.brokers(), usize::MAX, words)?;
+    let (page, next) = query.page(image.brokers(), usize::MAX, search_text)?;
     let out_of_sync = count_out_of_sync(image);
     let brokers = page.into_iter();
-    let brokers = brokers.map(|it| {
-        let life = image.incarnation(it.incarnation_id);
-        BrokerJson::new(image, it, life).with_counts(
+    let brokers = brokers.map(|broker| {
+        let incarnation = image.incarnation(broker.incarnation_id);
+        BrokerJson::new(image, broker, incarnation).with_counts(
             image,
-            it,
-            out_of_sync.get(&it.id).copied().unwrap_or(0),
+            broker,
+            out_of_sync.get(&broker.id).copied().unwrap_or(0),
         )
     });
     Ok(JsonReply::at_end(image, BrokersJson { brokers: brokers.collect(), next }))
@@ -124,9 +126,11 @@ fn count_out_of_sync(image: &Image) -> FxHashMap<BrokerId, usize> {
     if image.counts().under_replicated == 0 && image.reassigning().next().is_none() {
         return counts;
     }
-    for partition in image.partitions().filter(|it| it.isr_count() < it.replica_count()) {
+    for partition in
+        image.partitions().filter(|partition| partition.isr_count() < partition.replica_count())
+    {
         let isr = partition.isr();
-        for broker in partition.replicas().iter().filter(|it| !isr.contains(it)) {
+        for broker in partition.replicas().iter().filter(|replica| !isr.contains(replica)) {
             *counts.entry(*broker).or_default() += 1;
         }
     }
@@ -157,17 +161,17 @@ pub(crate) struct AclEntryJson {
 }
 
 impl From<&AccessControlEntryRecord> for AclEntryJson {
-    fn from(it: &AccessControlEntryRecord) -> Self {
-        let [resource, pattern, operation, permission] = names(it);
+    fn from(acl: &AccessControlEntryRecord) -> Self {
+        let [resource, pattern, operation, permission] = names(acl);
         Self {
-            id: json_views::id(it.id),
-            text: ReadableAcl(it).to_string(),
-            principal: it.principal.clone(),
-            host: it.host.clone(),
+            id: json_views::id(acl.id),
+            text: ReadableAcl(acl).to_string(),
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
             operation,
             permission,
             resource,
-            name: it.resource_name.clone(),
+            name: acl.resource_name.clone(),
             pattern,
         }
     }
@@ -192,13 +196,13 @@ pub(crate) struct AclsJson {
 pub(crate) const APPLIES_TO: &[Parameter] = &[
     Parameter {
         name: "topic",
-        about: "Only entries that apply to this topic, also by a prefix or to all topics.",
+        description: "Only entries that apply to this topic, also by a prefix or to all topics.",
         kind: "string",
     },
-    Parameter { name: "group", about: "The same for a group.", kind: "string" },
+    Parameter { name: "group", description: "The same for a group.", kind: "string" },
     Parameter {
         name: "principal",
-        about: "Only entries that apply to this principal, like User:alice, also those for all users.",
+        description: "Only entries that apply to this principal, like User:alice, also those for all users.",
         kind: "string",
     },
 ];
@@ -215,41 +219,45 @@ pub(crate) struct AclsQuery {
 /// `GET /v1/acls`.
 pub(crate) async fn acls(
     State(context): State<HttpContext>,
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<AclsQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,
 ) -> Result<JsonReply<AclsJson>, HttpError> {
-    let AclsQuery { topic, group, principal, list } = asked;
-    let image = seen.image();
+    let AclsQuery { topic, group, principal, list } = query;
+    let image = requested.image();
     let resource = match (&topic, &group) {
-        (Some(_), Some(_)) => return Err(HttpError::bad("Give topic or group, not both.")),
+        (Some(_), Some(_)) => return Err(HttpError::bad_request("Give topic or group, not both.")),
         (Some(topic), None) => Some(AclFilter::applying_to_topic(topic)),
         (None, Some(group)) => Some(AclFilter::applying_to_group(group)),
         (None, None) => None,
     };
-    let is_about = |it: &&AccessControlEntryRecord| {
-        principal.as_ref().is_none_or(|wanted| [wanted, ALL_USERS].contains(&&*it.principal))
+    let matches_principal = |acl: &&AccessControlEntryRecord| {
+        principal.as_ref().is_none_or(|name| [name, ALL_USERS].contains(&&*acl.principal))
     };
-    let text = |it: &&AccessControlEntryRecord| ReadableAcl(it).to_string();
+    let text = |acl: &&AccessControlEntryRecord| ReadableAcl(acl).to_string();
     let (page, next) = if resource.is_none() && principal.is_none() {
-        list.page(image.acls().map(|it| &it.value), ELEMENTS_MAX, text)?
+        list.page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text)?
     } else {
-        let mut found: Vec<_> = match &resource {
-            Some(filter) => filter.find(image).filter(is_about).collect(),
-            None => image.acls_from(i8::MIN, "").map(|it| &it.value).filter(is_about).collect(),
+        let mut matching: Vec<_> = match &resource {
+            Some(filter) => filter.find(image).filter(matches_principal).collect(),
+            None => image
+                .acls_from(i8::MIN, "")
+                .map(|acl| &acl.value)
+                .filter(matches_principal)
+                .collect(),
         };
         // Stable: the order of resources stays.
-        found.sort_by_key(|it| it.permission_type);
-        list.page(found.into_iter(), ELEMENTS_MAX, text)?
+        matching.sort_by_key(|acl| acl.permission_type);
+        list.page(matching.into_iter(), ELEMENTS_MAX, text)?
     };
     let settings = &context.settings;
-    let answer = AclsJson {
+    let body = AclsJson {
         acls: page.into_iter().map(AclEntryJson::from).collect(),
         next,
         super_users: settings.super_users.iter().cloned().collect(),
         everyone_if_no_acl: settings.allow_everyone_if_no_acl_found,
         authorizer: settings.authorizer_is_set,
     };
-    Ok(JsonReply::at_end(image, answer))
+    Ok(JsonReply::at_end(image, body))
 }
 
 /// Users that have passwords.
@@ -262,11 +270,12 @@ pub(crate) struct UsersJson {
 
 /// `GET /v1/users`.
 pub(crate) async fn users(
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<ListQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Result<JsonReply<UsersJson>, HttpError> {
-    let all = seen.image().scram_credentials().map(|it| &it.value);
-    let (page, next) = asked.page(all, ELEMENTS_MAX, |it| it.name.clone())?;
+    let credentials = requested.image().scram_credentials().map(|credential| &credential.value);
+    let (page, next) =
+        query.page(credentials, ELEMENTS_MAX, |credential| credential.name.clone())?;
     let users = page.into_iter().map(CredentialJson::from).collect();
-    Ok(JsonReply::at_end(seen.image(), UsersJson { users, next }))
+    Ok(JsonReply::at_end(requested.image(), UsersJson { users, next }))
 }

@@ -94,26 +94,28 @@ pub(crate) async fn topic_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
-    seen: RequestedState,
+    requested: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
     let resource = AclResource::Topic(&name);
-    let view = http_caller.view(&seen.now, &context.settings);
+    let view = http_caller.view(&requested.latest, &context.settings);
     check_permission(&view, ApiKey::DescribeConfigs, AclOperation::DescribeConfigs, resource)?;
-    if seen.image().topic_by_name(&name).is_none() {
+    if requested.image().topic_by_name(&name).is_none() {
         return Err(HttpError::not_found(format!("There is no topic {name}.")));
     }
-    let mut configs = describe(&view, &seen, ConfigKind::Topic, name.clone())?;
-    let sees_brokers = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
+    let mut configs = describe(&view, &requested, ConfigKind::Topic, name.clone())?;
+    let may_describe_brokers = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
         .may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
-    let (files, image) = (files.of_unfenced(&seen).await, seen.image());
-    let inherited = InheritedConfigs::of(&ReadContext { image, ..view }, &files);
-    for config in configs.iter_mut().filter(|it| !it.is_from(ConfigSource::Topic)) {
-        let found = inherited.named(&config.name);
-        (config.value, config.source) = (found.value, SOURCES[found.source as usize]);
-        (config.assumed, config.by_broker) = (found.assumption, found.by_broker);
+    let (files, image) = (files.unfenced_files(&requested).await, requested.image());
+    let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files);
+    for config in configs.iter_mut().filter(|config| !config.is_from(ConfigSource::Topic)) {
+        let inherited_value = inherited.value_by_name(&config.name);
+        (config.value, config.source) =
+            (inherited_value.value, SOURCES[inherited_value.source as usize]);
+        (config.assumed, config.by_broker) =
+            (inherited_value.assumption, inherited_value.by_broker);
     }
-    let unknown_files = if sees_brokers { unknown_files(&files) } else { Vec::new() };
+    let unknown_files = if may_describe_brokers { unknown_files(&files) } else { Vec::new() };
     Ok(JsonReply::at_end(image, EffectiveConfigsJson { configs, unknown_files }))
 }
 
@@ -122,35 +124,38 @@ pub(crate) async fn broker_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
-    seen: RequestedState,
+    requested: RequestedState,
     CheckedExtractor(Path(id)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
-    let view = http_caller.view(&seen.now, &context.settings);
+    let view = http_caller.view(&requested.latest, &context.settings);
     let name = if id == "default" { String::new() } else { id };
     let broker = name.parse().ok().map(BrokerId);
-    let is_known = |it| seen.image().broker(it).is_some() || it == context.settings.node_id;
+    let is_known = |broker_id| {
+        requested.image().broker(broker_id).is_some() || broker_id == context.settings.node_id
+    };
     if !name.is_empty() && !broker.is_some_and(is_known) {
         return Err(HttpError::not_found(format!("There is no broker {name}.")));
     }
-    let mut configs = describe(&view, &seen, ConfigKind::Broker, name)?;
-    let files = files.files(&seen, |it| Some(it.id) == broker).await;
+    let mut configs = describe(&view, &requested, ConfigKind::Broker, name)?;
+    let files = files.files(&requested, |registration| Some(registration.id) == broker).await;
     match files.values().next() {
         Some(Ok(file)) => add_file(&mut configs, file),
         Some(Err(_)) => {
-            let defaults = configs.iter_mut().filter(|it| it.is_from(ConfigSource::Default));
-            defaults.for_each(|it| it.assumed = Some(Assumption::BrokerDefault));
+            let defaults =
+                configs.iter_mut().filter(|config| config.is_from(ConfigSource::Default));
+            defaults.for_each(|config| config.assumed = Some(Assumption::BrokerDefault));
         }
         None => {}
     }
     let unknown_files = unknown_files(&files);
-    Ok(JsonReply::at_end(seen.image(), EffectiveConfigsJson { configs, unknown_files }))
+    Ok(JsonReply::at_end(requested.image(), EffectiveConfigsJson { configs, unknown_files }))
 }
 
 /// Replaces the defaults of a broker by what it has reported. Dynamic values stay: the metadata has the newest ones.
 fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
-    configs.retain(|it| !it.is_from(ConfigSource::Default) || !file.lacks(&it.name));
+    configs.retain(|config| !config.is_from(ConfigSource::Default) || !file.lacks(&config.name));
     for (name, default) in file.other_defaults() {
-        let Some(config) = configs.iter_mut().find(|it| it.name == name) else { continue };
+        let Some(config) = configs.iter_mut().find(|config| config.name == name) else { continue };
         config.default = Some(default.to_owned());
         if config.is_from(ConfigSource::Default) {
             config.value = config.default.clone();
@@ -158,13 +163,13 @@ fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
     }
     let source = SOURCES[ConfigSource::StaticBroker as usize];
     for (name, value) in &file.entries {
-        match configs.binary_search_by(|it| it.name.cmp(name)) {
-            Ok(at) if configs[at].is_from(ConfigSource::Default) => {
-                (configs[at].value, configs[at].source) = (value.clone(), source);
+        match configs.binary_search_by(|config| config.name.cmp(name)) {
+            Ok(index) if configs[index].is_from(ConfigSource::Default) => {
+                (configs[index].value, configs[index].source) = (value.clone(), source);
             }
             Ok(_) => {}
-            Err(at) => configs.insert(
-                at,
+            Err(index) => configs.insert(
+                index,
                 EffectiveConfigJson {
                     name: name.clone(),
                     value: value.clone(),
@@ -181,7 +186,7 @@ fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
 /// As DescribeConfigs answers. The caller's permissions are checked.
 fn describe(
     view: &ReadContext<'_>,
-    seen: &RequestedState,
+    requested: &RequestedState,
     kind: ConfigKind,
     name: String,
 ) -> Result<Vec<EffectiveConfigJson>, HttpError> {
@@ -190,29 +195,31 @@ fn describe(
         .with_resource_name(name.into())
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let (image, caller) = (seen.image(), Caller::internal());
+    let (image, caller) = (requested.image(), Caller::internal());
     let view = ReadContext { image, caller: &caller, version: VERSION, ..*view };
     let result = request.answer(&view).results.pop().unwrap_or_default();
     if let Some(error) = ResponseError::try_from_code(result.error_code) {
-        let why = result.error_message.filter(|why| !why.is_empty());
-        return Err(HttpError::bad(
-            why.map_or_else(|| format!("{error:?}."), |why| why.to_string()),
+        let message = result.error_message.filter(|message| !message.is_empty());
+        return Err(HttpError::bad_request(
+            message.map_or_else(|| format!("{error:?}."), |message| message.to_string()),
         ));
     }
     let table = match kind {
         ConfigKind::Topic => ConfigLayers::of(&view).topic_keys(),
         kind => config_keys::of(kind),
     };
-    let configs = result.configs.into_iter().map(|it| EffectiveConfigJson {
-        default: config_keys::find(table, &it.name).and_then(|key| key.default).map(str::to_owned),
-        name: it.name.to_string(),
-        value: it.value.map(|value| value.to_string()),
-        source: usize::try_from(it.config_source)
+    let configs = result.configs.into_iter().map(|config| EffectiveConfigJson {
+        default: config_keys::find(table, &config.name)
+            .and_then(|key| key.default)
+            .map(str::to_owned),
+        name: config.name.to_string(),
+        value: config.value.map(|value| value.to_string()),
+        source: usize::try_from(config.config_source)
             .ok()
-            .and_then(|at| SOURCES.get(at))
+            .and_then(|index| SOURCES.get(index))
             .unwrap_or(&SOURCES[0]),
-        read_only: it.read_only,
-        sensitive: it.is_sensitive,
+        read_only: config.read_only,
+        sensitive: config.is_sensitive,
         ..EffectiveConfigJson::default()
     });
     Ok(configs.collect())
@@ -230,10 +237,11 @@ pub(crate) struct QuotasJson {
 
 /// `GET /v1/quotas`.
 pub(crate) async fn quotas(
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<ListQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Result<JsonReply<QuotasJson>, HttpError> {
-    let (page, next) = asked.page(seen.image().quotas(), ELEMENTS_MAX, |(of, _)| quota_key(of))?;
-    let quotas = page.into_iter().map(|(of, quotas)| QuotaJson::new(of, quotas)).collect();
-    Ok(JsonReply::at_end(seen.image(), QuotasJson { quotas, next }))
+    let (page, next) =
+        query.page(requested.image().quotas(), ELEMENTS_MAX, |(entity, _)| quota_key(entity))?;
+    let quotas = page.into_iter().map(|(entity, quotas)| QuotaJson::new(entity, quotas)).collect();
+    Ok(JsonReply::at_end(requested.image(), QuotasJson { quotas, next }))
 }

@@ -24,22 +24,22 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 const PARTITIONS_MAX: usize = 10_000;
 
 /// The parameters of `/v1/topics/{name}`.
-pub(crate) const PARTS: &[Parameter] = &[
+pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "unhealthy",
-        about: "true: only partitions that have no leader, are under-replicated, or are being \
+        description: "true: only partitions that have no leader, are under-replicated, or are being \
                 reassigned.",
         kind: "boolean",
     },
-    Parameter { name: "unwell", about: "Another name of unhealthy.", kind: "boolean" },
+    Parameter { name: "unwell", description: "Another name of unhealthy.", kind: "boolean" },
     Parameter {
         name: "from",
-        about: "Start at this partition.",
+        description: "Start at this partition.",
         kind: r#"{"type": "integer", "minimum": -2147483648, "maximum": 2147483647}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of partitions; default: all.",
+        description: "Maximum number of partitions; default: all.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -56,11 +56,11 @@ pub(crate) struct PartitionsQuery {
 pub(crate) async fn topic(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
-    seen: RequestedState,
+    requested: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<PartitionsQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionsQuery>>,
 ) -> Result<JsonReply<TopicDetailsJson>, HttpError> {
-    let (view, image) = (client.view(&seen.now, &context.settings), seen.image());
+    let (view, image) = (client.view(&requested.latest, &context.settings), requested.image());
     let resource = AclResource::Topic(&name);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
     let topic = image.topic_by_name(&name);
@@ -68,26 +68,29 @@ pub(crate) async fn topic(
     let authorizer = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs);
     let has_config = authorizer.may_also(AclOperation::DescribeConfigs, resource);
     let mut details = TopicDetailsJson::new(image, topic, has_config);
-    match asked.read()? {
+    match query.parse()? {
         None => {
             details.partitions = topic.partitions().map(json_views::PartitionJson::from).collect()
         }
-        Some(part) => {
-            let found = topic.partitions().filter(|it| it.index() >= part.from);
-            let mut found = found.filter(|it| !part.unhealthy || !is_healthy_partition(*it));
-            let shown = found.by_ref().take(part.limit);
-            details.partitions = shown.map(json_views::PartitionJson::from).collect();
-            details.next = found.next().map(PartitionView::index);
+        Some(selection) => {
+            let matching =
+                topic.partitions().filter(|partition| partition.index() >= selection.from);
+            let mut matching = matching
+                .filter(|partition| !selection.unhealthy || !is_healthy_partition(*partition));
+            let page = matching.by_ref().take(selection.limit);
+            details.partitions = page.map(json_views::PartitionJson::from).collect();
+            details.next = matching.next().map(PartitionView::index);
             details.partition_count = Some(topic.partition_count());
-            details.unwell_count =
-                Some(topic.partitions().filter(|it| !is_healthy_partition(*it)).count());
+            details.unwell_count = Some(
+                topic.partitions().filter(|partition| !is_healthy_partition(*partition)).count(),
+            );
         }
     }
     Ok(JsonReply::at_end(image, details))
 }
 
 /// The requested partitions.
-struct Part {
+struct PartitionSelection {
     unhealthy: bool,
     from: i32,
     limit: usize,
@@ -95,7 +98,7 @@ struct Part {
 
 impl PartitionsQuery {
     /// `None`: the whole topic.
-    fn read(&self) -> Result<Option<Part>, HttpError> {
+    fn parse(&self) -> Result<Option<PartitionSelection>, HttpError> {
         let Self { unhealthy, unwell, from, limit } = self;
         let unhealthy = unhealthy.as_deref().or(unwell.as_deref());
         if unhealthy.is_none() && from.is_none() && limit.is_none() {
@@ -104,11 +107,12 @@ impl PartitionsQuery {
         let unhealthy = match unhealthy {
             None | Some("false") => false,
             Some("true") => true,
-            Some(_) => return Err(HttpError::bad("unhealthy must be true or false.")),
+            Some(_) => return Err(HttpError::bad_request("unhealthy must be true or false.")),
         };
         let from = from.as_deref().map_or(Ok(0), str::parse);
-        let from = from.map_err(|_| HttpError::bad("from must be the number of a partition."))?;
-        Ok(Some(Part {
+        let from =
+            from.map_err(|_| HttpError::bad_request("from must be the number of a partition."))?;
+        Ok(Some(PartitionSelection {
             unhealthy,
             from,
             limit: describe_brokers_acls_users::limit(limit.as_deref(), PARTITIONS_MAX)?,
@@ -118,8 +122,8 @@ impl PartitionsQuery {
 
 /// Whether it has a leader, no reassignment, and all replicas in sync. After an unclean election the leader reports
 /// the end of its recovery only with the next change of the ISR, which a single replica never has: that does not count.
-fn is_healthy_partition(it: PartitionView<'_>) -> bool {
-    it.leader().is_some()
-        && !it.is_reassigning()
-        && it.replicas().iter().all(|id| it.is_in_sync(*id))
+fn is_healthy_partition(partition: PartitionView<'_>) -> bool {
+    partition.leader().is_some()
+        && !partition.is_reassigning()
+        && partition.replicas().iter().all(|id| partition.is_in_sync(*id))
 }

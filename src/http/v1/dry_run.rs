@@ -27,13 +27,13 @@ use crate::refusal;
 const CHANGES_MAX: usize = 1_000;
 
 /// An example of a body.
-pub(crate) const PLAN: &str =
+pub(crate) const EXAMPLE_BODY: &str =
     r#"{"api": "CreatePartitions", "request": {"topics": [{"name": "orders", "count": 24}]}}"#;
 
 /// The query parameter of routes that write.
 pub(crate) const DRY_RUN: &[Parameter] = &[Parameter {
     name: "dry_run",
-    about: "true: return the result of the request without making the change.",
+    description: "true: return the result of the request without making the change.",
     kind: "boolean",
 }];
 
@@ -45,11 +45,11 @@ pub(crate) struct DryRun {
 
 impl DryRun {
     /// Whether this is a dry run. An unknown value is refused, because it must not lead to a write.
-    pub(crate) fn is_meant(&self) -> Result<bool, HttpError> {
+    pub(crate) fn is_requested(&self) -> Result<bool, HttpError> {
         match self.dry_run.as_deref() {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
-            Some(_) => Err(HttpError::bad("dry_run must be true or false.")),
+            Some(_) => Err(HttpError::bad_request("dry_run must be true or false.")),
         }
     }
 }
@@ -79,45 +79,45 @@ pub(crate) async fn plan(
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {
     check_writes(&client)?;
-    let (answer, row) = planned_api(&body.text("api")?.unwrap_or_default())?;
+    let (schema, row) = planned_api(&body.text("api")?.unwrap_or_default())?;
     let version = *row.versions.end();
-    let request = message_schemas::find(answer.key).ok_or_else(refusal::internal)?;
+    let request = message_schemas::find(schema.key).ok_or_else(refusal::internal)?;
     let bytes =
-        kafka_json_codec::write(request, version, required("request", body.object("request")?)?);
-    let bytes = bytes.map_err(|why| HttpError::bad(format!("request: {why}.")))?;
-    message_schemas::check_body(answer.key, version, &bytes)
-        .map_err(|malformed| HttpError::bad(format!("request: {malformed}.")))?;
-    let plan = DryRunRequest::new(answer.key, version, &bytes);
-    let (planned, now) = context.plan(plan, client.caller.clone()).await?;
-    let told =
-        planned.answer().ok().and_then(|body| kafka_json_codec::read(answer, version, &body));
-    let (Some(told), Ok(records)) = (told, planned.records()) else {
+        kafka_json_codec::encode(request, version, required("request", body.object("request")?)?);
+    let bytes = bytes.map_err(|reason| HttpError::bad_request(format!("request: {reason}.")))?;
+    message_schemas::check_body(schema.key, version, &bytes)
+        .map_err(|malformed| HttpError::bad_request(format!("request: {malformed}.")))?;
+    let plan = DryRunRequest::new(schema.key, version, &bytes);
+    let (result, state) = context.plan(plan, client.caller.clone()).await?;
+    let response =
+        result.answer().ok().and_then(|body| kafka_json_codec::decode(schema, version, &body));
+    let (Some(response), Ok(records)) = (response, result.records()) else {
         return Err(refusal::internal().into());
     };
     let mut changes = describe::describe_records(
-        now.image.end_offset(),
+        state.image.end_offset(),
         &records,
-        &ResourceNames::new(now.image.clone()),
+        &ResourceNames::new(state.image.clone()),
     );
     let more = changes.len().saturating_sub(CHANGES_MAX);
     changes.truncate(CHANGES_MAX);
     let plan = PlanJson {
-        api: format!("{:?}", answer.key),
-        answer: told,
+        api: format!("{:?}", schema.key),
+        answer: response,
         records: records.len(),
         changes,
         more,
-        whole: planned.is_whole,
+        whole: result.is_whole,
     };
-    Ok(JsonReply::at_end(&now.image, plan))
+    Ok(JsonReply::at_end(&state.image, plan))
 }
 
 fn planned_api(name: &str) -> Result<(&'static MessageSchema, &'static SupportedApi), HttpError> {
     let name = name.strip_suffix("Request").unwrap_or(name);
-    let known = |answer: &&MessageSchema| format!("{:?}", answer.key).eq_ignore_ascii_case(name);
-    let found = ANSWERS.iter().find(known);
-    found.and_then(|answer| Some((answer, find(answer.key as i16)?))).ok_or_else(|| {
-        let names: Vec<_> = ANSWERS.iter().map(|answer| format!("{:?}", answer.key)).collect();
-        HttpError::bad(format!("api must be one of {}.", names.join(", ")))
+    let has_name = |schema: &&MessageSchema| format!("{:?}", schema.key).eq_ignore_ascii_case(name);
+    let matching = ANSWERS.iter().find(has_name);
+    matching.and_then(|schema| Some((schema, find(schema.key as i16)?))).ok_or_else(|| {
+        let names: Vec<_> = ANSWERS.iter().map(|schema| format!("{:?}", schema.key)).collect();
+        HttpError::bad_request(format!("api must be one of {}.", names.join(", ")))
     })
 }

@@ -42,11 +42,11 @@ pub(crate) struct EndpointJson {
 }
 
 impl From<&Endpoint> for EndpointJson {
-    fn from(it: &Endpoint) -> Self {
+    fn from(endpoint: &Endpoint) -> Self {
         Self {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            port: it.port,
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
             security_protocol: None,
         }
     }
@@ -135,45 +135,52 @@ impl BrokerJson {
     pub(crate) fn with_counts(
         self,
         image: &Image,
-        it: &BrokerRegistration,
+        broker: &BrokerRegistration,
         out_of_sync: usize,
     ) -> Self {
         Self {
-            replica_count: Some(image.replica_count(it.id)),
-            leader_count: Some(image.leader_count(it.id)),
+            replica_count: Some(image.replica_count(broker.id)),
+            leader_count: Some(image.leader_count(broker.id)),
             out_of_sync_count: Some(out_of_sync),
-            changed_at: Some(it.stamp.time),
-            demoted: Some(Demotions::of(image).is_demoted(it.id)),
+            changed_at: Some(broker.stamp.time),
+            demoted: Some(Demotions::of(image).is_demoted(broker.id)),
             ..self
         }
     }
 
-    pub(crate) fn new(image: &Image, it: &BrokerRegistration, life: Option<&Incarnation>) -> Self {
-        let end_points = it.end_points.iter().map(|it| EndpointJson {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            port: it.port,
-            security_protocol: Some(protocol(it.security_protocol)),
+    pub(crate) fn new(
+        image: &Image,
+        broker: &BrokerRegistration,
+        incarnation: Option<&Incarnation>,
+    ) -> Self {
+        let end_points = broker.end_points.iter().map(|endpoint| EndpointJson {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: Some(protocol(endpoint.security_protocol)),
         });
-        let supported = it.features.iter().map(|it| {
-            let range =
-                SupportedJson { min: it.min_supported_version, max: it.max_supported_version };
-            (it.name.clone(), range)
+        let supported = broker.features.iter().map(|feature| {
+            let range = SupportedJson {
+                min: feature.min_supported_version,
+                max: feature.max_supported_version,
+            };
+            (feature.name.clone(), range)
         });
-        let by_fence = if it.fenced { StatusJson::Fenced } else { StatusJson::Alive };
+        let default_status = if broker.fenced { StatusJson::Fenced } else { StatusJson::Alive };
         Self {
-            id: it.id.0,
-            epoch: it.epoch,
-            incarnation_id: id(it.incarnation_id),
-            status: life.map_or(by_fence, |life| image.status(life).into()),
-            fenced: it.fenced,
-            in_controlled_shutdown: it.in_controlled_shutdown,
-            sessionless: life.is_some_and(|life| life.sessionless),
-            rack: it.rack.clone(),
+            id: broker.id.0,
+            epoch: broker.epoch,
+            incarnation_id: id(broker.incarnation_id),
+            status: incarnation
+                .map_or(default_status, |incarnation| image.status(incarnation).into()),
+            fenced: broker.fenced,
+            in_controlled_shutdown: broker.in_controlled_shutdown,
+            sessionless: incarnation.is_some_and(|incarnation| incarnation.sessionless),
+            rack: broker.rack.clone(),
             endpoints: end_points.collect(),
             features: supported.collect(),
-            log_dirs: it.log_dirs.iter().copied().map(id).collect(),
-            cordoned_log_dirs: it.cordoned_log_dirs.iter().flatten().copied().map(id).collect(),
+            log_dirs: broker.log_dirs.iter().copied().map(id).collect(),
+            cordoned_log_dirs: broker.cordoned_log_dirs.iter().flatten().copied().map(id).collect(),
             replica_count: None,
             leader_count: None,
             out_of_sync_count: None,
@@ -195,14 +202,18 @@ pub(crate) struct ControllerJson {
 }
 
 impl From<&ControllerRegistration> for ControllerJson {
-    fn from(it: &ControllerRegistration) -> Self {
-        let end_points = it.end_points.iter().map(|it| EndpointJson {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            port: it.port,
-            security_protocol: Some(protocol(it.security_protocol)),
+    fn from(controller: &ControllerRegistration) -> Self {
+        let end_points = controller.end_points.iter().map(|endpoint| EndpointJson {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: Some(protocol(endpoint.security_protocol)),
         });
-        Self { id: it.id.0, incarnation_id: id(it.incarnation_id), endpoints: end_points.collect() }
+        Self {
+            id: controller.id.0,
+            incarnation_id: id(controller.incarnation_id),
+            endpoints: end_points.collect(),
+        }
     }
 }
 
@@ -230,13 +241,13 @@ pub(crate) struct TopicDetailsJson {
 
 impl TopicDetailsJson {
     /// The topic without its partitions.
-    pub(crate) fn new(image: &Image, it: TopicView<'_>, has_config: bool) -> Self {
-        let resource = ConfigResource::topic(it.name());
+    pub(crate) fn new(image: &Image, topic: TopicView<'_>, has_config: bool) -> Self {
+        let resource = ConfigResource::topic(topic.name());
         let config = image.config(&resource).filter(|_| has_config);
         Self {
-            name: it.name().to_owned(),
-            id: id(it.id()),
-            config: config.map(|it| visible_configs(&resource, it)).unwrap_or_default(),
+            name: topic.name().to_owned(),
+            id: id(topic.id()),
+            config: config.map(|config| visible_configs(&resource, config)).unwrap_or_default(),
             partitions: Vec::new(),
             partition_count: None,
             unwell_count: None,
@@ -279,28 +290,28 @@ pub(crate) struct PartitionJson {
 }
 
 impl From<PartitionView<'_>> for PartitionJson {
-    fn from(it: PartitionView<'_>) -> Self {
-        Self::new(it.topic_name(), &it.to_owned())
+    fn from(partition: PartitionView<'_>) -> Self {
+        Self::new(partition.topic_name(), &partition.to_owned())
     }
 }
 
 impl PartitionJson {
-    pub(crate) fn new(topic: &str, it: &Partition) -> Self {
+    pub(crate) fn new(topic: &str, partition: &Partition) -> Self {
         Self {
             topic: topic.to_owned(),
-            topic_id: id(it.topic_id),
-            partition: it.index,
-            leader: it.leader.map(|leader| leader.0),
-            leader_epoch: it.leader_epoch,
-            partition_epoch: it.partition_epoch,
-            replicas: ids(&it.replicas),
-            isr: ids(&it.isr),
-            elr: ids(&it.elr),
-            last_known_elr: ids(&it.last_known_elr),
-            adding: ids(&it.adding),
-            removing: ids(&it.removing),
-            directories: it.directories.iter().copied().map(id).collect(),
-            recovering: it.recovering,
+            topic_id: id(partition.topic_id),
+            partition: partition.index,
+            leader: partition.leader.map(|leader| leader.0),
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            replicas: ids(&partition.replicas),
+            isr: ids(&partition.isr),
+            elr: ids(&partition.elr),
+            last_known_elr: ids(&partition.last_known_elr),
+            adding: ids(&partition.adding),
+            removing: ids(&partition.removing),
+            directories: partition.directories.iter().copied().map(id).collect(),
+            recovering: partition.recovering,
         }
     }
 }
@@ -371,12 +382,12 @@ pub(crate) struct ProducerIdsJson {
 }
 
 impl From<&ProducerBlock> for ProducerIdsJson {
-    fn from(it: &ProducerBlock) -> Self {
+    fn from(block: &ProducerBlock) -> Self {
         Self {
-            broker_id: it.broker_id.0,
-            broker_epoch: it.broker_epoch,
-            first: it.first,
-            next: it.next,
+            broker_id: block.broker_id.0,
+            broker_epoch: block.broker_epoch,
+            first: block.first,
+            next: block.next,
         }
     }
 }
@@ -403,16 +414,16 @@ pub(crate) struct AclJson {
 }
 
 impl From<&AccessControlEntryRecord> for AclJson {
-    fn from(it: &AccessControlEntryRecord) -> Self {
+    fn from(acl: &AccessControlEntryRecord) -> Self {
         Self {
-            id: id(it.id),
-            resource_type: it.resource_type,
-            resource_name: it.resource_name.clone(),
-            pattern_type: it.pattern_type,
-            principal: it.principal.clone(),
-            host: it.host.clone(),
-            operation: it.operation,
-            permission_type: it.permission_type,
+            id: id(acl.id),
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name.clone(),
+            pattern_type: acl.pattern_type,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
         }
     }
 }
@@ -429,11 +440,11 @@ pub(crate) struct CredentialJson {
 }
 
 impl From<&UserScramCredentialRecord> for CredentialJson {
-    fn from(it: &UserScramCredentialRecord) -> Self {
+    fn from(credential: &UserScramCredentialRecord) -> Self {
         Self {
-            user: it.name.clone(),
-            mechanism: mechanism(it.mechanism),
-            iterations: it.iterations,
+            user: credential.name.clone(),
+            mechanism: mechanism(credential.mechanism),
+            iterations: credential.iterations,
         }
     }
 }
@@ -458,15 +469,15 @@ pub(crate) struct TokenJson {
 }
 
 impl From<&DelegationTokenRecord> for TokenJson {
-    fn from(it: &DelegationTokenRecord) -> Self {
+    fn from(token: &DelegationTokenRecord) -> Self {
         Self {
-            token_id: it.token_id.clone(),
-            owner: it.owner.clone(),
-            requester: it.requester.clone(),
-            renewers: it.renewers.clone(),
-            issue_timestamp: it.issue_timestamp,
-            expiration_timestamp: it.expiration_timestamp,
-            max_timestamp: it.max_timestamp,
+            token_id: token.token_id.clone(),
+            owner: token.owner.clone(),
+            requester: token.requester.clone(),
+            renewers: token.renewers.clone(),
+            issue_timestamp: token.issue_timestamp,
+            expiration_timestamp: token.expiration_timestamp,
+            max_timestamp: token.max_timestamp,
         }
     }
 }

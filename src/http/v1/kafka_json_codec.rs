@@ -28,13 +28,13 @@ const DEFAULTS: &[(&str, i64)] = &[
 const LENGTH_BYTES_MAX: u32 = 5;
 
 /// Encodes a request with these fields in a flexible version. An error names the invalid field.
-pub(crate) fn write(
-    shape: &MessageSchema,
+pub(crate) fn encode(
+    schema: &MessageSchema,
     version: i16,
-    given: &Map<String, Value>,
+    object: &Map<String, Value>,
 ) -> Result<Vec<u8>, String> {
     let mut writer = KafkaJsonEncoder { version, body: Vec::new() };
-    writer.fields(shape.fields, given, "")?;
+    writer.fields(schema.fields, object, "")?;
     Ok(writer.body)
 }
 
@@ -47,19 +47,22 @@ impl KafkaJsonEncoder {
     fn fields(
         &mut self,
         fields: &[SchemaField],
-        given: &Map<String, Value>,
-        place: &str,
+        object: &Map<String, Value>,
+        path: &str,
     ) -> Result<(), String> {
-        let here = || fields.iter().filter(|field| field.is_in(self.version));
-        if let Some(name) = given.keys().find(|name| !here().any(|field| is_called(field, name))) {
-            let known: Vec<_> = here().map(|field| camel_case(field.name)).collect();
-            return Err(format!("{place}{name} is unknown: there are {}", known.join(", ")));
+        let version_fields = || fields.iter().filter(|field| field.is_in(self.version));
+        if let Some(name) =
+            object.keys().find(|name| !version_fields().any(|field| has_name(field, name)))
+        {
+            let known_names: Vec<_> =
+                version_fields().map(|field| camel_case(field.name)).collect();
+            return Err(format!("{path}{name} is unknown: there are {}", known_names.join(", ")));
         }
-        let here: Vec<&SchemaField> = here().collect();
-        for field in here {
-            let value = given.iter().find(|(name, _)| is_called(field, name));
+        let version_fields: Vec<&SchemaField> = version_fields().collect();
+        for field in version_fields {
+            let value = object.iter().find(|(name, _)| has_name(field, name));
             let value = value.map(|(_, value)| value).filter(|value| !value.is_null());
-            self.field(field, value, &format!("{place}{}", camel_case(field.name)))?;
+            self.field(field, value, &format!("{path}{}", camel_case(field.name)))?;
         }
         self.length(0); // no tagged fields
         Ok(())
@@ -69,7 +72,7 @@ impl KafkaJsonEncoder {
         &mut self,
         field: &SchemaField,
         value: Option<&Value>,
-        place: &str,
+        path: &str,
     ) -> Result<(), String> {
         let is_nullable = field.may_be_null(self.version);
         match (field.kind, value) {
@@ -80,7 +83,7 @@ impl KafkaJsonEncoder {
                 self.body.push(u8::from(field.name == "allow_replication_factor_change"));
             }
             (FieldType::Bool, Some(value)) => {
-                let value = value.as_bool().ok_or_else(|| format!("{place} must be true or false"));
+                let value = value.as_bool().ok_or_else(|| format!("{path} must be true or false"));
                 self.body.push(u8::from(value?));
             }
             (FieldType::String | FieldType::Bytes | FieldType::Array(_), None) if is_nullable => {
@@ -90,19 +93,19 @@ impl KafkaJsonEncoder {
             (FieldType::Fixed(16), None) => self.body.extend(Uuid::nil().as_bytes()),
             (FieldType::Fixed(width), None) => {
                 let default = DEFAULTS.iter().find(|(name, _)| *name == field.name);
-                let (_, default) = default.ok_or_else(|| format!("{place} is missing"))?;
+                let (_, default) = default.ok_or_else(|| format!("{path} is missing"))?;
                 self.number(width, *default);
             }
-            (_, None) => return Err(format!("{place} is missing")),
-            (FieldType::Fixed(width), Some(value)) => self.fixed(width, value, place)?,
+            (_, None) => return Err(format!("{path} is missing")),
+            (FieldType::Fixed(width), Some(value)) => self.fixed(width, value, path)?,
             (FieldType::Float, Some(value)) => {
-                let value = value.as_f64().ok_or_else(|| format!("{place} must be a number"))?;
+                let value = value.as_f64().ok_or_else(|| format!("{path} must be a number"))?;
                 self.body.extend(value.to_be_bytes());
             }
-            (FieldType::String, Some(value)) => self.string(value, place)?,
+            (FieldType::String, Some(value)) => self.string(value, path)?,
             (FieldType::Bytes, Some(value)) => {
                 let bytes = value.as_str().and_then(|text| STANDARD.decode(text).ok());
-                let bytes = bytes.ok_or_else(|| format!("{place} must be bytes in base64"))?;
+                let bytes = bytes.ok_or_else(|| format!("{path} must be bytes in base64"))?;
                 self.length(bytes.len() + 1);
                 self.body.extend(bytes);
             }
@@ -110,22 +113,22 @@ impl KafkaJsonEncoder {
                 if is_nullable {
                     self.body.push(1);
                 }
-                self.structure(fields, value, place)?;
+                self.structure(fields, value, path)?;
             }
-            (FieldType::Array(item), Some(value)) => self.array(item, value, place)?,
+            (FieldType::Array(item), Some(value)) => self.array(item, value, path)?,
         }
         Ok(())
     }
 
-    fn array(&mut self, item: ElementType, value: &Value, place: &str) -> Result<(), String> {
-        let items = value.as_array().ok_or_else(|| format!("{place} must be a list"))?;
+    fn array(&mut self, item: ElementType, value: &Value, path: &str) -> Result<(), String> {
+        let items = value.as_array().ok_or_else(|| format!("{path} must be a list"))?;
         self.length(items.len() + 1);
         for (index, value) in items.iter().enumerate() {
-            let place = format!("{place}[{index}]");
+            let path = format!("{path}[{index}]");
             match item {
-                ElementType::Fixed(width) => self.fixed(width, value, &place)?,
-                ElementType::String => self.string(value, &place)?,
-                ElementType::Struct(fields) => self.structure(fields, value, &place)?,
+                ElementType::Fixed(width) => self.fixed(width, value, &path)?,
+                ElementType::String => self.string(value, &path)?,
+                ElementType::Struct(fields) => self.structure(fields, value, &path)?,
             }
         }
         Ok(())
@@ -135,30 +138,30 @@ impl KafkaJsonEncoder {
         &mut self,
         fields: &[SchemaField],
         value: &Value,
-        place: &str,
+        path: &str,
     ) -> Result<(), String> {
-        let given = value.as_object().ok_or_else(|| format!("{place} must be an object"))?;
-        self.fields(fields, given, &format!("{place}."))
+        let object = value.as_object().ok_or_else(|| format!("{path} must be an object"))?;
+        self.fields(fields, object, &format!("{path}."))
     }
 
-    fn string(&mut self, value: &Value, place: &str) -> Result<(), String> {
-        let text = value.as_str().ok_or_else(|| format!("{place} must be a string"))?;
+    fn string(&mut self, value: &Value, path: &str) -> Result<(), String> {
+        let text = value.as_str().ok_or_else(|| format!("{path} must be a string"))?;
         self.length(text.len() + 1);
         self.body.extend(text.as_bytes());
         Ok(())
     }
 
-    fn fixed(&mut self, width: usize, value: &Value, place: &str) -> Result<(), String> {
+    fn fixed(&mut self, width: usize, value: &Value, path: &str) -> Result<(), String> {
         if width == 16 {
             let id = value.as_str().and_then(parse_base64);
-            let id = id.ok_or_else(|| format!("{place} must be an id as Kafka writes it"))?;
+            let id = id.ok_or_else(|| format!("{path} must be an id as Kafka writes it"))?;
             self.body.extend(id.as_bytes());
             return Ok(());
         }
         let largest = i64::MAX >> (64 - 8 * width);
-        let number = value.as_i64().filter(|it| (-largest - 1..=largest).contains(it));
+        let number = value.as_i64().filter(|number| (-largest - 1..=largest).contains(number));
         let number = number.ok_or_else(|| {
-            format!("{place} must be a whole number from {} to {largest}", -largest - 1)
+            format!("{path} must be a whole number from {} to {largest}", -largest - 1)
         })?;
         self.number(width, number);
         Ok(())
@@ -176,8 +179,8 @@ impl KafkaJsonEncoder {
 
 /// Decodes a response in a flexible version; `None`: it is invalid. The name of an error is added to its
 /// code.
-pub(crate) fn read(shape: &MessageSchema, version: i16, body: &[u8]) -> Option<Value> {
-    KafkaJsonDecoder { version, rest: body }.fields(shape.fields)
+pub(crate) fn decode(schema: &MessageSchema, version: i16, body: &[u8]) -> Option<Value> {
+    KafkaJsonDecoder { version, rest: body }.fields(schema.fields)
 }
 
 struct KafkaJsonDecoder<'a> {
@@ -187,23 +190,23 @@ struct KafkaJsonDecoder<'a> {
 
 impl<'a> KafkaJsonDecoder<'a> {
     fn fields(&mut self, fields: &[SchemaField]) -> Option<Value> {
-        let mut told = Map::new();
+        let mut object = Map::new();
         let version = self.version;
-        for field in fields.iter().filter(|it| it.is_in(version) && it.tag.is_none()) {
-            self.field(field, &mut told)?;
+        for field in fields.iter().filter(|field| field.is_in(version) && field.tag.is_none()) {
+            self.field(field, &mut object)?;
         }
         for _ in 0..self.length()? {
             let tag = self.length()?;
             let length = self.length()?;
             let body = self.take(length)?;
-            if let Some(field) = fields.iter().find(|it| it.tag == u32::try_from(tag).ok()) {
-                KafkaJsonDecoder { version, rest: body }.field(field, &mut told)?;
+            if let Some(field) = fields.iter().find(|field| field.tag == u32::try_from(tag).ok()) {
+                KafkaJsonDecoder { version, rest: body }.field(field, &mut object)?;
             }
         }
-        Some(Value::Object(told))
+        Some(Value::Object(object))
     }
 
-    fn field(&mut self, field: &SchemaField, told: &mut Map<String, Value>) -> Option<()> {
+    fn field(&mut self, field: &SchemaField, object: &mut Map<String, Value>) -> Option<()> {
         let value = match field.kind {
             FieldType::Bool => json!(self.take(1)? != [0]),
             FieldType::Fixed(width) => self.fixed(width)?,
@@ -222,9 +225,9 @@ impl<'a> KafkaJsonDecoder<'a> {
         };
         if field.name == "error_code" && value != 0 {
             let code = value.as_i64().and_then(|code| i16::try_from(code).ok())?;
-            told.insert("error".to_owned(), json!(error_name(code)));
+            object.insert("error".to_owned(), json!(error_name(code)));
         }
-        told.insert(camel_case(field.name), value);
+        object.insert(camel_case(field.name), value);
         Some(())
     }
 
@@ -257,9 +260,9 @@ impl<'a> KafkaJsonDecoder<'a> {
     }
 
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(length)?;
+        let (bytes, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
-        Some(taken)
+        Some(bytes)
     }
 }
 
@@ -269,7 +272,7 @@ fn error_name(code: i16) -> String {
     capitals(&format!("{error:?}"))
 }
 
-fn is_called(field: &SchemaField, name: &str) -> bool {
-    let plain = |name: &str| name.replace('_', "").to_ascii_lowercase();
-    plain(field.name) == plain(name)
+fn has_name(field: &SchemaField, name: &str) -> bool {
+    let normalize = |name: &str| name.replace('_', "").to_ascii_lowercase();
+    normalize(field.name) == normalize(name)
 }

@@ -34,33 +34,33 @@ const PARTITIONS_MAX: usize = 10_000;
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "state",
-        about: "Only partitions in this condition.",
+        description: "Only partitions in this condition.",
         kind: partition_conditions::SCHEMA,
     },
     Parameter {
         name: "broker",
-        about: "Only partitions of this broker.",
+        description: "Only partitions of this broker.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 2147483647}"#,
     },
     Parameter {
         name: "role",
-        about: "With broker: only those that it leads, or whose replica on it is out of sync; default: all that it hosts.",
+        description: "With broker: only those that it leads, or whose replica on it is out of sync; default: all that it hosts.",
         kind: r#"{"type": "string", "enum": ["replica", "leader", "out_of_sync"]}"#,
     },
-    Parameter { name: "topic", about: "Only partitions of this topic.", kind: "string" },
+    Parameter { name: "topic", description: "Only partitions of this topic.", kind: "string" },
     Parameter {
         name: "counts",
-        about: "true: also count the partitions in each condition; state does not restrict these counts.",
+        description: "true: also count the partitions in each condition; state does not restrict these counts.",
         kind: "boolean",
     },
     Parameter {
         name: "from",
-        about: "Start of the page: the next of the previous answer.",
+        description: "Start of the page: the next of the previous answer.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of partitions.",
+        description: "Maximum number of partitions.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -119,15 +119,15 @@ struct ListedPartitionJson {
 }
 
 impl ListedPartitionJson {
-    fn new(it: PartitionView<'_>, conditions: PartitionConditions) -> Self {
+    fn new(partition: PartitionView<'_>, conditions: PartitionConditions) -> Self {
         Self {
-            topic: it.topic_name().to_owned(),
-            partition: it.index(),
-            leader: it.leader().map(|leader| leader.0),
-            replicas: ids(&it.replicas()),
-            isr: ids(&it.isr()),
-            adding: ids(it.adding()),
-            removing: ids(it.removing()),
+            topic: partition.topic_name().to_owned(),
+            partition: partition.index(),
+            leader: partition.leader().map(|leader| leader.0),
+            replicas: ids(&partition.replicas()),
+            isr: ids(&partition.isr()),
+            adding: ids(partition.adding()),
+            removing: ids(partition.removing()),
             states: conditions.names().collect(),
         }
     }
@@ -139,28 +139,30 @@ pub(crate) async fn partitions(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<PartitionListQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionListQuery>>,
 ) -> Result<JsonReply<PartitionsJson>, HttpError> {
-    let filter = PartitionFilter::read(asked)?;
+    let filter = PartitionFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.of_unfenced(&seen).await;
+    let files = files.unfenced_files(&requested).await;
     queue
         .run(move || {
-            let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
+            let (view, image) = (http_caller.view(&requested.latest, &settings), requested.image());
             let request_authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
-            let inherited = InheritedConfigs::of(&ReadContext { image, ..view }, &files)
-                .named(MIN_INSYNC_REPLICAS);
+            let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
+                .value_by_name(MIN_INSYNC_REPLICAS);
             let min_isr = |topic: &str| inherited.min_isr(image, topic);
-            let is_seen = |topic: &str| {
+            let is_authorized = |topic: &str| {
                 request_authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
             };
-            let mut found = filter.find(image, is_seen, min_isr);
-            found.counts =
-                filter.has_counts.then(|| filter.count(image, is_seen, min_isr).by_name());
-            found.assumed_min_insync_replicas =
-                inherited.assumption.and(inherited.value.as_deref()).and_then(|it| it.parse().ok());
-            Ok(JsonReply::at_end(image, found))
+            let mut page = filter.find(image, is_authorized, min_isr);
+            page.counts =
+                filter.has_counts.then(|| filter.count(image, is_authorized, min_isr).by_name());
+            page.assumed_min_insync_replicas = inherited
+                .assumption
+                .and(inherited.value.as_deref())
+                .and_then(|value| value.parse().ok());
+            Ok(JsonReply::at_end(image, page))
         })
         .await
 }
@@ -183,107 +185,113 @@ enum BrokerRole {
 }
 
 impl PartitionFilter {
-    fn read(asked: PartitionListQuery) -> Result<Self, HttpError> {
-        let condition = asked.state.map(|name| {
-            PartitionCondition::named(&name).ok_or_else(|| {
+    fn from_query(query: PartitionListQuery) -> Result<Self, HttpError> {
+        let condition = query.state.map(|name| {
+            PartitionCondition::from_name(&name).ok_or_else(|| {
                 let names = partition_conditions::NAMES.join(", ");
-                HttpError::bad(format!("state must be one of {names}."))
+                HttpError::bad_request(format!("state must be one of {names}."))
             })
         });
-        let role = match asked.role.as_deref() {
+        let role = match query.role.as_deref() {
             None | Some("replica") => BrokerRole::Replica,
             Some("leader") => BrokerRole::Leader,
             Some("out_of_sync") => BrokerRole::OutOfSync,
             Some(_) => {
-                return Err(HttpError::bad(format!("role must be one of {}.", ROLES.join(", "))));
+                return Err(HttpError::bad_request(format!(
+                    "role must be one of {}.",
+                    ROLES.join(", ")
+                )));
             }
         };
-        let broker = asked.broker.map(|id| match id.parse() {
+        let broker = query.broker.map(|id| match id.parse() {
             Ok(id) if id >= 0 => Ok((BrokerId(id), role)),
-            _ => Err(HttpError::bad("broker must be the id of a broker.")),
+            _ => Err(HttpError::bad_request("broker must be the id of a broker.")),
         });
-        if asked.role.is_some() && broker.is_none() {
-            return Err(HttpError::bad("role needs broker."));
+        if query.role.is_some() && broker.is_none() {
+            return Err(HttpError::bad_request("role needs broker."));
         }
-        let from = asked.from.as_deref().map_or(Ok(0), str::parse::<u32>);
+        let from = query.from.as_deref().map_or(Ok(0), str::parse::<u32>);
         Ok(Self {
             condition: condition.transpose()?,
             broker: broker.transpose()?,
-            topic: asked.topic,
-            has_counts: asked
+            topic: query.topic,
+            has_counts: query
                 .counts
                 .as_deref()
                 .map_or(Ok(false), str::parse)
-                .map_err(|_| HttpError::bad("counts must be true or false."))?,
+                .map_err(|_| HttpError::bad_request("counts must be true or false."))?,
             from: from.map_err(|_| {
-                HttpError::bad("from must be a number: the next of the previous answer.")
+                HttpError::bad_request("from must be a number: the next of the previous answer.")
             })? as usize,
-            limit: limit(asked.limit.as_deref(), PARTITIONS_MAX)?,
+            limit: limit(query.limit.as_deref(), PARTITIONS_MAX)?,
         })
     }
 
     fn find(
         &self,
         image: &Image,
-        is_seen: impl Fn(&str) -> bool,
+        is_authorized: impl Fn(&str) -> bool,
         min_isr: impl Fn(&str) -> i32,
     ) -> PartitionsJson {
-        let mut found = PartitionsJson::default();
-        if self.condition.is_some_and(|it| it.is_nowhere(image)) {
-            return found;
+        let mut page = PartitionsJson::default();
+        if self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
+            return page;
         }
-        let racks = BrokerRacks::of(image);
-        for topic in self.topics(image).filter(|it| is_seen(it.name())) {
+        let racks = BrokerRacks::from_image(image);
+        for topic in self.topics(image).filter(|topic| is_authorized(topic.name())) {
             // A topic outside of the page counts as a whole.
-            let end = found.total + topic.partition_count();
-            let is_outside = end <= self.from || found.next.is_some();
+            let end = page.total + topic.partition_count();
+            let is_outside = end <= self.from || page.next.is_some();
             if is_outside && self.condition.is_none() && self.broker.is_none() {
-                found.total = end;
+                page.total = end;
                 continue;
             }
             let min_isr = min_isr(topic.name());
-            for partition in topic.partitions().filter(|it| self.is_on_broker(*it)) {
-                if self.condition.is_some_and(|it| !it.holds(partition, min_isr, &racks)) {
+            for partition in topic.partitions().filter(|partition| self.is_on_broker(*partition)) {
+                if self
+                    .condition
+                    .is_some_and(|condition| !condition.holds(partition, min_isr, &racks))
+                {
                     continue;
                 }
-                found.total += 1;
-                if found.total <= self.from {
+                page.total += 1;
+                if page.total <= self.from {
                     continue;
                 }
-                if found.partitions.len() < self.limit {
-                    let conditions = PartitionConditions::of(partition, min_isr, &racks);
-                    found.partitions.push(ListedPartitionJson::new(partition, conditions));
-                } else if found.next.is_none() {
-                    found.next = Some(found.total - 1);
+                if page.partitions.len() < self.limit {
+                    let conditions = PartitionConditions::new(partition, min_isr, &racks);
+                    page.partitions.push(ListedPartitionJson::new(partition, conditions));
+                } else if page.next.is_none() {
+                    page.next = Some(page.total - 1);
                 }
             }
         }
-        found
+        page
     }
 
     /// Counts the conditions of the partitions that match the topic and the broker.
     fn count(
         &self,
         image: &Image,
-        is_seen: impl Fn(&str) -> bool,
+        is_authorized: impl Fn(&str) -> bool,
         min_isr: impl Fn(&str) -> i32,
     ) -> ConditionCounts {
-        let (racks, mut counts) = (BrokerRacks::of(image), ConditionCounts::default());
-        for topic in self.topics(image).filter(|it| is_seen(it.name())) {
+        let (racks, mut counts) = (BrokerRacks::from_image(image), ConditionCounts::default());
+        for topic in self.topics(image).filter(|topic| is_authorized(topic.name())) {
             let min_isr = min_isr(topic.name());
-            for partition in topic.partitions().filter(|it| self.is_on_broker(*it)) {
-                counts.add(PartitionConditions::of(partition, min_isr, &racks));
+            for partition in topic.partitions().filter(|partition| self.is_on_broker(*partition)) {
+                counts.add(PartitionConditions::new(partition, min_isr, &racks));
             }
         }
         counts
     }
 
     fn topics<'a>(&self, image: &'a Image) -> impl Iterator<Item = TopicView<'a>> {
-        let (one, all) = match &self.topic {
+        let (single, all_topics) = match &self.topic {
             Some(name) => (image.topic_by_name(name), None),
             None => (None, Some(image.topics())),
         };
-        one.into_iter().chain(all.into_iter().flatten())
+        single.into_iter().chain(all_topics.into_iter().flatten())
     }
 
     fn is_on_broker(&self, partition: PartitionView<'_>) -> bool {

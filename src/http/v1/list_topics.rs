@@ -39,40 +39,44 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The parameters.
 pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter { name: "q", about: "Only topics whose name contains this text.", kind: "string" },
+    Parameter {
+        name: "q",
+        description: "Only topics whose name contains this text.",
+        kind: "string",
+    },
     Parameter {
         name: "state",
-        about: "Only topics with a partition in this condition.",
+        description: "Only topics with a partition in this condition.",
         kind: partition_conditions::SCHEMA,
     },
     Parameter {
         name: "config",
-        about: "Only topics that set this key themselves, like retention.ms; *: any key.",
+        description: "Only topics that set this key themselves, like retention.ms; *: any key.",
         kind: "string",
     },
     Parameter {
         name: "sort",
-        about: "Order of the topics.",
+        description: "Order of the topics.",
         kind: r#"{"type": "string", "enum": ["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings"]}"#,
     },
     Parameter {
         name: "order",
-        about: "asc or desc.",
+        description: "asc or desc.",
         kind: r#"{"type": "string", "enum": ["asc", "desc"]}"#,
     },
     Parameter {
         name: "from",
-        about: "Start at this name; only in the order of names.",
+        description: "Start at this name; only in the order of names.",
         kind: "string",
     },
     Parameter {
         name: "skip",
-        about: "Number of topics to skip.",
+        description: "Number of topics to skip.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of topics.",
+        description: "Maximum number of topics.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -148,14 +152,14 @@ pub(crate) async fn topics(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
-    seen: RequestedState,
-    CheckedExtractor(Query(asked)): CheckedExtractor<Query<TopicsQuery>>,
+    requested: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<TopicsQuery>>,
 ) -> Result<JsonReply<TopicsJson>, HttpError> {
-    let filter = TopicFilter::read(asked)?;
+    let filter = TopicFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.of_unfenced(&seen).await;
+    let files = files.unfenced_files(&requested).await;
     let list = move || {
-        let (view, image) = (http_caller.view(&seen.now, &settings), seen.image());
+        let (view, image) = (http_caller.view(&requested.latest, &settings), requested.image());
         Ok(JsonReply::at_end(image, filter.find(&view, image, &files)))
     };
     queue.run(list).await
@@ -186,8 +190,8 @@ impl TopicOrder {
         "settings",
     ];
 
-    fn named(name: &str) -> Option<Self> {
-        let all = [
+    fn from_name(name: &str) -> Option<Self> {
+        let orders = [
             Self::Name,
             Self::Partitions,
             Self::ReplicationFactor,
@@ -197,52 +201,57 @@ impl TopicOrder {
             Self::CleanupPolicy,
             Self::Settings,
         ];
-        Self::NAMES.iter().zip(all).find(|(known, _)| **known == name).map(|(_, order)| order)
+        Self::NAMES
+            .iter()
+            .zip(orders)
+            .find(|(order_name, _)| **order_name == name)
+            .map(|(_, order)| order)
     }
 }
 
 /// Which topics are wanted, and in which order.
 struct TopicFilter {
-    words: String,
+    search_text: String,
     condition: Option<PartitionCondition>,
     config: Option<String>,
     order: TopicOrder,
-    is_falling: bool,
+    is_descending: bool,
     from: String,
     skip: usize,
     limit: usize,
 }
 
 impl TopicFilter {
-    fn read(asked: TopicsQuery) -> Result<Self, HttpError> {
+    fn from_query(query: TopicsQuery) -> Result<Self, HttpError> {
         let one_of = |name: &str, values: &[&str]| {
-            HttpError::bad(format!("{name} must be one of {}.", values.join(", ")))
+            HttpError::bad_request(format!("{name} must be one of {}.", values.join(", ")))
         };
-        let condition = asked.state.map(|name| {
-            let known = PartitionCondition::named(&name);
-            known.ok_or_else(|| one_of("state", &partition_conditions::NAMES))
+        let condition = query.state.map(|name| {
+            let condition = PartitionCondition::from_name(&name);
+            condition.ok_or_else(|| one_of("state", &partition_conditions::NAMES))
         });
-        let order = TopicOrder::named(asked.sort.as_deref().unwrap_or("name"));
+        let order = TopicOrder::from_name(query.sort.as_deref().unwrap_or("name"));
         let order = order.ok_or_else(|| one_of("sort", &TopicOrder::NAMES))?;
-        let is_falling = match asked.order.as_deref() {
+        let is_descending = match query.order.as_deref() {
             None | Some("asc") => false,
             Some("desc") => true,
             Some(_) => return Err(one_of("order", &["asc", "desc"])),
         };
-        let from = asked.from.unwrap_or_default();
-        if !from.is_empty() && (order != TopicOrder::Name || is_falling) {
-            return Err(HttpError::bad("from works only in the order of names; use skip."));
+        let from = query.from.unwrap_or_default();
+        if !from.is_empty() && (order != TopicOrder::Name || is_descending) {
+            return Err(HttpError::bad_request("from works only in the order of names; use skip."));
         }
-        let skip = asked.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
+        let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
         Ok(Self {
-            words: asked.q.unwrap_or_default().to_lowercase(),
+            search_text: query.q.unwrap_or_default().to_lowercase(),
             condition: condition.transpose()?,
-            config: asked.config.filter(|key| !key.is_empty()),
+            config: query.config.filter(|key| !key.is_empty()),
             order,
-            is_falling,
+            is_descending,
             from,
-            skip: skip.map_err(|_| HttpError::bad("skip must be a whole number."))? as usize,
-            limit: limit(asked.limit.as_deref(), TOPICS_MAX)?,
+            skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))?
+                as usize,
+            limit: limit(query.limit.as_deref(), TOPICS_MAX)?,
         })
     }
 
@@ -250,40 +259,44 @@ impl TopicFilter {
     fn find(&self, view: &ReadContext<'_>, image: &Image, files: &BrokerFiles) -> TopicsJson {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
-        let inherited = InheritedConfigs::of(&ReadContext { image, ..*view }, files);
+        let inherited = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
         let lister = TopicLister {
             image,
-            min_isr: inherited.named(MIN_INSYNC_REPLICAS),
-            retention: inherited.named(RETENTION_MS),
-            cleanup_policy: inherited.named(CLEANUP_POLICY),
-            racks: BrokerRacks::of(image),
+            min_isr: inherited.value_by_name(MIN_INSYNC_REPLICAS),
+            retention: inherited.value_by_name(RETENTION_MS),
+            cleanup_policy: inherited.value_by_name(CLEANUP_POLICY),
+            racks: BrokerRacks::from_image(image),
             policy: policy::is_in_use(image)
                 .then(|| TopicPolicy::of(&ReadContext { image, ..*view })),
         };
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
-        let is_wanted = |topic: &TopicView<'_>| {
+        let is_match = |topic: &TopicView<'_>| {
             let name = topic.name();
-            (self.words.is_empty() || name.to_lowercase().contains(&self.words))
+            (self.search_text.is_empty() || name.to_lowercase().contains(&self.search_text))
                 && topics.may_also(AclOperation::Describe, AclResource::Topic(name))
                 && self.config.as_ref().is_none_or(|key| {
-                    let own = image.config(&ConfigResource::topic(name));
-                    own.is_some_and(|own| key == "*" || own.get(key).is_some()) && has_configs(name)
+                    let topic_config = image.config(&ConfigResource::topic(name));
+                    topic_config
+                        .is_some_and(|topic_config| key == "*" || topic_config.get(key).is_some())
+                        && has_configs(name)
                 })
-                && self.condition.is_none_or(|it| lister.has(*topic, it))
+                && self.condition.is_none_or(|condition| lister.has_condition(*topic, condition))
         };
-        let mut found = match self.condition.is_some_and(|it| it.is_nowhere(image)) {
-            true => Vec::new(),
-            false => image.topics_from(&self.from).filter(is_wanted).collect(),
-        };
-        self.sort(&mut found, &lister);
-        let total = found.len();
-        let mut rest = found.into_iter().skip(self.skip);
+        let mut matching =
+            match self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
+                true => Vec::new(),
+                false => image.topics_from(&self.from).filter(is_match).collect(),
+            };
+        self.sort(&mut matching, &lister);
+        let total = matching.len();
+        let mut rest = matching.into_iter().skip(self.skip);
         let page = rest.by_ref().take(self.limit);
-        let topics = page.map(|it| lister.topic(it, has_configs(it.name()))).collect();
+        let topics = page.map(|topic| lister.topic(topic, has_configs(topic.name()))).collect();
         let next = rest.next().map(|topic| topic.name().to_owned());
-        let sees_brokers = configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
-        let unknown_files = if sees_brokers { unknown_files(files) } else { Vec::new() };
+        let may_describe_brokers =
+            configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
+        let unknown_files = if may_describe_brokers { unknown_files(files) } else { Vec::new() };
         TopicsJson { topics, total, next, unknown_files }
     }
 
@@ -292,22 +305,29 @@ impl TopicFilter {
         let number = |topic: &TopicView<'_>| match self.order {
             TopicOrder::Partitions => Some(topic.partition_count() as i64),
             TopicOrder::ReplicationFactor => Some(replication_factor(*topic) as i64),
-            TopicOrder::MinInsyncReplicas => parse(known(lister.min_isr_text(topic.name()))),
+            TopicOrder::MinInsyncReplicas => parse(known_value(lister.min_isr_text(topic.name()))),
             // No limit is the longest retention.
-            TopicOrder::Retention => parse(known(lister.retention(topic.name())))
+            TopicOrder::Retention => parse(known_value(lister.retention(topic.name())))
                 .map(|ms| if ms == -1 { i64::MAX } else { ms }),
-            TopicOrder::Settings => Some(lister.own(topic.name()).len() as i64),
+            TopicOrder::Settings => Some(lister.topic_overrides(topic.name()).len() as i64),
             TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => None,
         };
-        let direct = |order: Ordering| if self.is_falling { order.reverse() } else { order };
+        let apply_direction =
+            |order: Ordering| if self.is_descending { order.reverse() } else { order };
         match self.order {
-            TopicOrder::Name if self.is_falling => topics.reverse(),
+            TopicOrder::Name if self.is_descending => topics.reverse(),
             TopicOrder::Name => {}
-            TopicOrder::State => sort_by_key(topics, |it| Some(lister.conditions(*it)), direct),
-            TopicOrder::CleanupPolicy => {
-                sort_by_key(topics, |it| known(lister.cleanup_policy(it.name())), direct);
+            TopicOrder::State => {
+                sort_by_key(topics, |topic| Some(lister.conditions(*topic)), apply_direction)
             }
-            _ => sort_by_key(topics, number, direct),
+            TopicOrder::CleanupPolicy => {
+                sort_by_key(
+                    topics,
+                    |topic| known_value(lister.cleanup_policy(topic.name())),
+                    apply_direction,
+                );
+            }
+            _ => sort_by_key(topics, number, apply_direction),
         }
     }
 }
@@ -315,7 +335,7 @@ impl TopicFilter {
 /// The value of a key for a topic, and why it is only assumed.
 type TopicValue<'a> = (Option<&'a str>, Option<Assumption>);
 
-fn known((value, assumption): TopicValue<'_>) -> Option<&str> {
+fn known_value((value, assumption): TopicValue<'_>) -> Option<&str> {
     value.filter(|_| assumption.is_none())
 }
 
@@ -327,14 +347,14 @@ fn parse(text: Option<&str>) -> Option<i64> {
 fn sort_by_key<'a, K: Ord>(
     topics: &mut [TopicView<'a>],
     key: impl Fn(&TopicView<'a>) -> Option<K>,
-    direct: impl Fn(Ordering) -> Ordering,
+    apply_direction: impl Fn(Ordering) -> Ordering,
 ) {
     let mut keyed: Vec<_> = topics.iter().map(|topic| (key(topic), *topic)).collect();
-    keyed.sort_by(|(one, _), (other, _)| {
-        one.is_none().cmp(&other.is_none()).then(direct(one.cmp(other)))
+    keyed.sort_by(|(first, _), (second, _)| {
+        first.is_none().cmp(&second.is_none()).then(apply_direction(first.cmp(second)))
     });
-    for (place, (_, topic)) in topics.iter_mut().zip(keyed) {
-        *place = topic;
+    for (slot, (_, topic)) in topics.iter_mut().zip(keyed) {
+        *slot = topic;
     }
 }
 
@@ -349,7 +369,7 @@ struct TopicLister<'a> {
 }
 
 impl<'a> TopicLister<'a> {
-    fn own(&self, topic: &str) -> Overrides<'a> {
+    fn topic_overrides(&self, topic: &str) -> Overrides<'a> {
         overrides(self.image, &ConfigResource::topic(topic))
     }
 
@@ -370,24 +390,27 @@ impl<'a> TopicLister<'a> {
     }
 
     /// Whether any partition of the topic is in this condition.
-    fn has(&self, topic: TopicView<'_>, condition: PartitionCondition) -> bool {
+    fn has_condition(&self, topic: TopicView<'_>, condition: PartitionCondition) -> bool {
         let min_isr = self.min_isr(topic.name());
-        topic.partitions().any(|it| condition.holds(it, min_isr, &self.racks))
+        topic.partitions().any(|partition| condition.holds(partition, min_isr, &self.racks))
     }
 
     fn conditions(&self, topic: TopicView<'_>) -> ConditionCounts {
         let min_isr = self.min_isr(topic.name());
         let mut counts = ConditionCounts::default();
         for partition in topic.partitions() {
-            counts.add(PartitionConditions::of(partition, min_isr, &self.racks));
+            counts.add(PartitionConditions::new(partition, min_isr, &self.racks));
         }
         counts
     }
 
     fn topic(&self, topic: TopicView<'_>, has_configs: bool) -> TopicJson {
         let name = topic.name();
-        let own =
-            || self.own(name).into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let topic_config = || {
+            self.topic_overrides(name)
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        };
         let (retention, cleanup_policy) = (self.retention(name), self.cleanup_policy(name));
         let assumed = [
             ("min_insync_replicas", self.min_isr_text(name).1),
@@ -405,13 +428,13 @@ impl<'a> TopicLister<'a> {
             retention_ms: parse(retention.0).filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
             assumed: assumed.filter(|_| has_configs).collect(),
-            config: has_configs.then(|| own().collect()),
-            protected: self.policy.as_ref().is_some_and(|it| it.is_protected(name)),
+            config: has_configs.then(|| topic_config().collect()),
+            protected: self.policy.as_ref().is_some_and(|policy| policy.is_protected(name)),
         }
     }
 }
 
 fn replication_factor(topic: TopicView<'_>) -> usize {
     let first = topic.partitions().next();
-    first.map_or(0, |it| it.replicas().len().saturating_sub(it.adding().len()))
+    first.map_or(0, |partition| partition.replicas().len().saturating_sub(partition.adding().len()))
 }

@@ -25,7 +25,7 @@ use crate::time_and_random::RandomSource;
 /// The parameter of a demotion.
 pub(crate) const IF_CAN_STOP: &[Parameter] = &[Parameter {
     name: "if_can_stop",
-    about: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
+    description: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
     kind: "boolean",
 }];
 
@@ -51,7 +51,7 @@ pub(crate) async fn can_stop(
 ) -> Result<JsonReply<StopReport>, HttpError> {
     let request = YaktRequest::Maintenance(request(parse_ids(&ids)?, MaintenanceAction::CanStop));
     match context.read_at_leader(request, client.caller.clone()).await? {
-        (YaktResponse::StopCheck(report), now) => Ok(JsonReply::at_end(&now.image, *report)),
+        (YaktResponse::StopCheck(report), state) => Ok(JsonReply::at_end(&state.image, *report)),
         _ => Err(refusal::internal().into()),
     }
 }
@@ -77,13 +77,15 @@ pub(crate) async fn demote(
     check_writes(&client)?;
     // All changes need the same permissions. They are checked before the parameters, as on other routes.
     let any_change = YaktRequest::Maintenance(request(Vec::new(), MaintenanceAction::Demote));
-    any_change.check(&client.view(&context.now(), &context.settings))?;
+    any_change.check(&client.view(&context.current_state(), &context.settings))?;
     body?;
-    let invalid = |rejection| HttpError::bad(format!("{rejection}."));
+    let invalid = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(invalid)?;
-    let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(invalid)?.is_meant()?;
+    let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(invalid)?.is_requested()?;
     let action = match (method, query.if_can_stop) {
-        (Method::DELETE, Some(_)) => return Err(HttpError::bad("if_can_stop requires POST.")),
+        (Method::DELETE, Some(_)) => {
+            return Err(HttpError::bad_request("if_can_stop requires POST."));
+        }
         (Method::DELETE, None) => MaintenanceAction::Cancel,
         (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
         _ => MaintenanceAction::Demote,
@@ -99,7 +101,7 @@ async fn send(
 ) -> DemotionReply {
     let writes = !request.is_dry_run && !request.is_read();
     let (request, caller) = (YaktRequest::Maintenance(request), client.caller.clone());
-    let (response, now) = match writes {
+    let (response, state) = match writes {
         true => context.write(request, caller).await?,
         false => context.read_at_leader(request, caller).await?,
     };
@@ -108,7 +110,7 @@ async fn send(
         let text = format!("{}. Nothing was changed.", refusal.reasons.join(". "));
         return Err(HttpError::new(StatusCode::CONFLICT, text));
     }
-    Ok(JsonReply::at_end(&now.image, *report))
+    Ok(JsonReply::at_end(&state.image, *report))
 }
 
 fn request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
@@ -117,5 +119,5 @@ fn request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
 
 fn parse_ids(text: &str) -> Result<Vec<i32>, HttpError> {
     let ids = list(text).map(str::parse).collect::<Result<_, _>>();
-    ids.map_err(|_| HttpError::bad("The path must have node ids, separated by commas."))
+    ids.map_err(|_| HttpError::bad_request("The path must have node ids, separated by commas."))
 }

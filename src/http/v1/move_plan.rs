@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::{Query, State};
 use serde::Deserialize;
 
-use super::moves::ask_leader;
+use super::moves::send_to_leader;
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
@@ -19,7 +19,7 @@ use crate::rules::moves::report::MovesReport;
 /// The parameters.
 pub(crate) const PARAMETERS: &[Parameter] = &[Parameter {
     name: "decommission",
-    about: "The broker to empty; default: none, the plan is that of a rebalance.",
+    description: "The broker to empty; default: none, the plan is that of a rebalance.",
     kind: r#"{"type": "integer", "minimum": 0, "maximum": 2147483647}"#,
 }];
 
@@ -43,9 +43,12 @@ pub(crate) async fn plan(
             allows_fewer_racks: false,
             is_forced: false,
         },
-        Some(Err(_)) => return Err(HttpError::bad("decommission must be the id of a broker.")),
+        Some(Err(_)) => {
+            return Err(HttpError::bad_request("decommission must be the id of a broker."));
+        }
     };
     let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
-    YaktRequest::Moves(request.clone()).check(&client.view(&context.now(), &context.settings))?;
-    ask_leader(&context, &client, request).await
+    YaktRequest::Moves(request.clone())
+        .check(&client.view(&context.current_state(), &context.settings))?;
+    send_to_leader(&context, &client, request).await
 }

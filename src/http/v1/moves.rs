@@ -26,7 +26,7 @@ pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
 /// The parameter of the throttle.
 pub(crate) const THROTTLE: &[Parameter] = &[Parameter {
     name: "throttle",
-    about: "Bytes per second that each broker may send and receive for moves, such as 80000000 or 80MB.",
+    description: "Bytes per second that each broker may send and receive for moves, such as 80000000 or 80MB.",
     kind: "string",
 }];
 
@@ -34,32 +34,36 @@ pub(crate) const THROTTLE: &[Parameter] = &[Parameter {
 pub(crate) const DECOMMISSION: &[Parameter] = &[
     Parameter {
         name: "to",
-        about: "The broker that gets the replicas, unless it has the partition.",
+        description: "The broker that gets the replicas, unless it has the partition.",
         kind: "integer",
     },
     Parameter {
         name: "allow_fewer_racks",
-        about: "true: partitions may end up in fewer racks, or with more replicas in one rack.",
+        description: "true: partitions may end up in fewer racks, or with more replicas in one rack.",
         kind: "boolean",
     },
     Parameter {
         name: "force",
-        about: "true: begin although some replicas cannot move yet.",
+        description: "true: begin although some replicas cannot move yet.",
         kind: "boolean",
     },
 ];
 
 /// The parameters of a rebalance.
 pub(crate) const REBALANCE: &[Parameter] = &[
-    Parameter { name: "topics", about: "Only these topics, separated by commas.", kind: "string" },
+    Parameter {
+        name: "topics",
+        description: "Only these topics, separated by commas.",
+        kind: "string",
+    },
     Parameter {
         name: "exclude",
-        about: "Topics that stay as they are, separated by commas.",
+        description: "Topics that stay as they are, separated by commas.",
         kind: "string",
     },
     Parameter {
         name: "leaders_only",
-        about: "true: change only leaders, and copy nothing.",
+        description: "true: change only leaders, and copy nothing.",
         kind: "boolean",
     },
 ];
@@ -68,17 +72,17 @@ pub(crate) const REBALANCE: &[Parameter] = &[
 pub(crate) const REPLICATION_FACTOR: &[Parameter] = &[
     Parameter {
         name: "factor",
-        about: "The number of replicas of each partition. Required.",
+        description: "The number of replicas of each partition. Required.",
         kind: "integer",
     },
     Parameter {
         name: "allow_fewer_racks",
-        about: "true: a new replica may share a rack although the brokers of another rack are only unavailable.",
+        description: "true: a new replica may share a rack although the brokers of another rack are only unavailable.",
         kind: "boolean",
     },
     Parameter {
         name: "force",
-        about: "true: begin although some partitions cannot get the factor yet.",
+        description: "true: begin although some partitions cannot get the factor yet.",
         kind: "boolean",
     },
 ];
@@ -87,16 +91,16 @@ pub(crate) const REPLICATION_FACTOR: &[Parameter] = &[
 pub(crate) const FACTOR_TOPICS: &[Parameter] = &[
     Parameter {
         name: "topics",
-        about: "The topics, separated by commas. A cancellation without them is for all.",
+        description: "The topics, separated by commas. A cancellation without them is for all.",
         kind: "string",
     },
-    Parameter { name: "topic", about: "Another name of topics.", kind: "string" },
+    Parameter { name: "topic", description: "Another name of topics.", kind: "string" },
 ];
 
 /// The parameters of a pause.
 pub(crate) const PAUSE: &[Parameter] = &[Parameter {
     name: "paused",
-    about: "true: start no further moves; false: continue.",
+    description: "true: start no further moves; false: continue.",
     kind: "boolean",
 }];
 
@@ -139,7 +143,7 @@ impl MovesQuery {
         ];
         match misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
             Some((name, _)) => {
-                Err(HttpError::bad(format!("The query has the unknown field `{name}`.")))
+                Err(HttpError::bad_request(format!("The query has the unknown field `{name}`.")))
             }
             None => Ok(()),
         }
@@ -150,7 +154,9 @@ impl MovesQuery {
 fn topic_names(parameter: &str, text: Option<&str>) -> Result<Vec<String>, HttpError> {
     let names: Vec<_> = list(text.unwrap_or_default()).map(str::to_owned).collect();
     match text.is_some() && names.is_empty() {
-        true => Err(HttpError::bad(format!("{parameter} must name a topic, or be absent."))),
+        true => {
+            Err(HttpError::bad_request(format!("{parameter} must name a topic, or be absent.")))
+        }
         false => Ok(names),
     }
 }
@@ -164,7 +170,7 @@ impl<S: Sync> FromRequest<S> for NoBody {
     async fn from_request(request: Request, _state: &S) -> Result<Self, HttpError> {
         match request.body().size_hint().exact() {
             Some(0) => Ok(Self),
-            _ => Err(HttpError::bad(
+            _ => Err(HttpError::bad_request(
                 "Nothing was done: this route takes its parameters in the query, and no body.",
             )),
         }
@@ -185,7 +191,7 @@ pub(crate) async fn moves(
         is_dry_run: false,
         is_command: false,
     };
-    ask_leader(&context, &client, request).await
+    send_to_leader(&context, &client, request).await
 }
 
 /// `POST /v1/moves`.
@@ -199,7 +205,7 @@ pub(crate) async fn change_moves(
         (Some(true), _) => Ok(MovesAction::Pause),
         (Some(false), _) => Ok(MovesAction::Resume),
         (None, Some(_)) => Ok(MovesAction::Show),
-        (None, None) => Err(HttpError::bad("The query must have paused or throttle.")),
+        (None, None) => Err(HttpError::bad_request("The query must have paused or throttle.")),
     };
     change(&context, &client, &uri, action).await
 }
@@ -218,9 +224,10 @@ pub(crate) async fn decommission(
             .map(str::parse)
             .collect::<Result<Vec<i32>, _>>()
             .ok()
-            .filter(|it| !it.is_empty());
-        let brokers = brokers
-            .ok_or_else(|| HttpError::bad("The path must have broker ids, separated by commas."))?;
+            .filter(|ids| !ids.is_empty());
+        let brokers = brokers.ok_or_else(|| {
+            HttpError::bad_request("The path must have broker ids, separated by commas.")
+        })?;
         Ok(match method {
             Method::DELETE => MovesAction::CancelDecommission(brokers),
             _ => MovesAction::Decommission {
@@ -272,7 +279,7 @@ pub(crate) async fn replication_factor(
                 allows_fewer_racks: query.allow_fewer_racks.unwrap_or(false),
                 is_forced: query.force.unwrap_or(false),
             }),
-            _ => Err(HttpError::bad("The query must have factor and topics.")),
+            _ => Err(HttpError::bad_request("The query must have factor and topics.")),
         }
     };
     change(&context, &client, &uri, action).await
@@ -292,34 +299,36 @@ async fn change(
         is_dry_run: false,
         is_command: false,
     };
-    YaktRequest::Moves(request.clone()).check(&client.view(&context.now(), &context.settings))?;
-    let invalid = |rejection| HttpError::bad(format!("{rejection}."));
+    YaktRequest::Moves(request.clone())
+        .check(&client.view(&context.current_state(), &context.settings))?;
+    let invalid = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<MovesQuery>::try_from_uri(uri).map_err(invalid)?;
-    request.is_dry_run = Query::<DryRun>::try_from_uri(uri).map_err(invalid)?.is_meant()?;
+    request.is_dry_run = Query::<DryRun>::try_from_uri(uri).map_err(invalid)?.is_requested()?;
     let throttle = query.throttle.as_deref().map(parse_throttle).transpose();
-    request.throttle = throttle.map_err(|why| HttpError::bad(format!("throttle: {why}.")))?;
+    request.throttle =
+        throttle.map_err(|reason| HttpError::bad_request(format!("throttle: {reason}.")))?;
     request.action = action(&query)?;
     query.check_names(&request.action)?;
-    ask_leader(context, client, request).await
+    send_to_leader(context, client, request).await
 }
 
-pub(super) async fn ask_leader(
+pub(super) async fn send_to_leader(
     context: &HttpContext,
     client: &HttpCaller,
     request: MovesRequest,
 ) -> MovesReply {
     let writes = !request.is_dry_run && !request.is_read();
     let (change, caller) = (YaktRequest::Moves(request), client.caller.clone());
-    let (response, now) = match writes {
+    let (response, state) = match writes {
         true => context.write(change, caller).await?,
         false => context.read_at_leader(change, caller).await?,
     };
     match response {
-        YaktResponse::Moves { refusal: Some(why), .. } if writes => Err(HttpError::new(
+        YaktResponse::Moves { refusal: Some(reason), .. } if writes => Err(HttpError::new(
             StatusCode::CONFLICT,
-            format!("{why}. Nothing was changed; force=true begins with the others."),
+            format!("{reason}. Nothing was changed; force=true begins with the others."),
         )),
-        YaktResponse::Moves { report, .. } => Ok(JsonReply::at_end(&now.image, *report)),
+        YaktResponse::Moves { report, .. } => Ok(JsonReply::at_end(&state.image, *report)),
         _ => Err(refusal::internal().into()),
     }
 }

@@ -47,10 +47,10 @@ const TABLE: [(PartitionCondition, &str); 9] = [
 /// The names of all conditions.
 pub(crate) const NAMES: [&str; TABLE.len()] = {
     let mut names = [""; TABLE.len()];
-    let mut at = 0;
-    while at < names.len() {
-        names[at] = TABLE[at].1;
-        at += 1;
+    let mut index = 0;
+    while index < names.len() {
+        names[index] = TABLE[index].1;
+        index += 1;
     }
     names
 };
@@ -61,8 +61,11 @@ pub(crate) const SCHEMA: &str = r#"{"type": "string", "enum": ["offline", "under
 
 impl PartitionCondition {
     /// The condition with this name.
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        TABLE.iter().find(|(_, known)| *known == name).map(|(condition, _)| *condition)
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        TABLE
+            .iter()
+            .find(|(_, condition_name)| *condition_name == name)
+            .map(|(condition, _)| *condition)
     }
 
     /// Whether this partition is in this condition. `min_isr`: min.insync.replicas of the topic.
@@ -81,7 +84,7 @@ impl PartitionCondition {
             Self::UnderMinIsr => partition.isr_count() < min_isr() && partition.leader().is_some(),
             Self::UnderReplicated => partition.is_under_replicated(),
             Self::Reassigning => partition.is_reassigning(),
-            Self::OneRack => racks.is_in_one(partition),
+            Self::OneRack => racks.is_single_rack(partition),
             Self::AtMinIsr => partition.isr_count() == min_isr(),
             Self::NotPreferred => partition.leader() != partition.preferred_leader(),
             Self::UncleanElection => partition.recovering(),
@@ -92,7 +95,7 @@ impl PartitionCondition {
     }
 
     /// Whether the counters of the image rule out that any partition is in this condition.
-    pub(crate) fn is_nowhere(self, image: &Image) -> bool {
+    pub(crate) fn is_absent_from(self, image: &Image) -> bool {
         let counts = image.counts();
         match self {
             Self::Offline => counts.leaderless == 0,
@@ -110,18 +113,18 @@ pub(crate) struct PartitionConditions(u16);
 
 impl PartitionConditions {
     /// `min_isr`: min.insync.replicas of the topic.
-    pub(crate) fn of(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
+    pub(crate) fn new(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
         let is_in = |condition: PartitionCondition| condition.holds(partition, min_isr, racks);
         let bits = TABLE.iter().enumerate();
-        Self(bits.fold(0, |all, (bit, (condition, _))| all | u16::from(is_in(*condition)) << bit))
+        Self(bits.fold(0, |mask, (bit, (condition, _))| mask | u16::from(is_in(*condition)) << bit))
     }
 
     /// Their names, the worst first.
     pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
-        self.places().map(|place| TABLE[place].1)
+        self.indexes().map(|index| TABLE[index].1)
     }
 
-    fn places(self) -> impl Iterator<Item = usize> {
+    fn indexes(self) -> impl Iterator<Item = usize> {
         (0..TABLE.len()).filter(move |bit| self.0 & 1 << bit != 0)
     }
 }
@@ -133,7 +136,7 @@ pub(crate) struct ConditionCounts([usize; TABLE.len()]);
 impl ConditionCounts {
     /// Counts one more partition.
     pub(crate) fn add(&mut self, conditions: PartitionConditions) {
-        conditions.places().for_each(|place| self.0[place] += 1);
+        conditions.indexes().for_each(|index| self.0[index] += 1);
     }
 
     /// Those that are not zero, by name.
@@ -147,23 +150,25 @@ impl ConditionCounts {
 pub(crate) struct BrokerRacks(FxHashMap<BrokerId, usize>);
 
 impl BrokerRacks {
-    pub(crate) fn of(image: &Image) -> Self {
+    pub(crate) fn from_image(image: &Image) -> Self {
         let mut numbers = BTreeMap::new();
-        let racks = image.brokers().filter_map(|it| {
+        let racks = image.brokers().filter_map(|broker| {
             let next = numbers.len();
-            Some((it.id, *numbers.entry(it.rack.as_deref()?).or_insert(next)))
+            Some((broker.id, *numbers.entry(broker.rack.as_deref()?).or_insert(next)))
         });
         let racks = racks.collect();
         Self(if numbers.len() > 1 { racks } else { FxHashMap::default() })
     }
 
-    fn is_in_one(&self, partition: PartitionView<'_>) -> bool {
+    fn is_single_rack(&self, partition: PartitionView<'_>) -> bool {
         if self.0.is_empty() {
             return false;
         }
         let [first, others @ ..] = &*partition.replicas() else { return false };
         let first = self.0.get(first);
-        first.is_some() && !others.is_empty() && others.iter().all(|it| self.0.get(it) == first)
+        first.is_some()
+            && !others.is_empty()
+            && others.iter().all(|broker| self.0.get(broker) == first)
     }
 }
 
@@ -172,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schema_has_all_names() {
+    fn schema_lists_all_condition_names() {
         let schema: serde_json::Value = serde_json::from_str(SCHEMA).expect("JSON");
         assert_eq!(schema["enum"], serde_json::json!(NAMES));
     }

@@ -33,17 +33,17 @@ pub(crate) const EXAMPLE: &str =
 pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "topic",
-        about: "Only the violations and the protection of this topic.",
+        description: "Only the violations and the protection of this topic.",
         kind: "string",
     },
     Parameter {
         name: "skip",
-        about: "Number of violations, and of protected topics, to skip.",
+        description: "Number of violations, and of protected topics, to skip.",
         kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
     },
     Parameter {
         name: "limit",
-        about: "Maximum number of violations, and of protected topics.",
+        description: "Maximum number of violations, and of protected topics.",
         kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
     },
 ];
@@ -63,17 +63,17 @@ pub(crate) async fn policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    seen: RequestedState,
+    requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PolicyQuery>>,
 ) -> PolicyReply {
     let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
     let listing = PolicyListing {
         topic: query.topic,
-        skip: skip.map_err(|_| HttpError::bad("skip must be a whole number."))? as usize,
+        skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))? as usize,
         limit: limit(query.limit.as_deref(), LISTED_MAX)?,
     };
     let report = move || {
-        let (view, image) = (client.view(&seen.now, &context.settings), seen.image());
+        let (view, image) = (client.view(&requested.latest, &context.settings), requested.image());
         Ok(JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing)))
     };
     queue.run(report).await
@@ -88,7 +88,7 @@ pub(crate) async fn replace(
     request: Request,
 ) -> PolicyReply {
     check_permissions(&context, &client)?;
-    let text = file::decode(&read_body(request).await?).map_err(HttpError::bad)?;
+    let text = file::decode(&read_body(request).await?).map_err(HttpError::bad_request)?;
     change(&context, client, queue, PolicyAction::Replace(text), None, &dry_run).await
 }
 
@@ -128,7 +128,8 @@ pub(crate) async fn protection(
 fn check_permissions(context: &HttpContext, client: &HttpCaller) -> Result<(), HttpError> {
     check_writes(client)?;
     let request = PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
-    Ok(YaktRequest::Policy(request).check(&client.view(&context.now(), &context.settings))?)
+    Ok(YaktRequest::Policy(request)
+        .check(&client.view(&context.current_state(), &context.settings))?)
 }
 
 async fn change(
@@ -139,20 +140,20 @@ async fn change(
     topic: Option<String>,
     dry_run: &DryRun,
 ) -> PolicyReply {
-    let request = PolicyRequest { action, is_dry_run: dry_run.is_meant()?, listing: None };
+    let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing: None };
     // The report must know the topics that were just created through another node.
     context.catch_up().await?;
-    let (now, caller) = (context.now(), client.caller.clone());
+    let (state, caller) = (context.current_state(), client.caller.clone());
     let preview = {
-        let (request, now, settings) =
-            (request.clone(), Arc::clone(&now), Arc::clone(&context.settings));
+        let (request, state, settings) =
+            (request.clone(), Arc::clone(&state), Arc::clone(&context.settings));
         let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
-        move || Ok(request.preview(&client.view(&now, &settings), &listing))
+        move || Ok(request.preview(&client.view(&state, &settings), &listing))
     };
     let report = queue.run(preview).await??;
-    let now = match request.is_dry_run {
-        true => now,
+    let state = match request.is_dry_run {
+        true => state,
         false => context.write(YaktRequest::Policy(request), caller).await?.1,
     };
-    Ok(JsonReply::at_end(&now.image, report))
+    Ok(JsonReply::at_end(&state.image, report))
 }

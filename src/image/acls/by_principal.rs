@@ -39,7 +39,7 @@ impl AclsByPrincipal {
     }
 
     /// The entries of this principal for a resource of this name, literal and prefixed ones.
-    pub(super) fn on<'a>(
+    pub(super) fn matching<'a>(
         &'a self,
         resource_type: i8,
         name: &'a str,
@@ -47,23 +47,23 @@ impl AclsByPrincipal {
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
         let (pattern_type, id) = (LITERAL, Uuid::nil());
         let literal = PrincipalOrder { resource_type, principal, pattern_type, name, id };
-        let last = move |name: &str| {
+        let floor_prefix = move |name: &str| {
             let (pattern_type, id) = (PREFIXED, Uuid::max());
-            let up_to = PrincipalOrder { resource_type, principal, pattern_type, name, id };
-            let found = self.0.get_prev(&up_to as &dyn Placed)?.place();
-            let is_like = found.resource_type == resource_type
-                && found.principal == principal
-                && found.pattern_type == PREFIXED;
-            is_like.then_some(found.name)
+            let upper_bound = PrincipalOrder { resource_type, principal, pattern_type, name, id };
+            let key = self.0.get_prev(&upper_bound as &dyn HasSortKey)?.sort_key();
+            let is_same_group = key.resource_type == resource_type
+                && key.principal == principal
+                && key.pattern_type == PREFIXED;
+            is_same_group.then_some(key.name)
         };
-        let everything = (name != WILDCARD).then_some(PrincipalOrder { name: WILDCARD, ..literal });
-        let prefixes = prefixes(name, last);
+        let wildcard = (name != WILDCARD).then_some(PrincipalOrder { name: WILDCARD, ..literal });
+        let prefixes = prefixes(name, floor_prefix);
         let prefixes =
             prefixes.map(move |name| PrincipalOrder { name, pattern_type: PREFIXED, ..literal });
-        let places = [literal].into_iter().chain(everything).chain(prefixes);
-        places.flat_map(|place| {
-            self.from(place).take_while(move |it| {
-                (&*it.resource_name, it.pattern_type) == (place.name, place.pattern_type)
+        let keys = [literal].into_iter().chain(wildcard).chain(prefixes);
+        keys.flat_map(|key| {
+            self.iter_from(key).take_while(move |acl| {
+                (&*acl.resource_name, acl.pattern_type) == (key.name, key.pattern_type)
             })
         })
     }
@@ -75,39 +75,39 @@ impl AclsByPrincipal {
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
         let (pattern_type, name, id) = (i8::MIN, "", Uuid::nil());
-        self.from(PrincipalOrder { resource_type, principal, pattern_type, name, id })
+        self.iter_from(PrincipalOrder { resource_type, principal, pattern_type, name, id })
     }
 
     /// The entries from this key on with the same principal and resource type.
-    fn from<'a>(
+    fn iter_from<'a>(
         &'a self,
-        place: PrincipalOrder<'a>,
+        key: PrincipalOrder<'a>,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        let range: (Bound<&dyn Placed>, Bound<&dyn Placed>) =
-            (Bound::Included(&place), Bound::Unbounded);
-        let entries = self.0.range::<_, dyn Placed>(range).map(|it| &it.0.value);
-        entries.take_while(move |it| {
-            it.resource_type == place.resource_type && it.principal == place.principal
+        let range: (Bound<&dyn HasSortKey>, Bound<&dyn HasSortKey>) =
+            (Bound::Included(&key), Bound::Unbounded);
+        let entries = self.0.range::<_, dyn HasSortKey>(range).map(|acl| &acl.0.value);
+        entries.take_while(move |acl| {
+            acl.resource_type == key.resource_type && acl.principal == key.principal
         })
     }
 }
 
-/// The existing prefixes of a name, the longest first. `last` returns the greatest existing prefix that is
+/// The existing prefixes of a name, the longest first. `floor_prefix` returns the greatest existing prefix that is
 /// not greater than a text. Its common part with the name limits the length of the next candidate, so only
 /// few are looked up.
 pub(super) fn prefixes<'a>(
     name: &'a str,
-    last: impl Fn(&str) -> Option<&'a str>,
+    floor_prefix: impl Fn(&str) -> Option<&'a str>,
 ) -> impl Iterator<Item = &'a str> {
     let mut rest = Some(name);
     std::iter::from_fn(move || {
         loop {
             let longest = rest?;
-            let found = last(longest)?;
-            let common = common(longest, found);
-            if common.len() == found.len() {
+            let candidate = floor_prefix(longest)?;
+            let common = common_prefix(longest, candidate);
+            if common.len() == candidate.len() {
                 rest = common.char_indices().next_back().map(|(end, _)| &longest[..end]);
-                return Some(found);
+                return Some(candidate);
             }
             rest = Some(common);
         }
@@ -115,43 +115,44 @@ pub(super) fn prefixes<'a>(
 }
 
 /// The common prefix.
-fn common<'a>(one: &'a str, other: &str) -> &'a str {
-    let same = one.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count();
-    &one[..one.floor_char_boundary(same)]
+fn common_prefix<'a>(first: &'a str, other: &str) -> &'a str {
+    let length =
+        first.bytes().zip(other.bytes()).take_while(|(first, other)| first == other).count();
+    &first[..first.floor_char_boundary(length)]
 }
 
 /// Has a sort key: an entry, or the key alone, so that a lookup needs no entry.
-trait Placed {
-    fn place(&self) -> PrincipalOrder<'_>;
+trait HasSortKey {
+    fn sort_key(&self) -> PrincipalOrder<'_>;
 }
 
-impl Placed for AclByPrincipal {
-    fn place(&self) -> PrincipalOrder<'_> {
-        let it = &self.0.value;
+impl HasSortKey for AclByPrincipal {
+    fn sort_key(&self) -> PrincipalOrder<'_> {
+        let acl = &self.0.value;
         PrincipalOrder {
-            resource_type: it.resource_type,
-            principal: &it.principal,
-            pattern_type: it.pattern_type,
-            name: &it.resource_name,
-            id: it.id,
+            resource_type: acl.resource_type,
+            principal: &acl.principal,
+            pattern_type: acl.pattern_type,
+            name: &acl.resource_name,
+            id: acl.id,
         }
     }
 }
 
-impl Placed for PrincipalOrder<'_> {
-    fn place(&self) -> PrincipalOrder<'_> {
+impl HasSortKey for PrincipalOrder<'_> {
+    fn sort_key(&self) -> PrincipalOrder<'_> {
         *self
     }
 }
 
-impl<'a> Borrow<dyn Placed + 'a> for AclByPrincipal {
-    fn borrow(&self) -> &(dyn Placed + 'a) {
+impl<'a> Borrow<dyn HasSortKey + 'a> for AclByPrincipal {
+    fn borrow(&self) -> &(dyn HasSortKey + 'a) {
         self
     }
 }
 
-in_order_of_places!(dyn Placed + '_);
-in_order_of_places!(AclByPrincipal);
+order_by_sort_key!(dyn HasSortKey + '_);
+order_by_sort_key!(AclByPrincipal);
 
 #[cfg(test)]
 mod tests {
@@ -161,17 +162,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_are_found_in_few_steps() {
-        let there = ["", "a", "ab", "abc", "abd", "abda", "abé", "abéa", "b", "é"];
-        let there: BTreeSet<&str> = there.into();
+    fn prefix_search_needs_few_lookups() {
+        let existing = ["", "a", "ab", "abc", "abd", "abda", "abé", "abéa", "b", "é"];
+        let existing: BTreeSet<&str> = existing.into();
         let steps = Cell::new(0);
         let find = |name| {
             steps.set(0);
-            let last = |up_to: &str| {
+            let floor_prefix = |upper_bound: &str| {
                 steps.set(steps.get() + 1);
-                there.iter().rfind(|it| **it <= up_to).copied()
+                existing.iter().rfind(|prefix| **prefix <= upper_bound).copied()
             };
-            prefixes(name, last).collect::<Vec<_>>()
+            prefixes(name, floor_prefix).collect::<Vec<_>>()
         };
         assert_eq!(find("abcd"), ["abc", "ab", "a", ""]);
         assert_eq!(find("abè"), ["ab", "a", ""], "é and è begin with the same byte");

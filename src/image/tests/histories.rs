@@ -22,54 +22,57 @@ impl Choices<'_> {
     fn brokers(&mut self) -> Vec<i32> {
         let count = if self.one_in(6) { 6 } else { 1 + self.below(4) };
         let first = self.below(10);
-        (0..count).map(|at| ((first + at * 3) % 10) as i32).collect()
+        (0..count).map(|index| ((first + index * 3) % 10) as i32).collect()
     }
-    fn some_of(&mut self, list: &[BrokerId]) -> Vec<BrokerId> {
+    fn subset_of(&mut self, list: &[BrokerId]) -> Vec<BrokerId> {
         let mask = self.below(64);
-        let mut some: Vec<_> = list
+        let mut subset: Vec<_> = list
             .iter()
             .enumerate()
-            .filter(|(at, _)| mask >> at & 1 == 1)
+            .filter(|(index, _)| mask >> index & 1 == 1)
             .map(|(_, id)| *id)
             .collect();
         if self.one_in(3) {
-            some.reverse();
+            subset.reverse();
         }
         if self.one_in(12) {
-            some.push(BrokerId(11));
+            subset.push(BrokerId(11));
         }
-        some
+        subset
     }
 }
 
 /// The model of partitions: records applied to plain structs.
 #[derive(Clone, Default)]
-struct Plain {
+struct Model {
     topics: BTreeMap<String, Uuid>,
     partitions: BTreeMap<(Uuid, i32), Partition>,
 }
 
-impl Plain {
+impl Model {
     fn apply(&mut self, record: &Record) {
         match record {
-            Record::Topic(it) => drop(self.topics.insert(it.name.clone(), it.topic_id)),
-            Record::RemoveTopic(it) => {
-                self.topics.retain(|_, id| *id != it.topic_id);
-                self.partitions.retain(|(id, _), _| *id != it.topic_id);
+            Record::Topic(entry) => drop(self.topics.insert(entry.name.clone(), entry.topic_id)),
+            Record::RemoveTopic(entry) => {
+                self.topics.retain(|_, id| *id != entry.topic_id);
+                self.partitions.retain(|(id, _), _| *id != entry.topic_id);
             }
-            Record::Partition(it) => {
-                let partition = Partition::from_record(it).unwrap();
-                self.partitions.insert((it.topic_id, it.partition_id), partition);
+            Record::Partition(entry) => {
+                let partition = Partition::from_record(entry).unwrap();
+                self.partitions.insert((entry.topic_id, entry.partition_id), partition);
             }
-            Record::PartitionChange(it) => {
-                let partition = self.partitions.get_mut(&(it.topic_id, it.partition_id)).unwrap();
-                *partition = partition.merge(it).unwrap();
+            Record::PartitionChange(entry) => {
+                let partition =
+                    self.partitions.get_mut(&(entry.topic_id, entry.partition_id)).unwrap();
+                *partition = partition.merge(entry).unwrap();
             }
-            Record::ClearElr(it) => {
+            Record::ClearElr(entry) => {
                 for ((id, _), partition) in &mut self.partitions {
-                    let named =
-                        it.topic_name.is_empty() || self.topics.get(&it.topic_name) == Some(id);
-                    if named && !(partition.elr.is_empty() && partition.last_known_elr.is_empty()) {
+                    let is_selected = entry.topic_name.is_empty()
+                        || self.topics.get(&entry.topic_name) == Some(id);
+                    if is_selected
+                        && !(partition.elr.is_empty() && partition.last_known_elr.is_empty())
+                    {
                         partition.elr.clear();
                         partition.last_known_elr.clear();
                         partition.partition_epoch += 1;
@@ -80,42 +83,46 @@ impl Plain {
         }
     }
 
-    fn on(&self, wanted: impl Fn(&Partition) -> bool) -> Vec<(Uuid, i32)> {
-        self.partitions.iter().filter(|(_, it)| wanted(it)).map(|(key, _)| *key).collect()
+    fn keys_where(&self, predicate: impl Fn(&Partition) -> bool) -> Vec<(Uuid, i32)> {
+        self.partitions
+            .iter()
+            .filter(|(_, partition)| predicate(partition))
+            .map(|(key, _)| *key)
+            .collect()
     }
 }
 
 /// A random next record that is valid for the image.
 fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
     let topic = {
-        let at = choices.below(image.counts().topics);
-        image.topics().nth(at)
+        let position = choices.below(image.counts().topics);
+        image.topics().nth(position)
     };
-    let partition_of = {
-        let at = choices.below(image.counts().partitions);
-        image.partitions().nth(at).map(PartitionView::to_owned)
+    let existing_partition = {
+        let position = choices.below(image.counts().partitions);
+        image.partitions().nth(position).map(PartitionView::to_owned)
     };
     let broker = {
-        let at = choices.below(image.brokers().count());
-        image.brokers().nth(at)
+        let position = choices.below(image.brokers().count());
+        image.brokers().nth(position)
     };
-    match (choices.below(20), topic, partition_of, broker) {
+    match (choices.below(20), topic, existing_partition, broker) {
         (0, ..) => {
             let mut record = register(choices.below(10) as i32, image.end_offset());
             record.fenced = choices.one_in(2);
             if choices.one_in(3)
-                && let Some(known) = image.broker(record.broker_id)
+                && let Some(existing) = image.broker(record.broker_id)
             {
-                record.incarnation_id = known.incarnation_id;
+                record.incarnation_id = existing.incarnation_id;
             }
             record.into()
         }
-        (1, .., Some(it)) => {
-            UnregisterBrokerRecord { broker_id: it.id, broker_epoch: it.epoch }.into()
+        (1, .., Some(broker)) => {
+            UnregisterBrokerRecord { broker_id: broker.id, broker_epoch: broker.epoch }.into()
         }
-        (2 | 3, .., Some(it)) => BrokerRegistrationChangeRecord {
-            broker_id: it.id,
-            broker_epoch: it.epoch,
+        (2 | 3, .., Some(broker)) => BrokerRegistrationChangeRecord {
+            broker_id: broker.id,
+            broker_epoch: broker.epoch,
             fenced: choices.below(3) as i8 - 1,
             in_controlled_shutdown: choices.below(2) as i8,
             cordoned_log_dirs: choices.one_in(3).then(Vec::new),
@@ -126,51 +133,58 @@ fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
             let n = image.end_offset() as u32;
             TopicRecord { name: format!("t{}-{n}", choices.below(9)), topic_id: topic_id(n) }.into()
         }
-        (6, Some(it), ..) if choices.one_in(2) => RemoveTopicRecord { topic_id: it.id() }.into(),
-        (6..=9, Some(it), ..) => {
-            let index = it.next_partition_index() + if choices.one_in(8) { 3 } else { 0 };
+        (6, Some(topic), ..) if choices.one_in(2) => {
+            RemoveTopicRecord { topic_id: topic.id() }.into()
+        }
+        (6..=9, Some(topic), ..) => {
+            let index = topic.next_partition_index() + if choices.one_in(8) { 3 } else { 0 };
             let index = if choices.one_in(9) { choices.below(5) as i32 } else { index };
             let mut record = partition(0, index, &choices.brokers());
-            record.topic_id = it.id();
-            record.isr = choices.some_of(&record.replicas);
+            record.topic_id = topic.id();
+            record.isr = choices.subset_of(&record.replicas);
             record.leader = record.isr.first().copied().unwrap_or(BrokerId(-1));
             record.eligible_leader_replicas =
-                choices.one_in(3).then(|| choices.some_of(&record.replicas));
+                choices.one_in(3).then(|| choices.subset_of(&record.replicas));
             if choices.one_in(6) {
-                record.adding_replicas = choices.some_of(&record.replicas);
+                record.adding_replicas = choices.subset_of(&record.replicas);
             }
             if choices.one_in(4) {
                 record.directories.clear();
             }
             record.into()
         }
-        (10..=15, _, Some(it), _) => {
+        (10..=15, _, Some(partition), _) => {
             let replicas = choices.one_in(5).then(|| ids(&choices.brokers()));
-            let now = replicas.clone().unwrap_or_else(|| it.replicas.clone());
-            let directories = (replicas.is_some() || choices.one_in(8))
-                .then(|| now.iter().map(|id| Uuid::from_u128(0xd100 + id.0 as u128)).collect());
+            let new_replicas = replicas.clone().unwrap_or_else(|| partition.replicas.clone());
+            let directories = (replicas.is_some() || choices.one_in(8)).then(|| {
+                new_replicas.iter().map(|id| Uuid::from_u128(0xd100 + id.0 as u128)).collect()
+            });
             PartitionChangeRecord {
-                partition_id: it.index,
-                topic_id: it.topic_id,
-                isr: choices.one_in(2).then(|| choices.some_of(&now)),
-                leader: [-2, -2, -1, now[0].0][choices.below(4)],
-                removing_replicas: choices.one_in(6).then(|| choices.some_of(&it.replicas)),
+                partition_id: partition.index,
+                topic_id: partition.topic_id,
+                isr: choices.one_in(2).then(|| choices.subset_of(&new_replicas)),
+                leader: [-2, -2, -1, new_replicas[0].0][choices.below(4)],
+                removing_replicas: choices
+                    .one_in(6)
+                    .then(|| choices.subset_of(&partition.replicas)),
                 adding_replicas: choices.one_in(6).then(Vec::new),
                 leader_recovery_state: [-1, -1, 0, 1][choices.below(4)],
-                eligible_leader_replicas: choices.one_in(3).then(|| choices.some_of(&now)),
-                last_known_elr: choices.one_in(4).then(|| choices.some_of(&now)),
+                eligible_leader_replicas: choices
+                    .one_in(3)
+                    .then(|| choices.subset_of(&new_replicas)),
+                last_known_elr: choices.one_in(4).then(|| choices.subset_of(&new_replicas)),
                 replicas,
                 directories,
             }
             .into()
         }
-        (16, Some(it), ..) => ClearElrRecord {
-            topic_name: if choices.one_in(2) { it.name().to_owned() } else { String::new() },
+        (16, Some(topic), ..) => ClearElrRecord {
+            topic_name: if choices.one_in(2) { topic.name().to_owned() } else { String::new() },
         }
         .into(),
         (17, topic, ..) => ConfigRecord {
             resource_type: if topic.is_some() { 2 } else { 4 },
-            resource_name: topic.map_or(String::new(), |it| it.name().to_owned()),
+            resource_name: topic.map_or(String::new(), |topic| topic.name().to_owned()),
             name: format!("key{}", choices.below(3)),
             value: choices.one_in(2).then(|| format!("{}", choices.below(100))),
         }
@@ -194,7 +208,7 @@ fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
 /// The content of an image by key, for comparing changes with the state.
 fn record_changes<'a>(
     changes: impl IntoIterator<Item = ObjectChange<'a>>,
-    known: &mut BTreeMap<String, String>,
+    contents: &mut BTreeMap<String, String>,
 ) {
     for change in changes {
         let (key, value) = match change.what {
@@ -204,8 +218,12 @@ fn record_changes<'a>(
             ChangedObject::Deleted(DeletedObject::Partition { topic, partition }) => {
                 (format!("partition {topic}-{}", partition.index), None)
             }
-            ChangedObject::Deleted(DeletedObject::Config(it)) => (format!("config {it:?}"), None),
-            ChangedObject::Deleted(DeletedObject::Quota(it)) => (format!("quota {it:?}"), None),
+            ChangedObject::Deleted(DeletedObject::Config(object)) => {
+                (format!("config {object:?}"), None)
+            }
+            ChangedObject::Deleted(DeletedObject::Quota(object)) => {
+                (format!("quota {object:?}"), None)
+            }
             ChangedObject::Deleted(DeletedObject::Broker { id, .. }) => {
                 (format!("broker {id:?}"), None)
             }
@@ -213,93 +231,97 @@ fn record_changes<'a>(
             ChangedObject::Feature(name, level) => {
                 (format!("feature {name}"), Some(level.to_string()))
             }
-            ChangedObject::Broker(it, life) => {
-                (format!("broker {:?}", it.id), Some(format!("{it:?} {life:?}")))
+            ChangedObject::Broker(object, incarnation) => {
+                (format!("broker {:?}", object.id), Some(format!("{object:?} {incarnation:?}")))
             }
-            ChangedObject::Closed(life, it) => {
-                (format!("life {}", life.id), Some(format!("{life:?} {it:?}")))
+            ChangedObject::Closed(incarnation, object) => {
+                (format!("life {}", incarnation.id), Some(format!("{incarnation:?} {object:?}")))
             }
-            ChangedObject::Controller(it) => {
-                (format!("controller {:?}", it.id), Some(format!("{it:?}")))
+            ChangedObject::Controller(object) => {
+                (format!("controller {:?}", object.id), Some(format!("{object:?}")))
             }
-            ChangedObject::Topic(it) => (format!("topic {}", it.name()), Some(it.id().to_string())),
-            ChangedObject::Partition(it) => (
-                format!("partition {}-{}", it.topic_name(), it.index()),
-                Some(format!("{:?}", it.to_owned())),
+            ChangedObject::Topic(object) => {
+                (format!("topic {}", object.name()), Some(object.id().to_string()))
+            }
+            ChangedObject::Partition(object) => (
+                format!("partition {}-{}", object.topic_name(), object.index()),
+                Some(format!("{:?}", object.to_owned())),
             ),
-            ChangedObject::Config(resource, it) => {
-                (format!("config {resource:?}"), Some(format!("{it:?}")))
+            ChangedObject::Config(resource, object) => {
+                (format!("config {resource:?}"), Some(format!("{object:?}")))
             }
-            ChangedObject::Quota(entity, it) => {
-                (format!("quota {entity:?}"), Some(format!("{it:?}")))
+            ChangedObject::Quota(entity, object) => {
+                (format!("quota {entity:?}"), Some(format!("{object:?}")))
             }
-            ChangedObject::ProducerBlock(it) => {
-                (format!("block {:?}", it.broker_id), Some(format!("{it:?}")))
+            ChangedObject::ProducerBlock(object) => {
+                (format!("block {:?}", object.broker_id), Some(format!("{object:?}")))
             }
             other => (format!("{other:?}"), Some(String::new())),
         };
         match value {
-            Some(value) => drop(known.insert(key, value)),
-            None => drop(known.remove(&key)),
+            Some(value) => drop(contents.insert(key, value)),
+            None => drop(contents.remove(&key)),
         }
     }
 }
 
-fn everything(image: &Image) -> BTreeMap<String, String> {
-    let mut known = BTreeMap::new();
-    record_changes(image.changed_since(-1, ObjectKinds::ALL), &mut known);
-    known
+fn image_contents(image: &Image) -> BTreeMap<String, String> {
+    let mut contents = BTreeMap::new();
+    record_changes(image.changed_since(-1, ObjectKinds::ALL), &mut contents);
+    contents
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn every_way_to_an_image_leads_to_the_same(
+    fn replay_snapshot_and_deltas_give_same_image(
         numbers in proptest::collection::vec(any::<u32>(), 1500),
         pick in any::<proptest::sample::Index>(),
     ) {
         let mut choices = Choices(numbers.iter());
-        let mut build = Build::default();
-        build.add(metadata_version(30));
-        let mut plain = Plain::default();
-        let mut older = vec![build.image.clone()];
+        let mut builder = ImageBuilder::default();
+        builder.add(metadata_version(30));
+        let mut model = Model::default();
+        let mut older = vec![builder.image.clone()];
         while !choices.0.as_slice().is_empty() {
-            let record = next_record(&build.image, &mut choices);
+            let record = next_record(&builder.image, &mut choices);
             let sessionless = match &record {
-                Record::RegisterBroker(it) if choices.one_in(3) => {
-                    vec![it.broker_id]
+                Record::RegisterBroker(registration) if choices.one_in(3) => {
+                    vec![registration.broker_id]
                 }
                 _ => Vec::new(),
             };
-            build.try_add_with(record.clone(), &sessionless).expect("the record fits");
-            plain.apply(&record);
-            older.push(build.image.clone());
+            builder.try_add_with(record.clone(), &sessionless).expect("the record fits");
+            model.apply(&record);
+            older.push(builder.image.clone());
         }
-        let image = build.image;
+        let image = builder.image;
 
         prop_assert_eq!(&reloaded(&image, true), &image);
         prop_assert!(reloaded(&image, false).records().eq(image.records()));
-        same_as_plain(&image, &plain);
-        same_as_plain(&reloaded(&image, true), &plain);
+        assert_matches_model(&image, &model);
+        assert_matches_model(&reloaded(&image, true), &model);
 
-        let then = pick.get(&older);
-        let mut known = everything(then);
-        record_changes(image.changes(then.end_offset() - 1, ObjectKinds::ALL), &mut known);
-        prop_assert_eq!(known, everything(&image));
+        let old_image = pick.get(&older);
+        let mut contents = image_contents(old_image);
+        record_changes(image.changes(old_image.end_offset() - 1, ObjectKinds::ALL), &mut contents);
+        prop_assert_eq!(contents, image_contents(&image));
     }
 }
 
-fn same_as_plain(image: &Image, plain: &Plain) {
+fn assert_matches_model(image: &Image, model: &Model) {
     let sorted = |views: &mut dyn Iterator<Item = PartitionView<'_>>| {
-        let mut keys: Vec<_> = views.map(|it| (it.topic_id(), it.index())).collect();
+        let mut keys: Vec<_> =
+            views.map(|partition| (partition.topic_id(), partition.index())).collect();
         keys.sort();
         keys
     };
-    let topics: Vec<_> = image.topics().map(|it| (it.name().to_owned(), it.id())).collect();
-    assert_eq!(topics, plain.topics.clone().into_iter().collect::<Vec<_>>());
-    assert_eq!(sorted(&mut image.partitions()), plain.on(|_| true));
-    for ((id, index), expected) in &plain.partitions {
+    let topics: Vec<_> =
+        image.topics().map(|topic| (topic.name().to_owned(), topic.id())).collect();
+    assert_eq!(topics, model.topics.clone().into_iter().collect::<Vec<_>>());
+    assert_eq!(sorted(&mut image.partitions()), model.keys_where(|_| true));
+    for ((id, index), expected) in &model.partitions {
         let view = image.partition(*id, *index).expect("the plain model has it");
         assert_eq!(view.to_owned(), *expected);
         assert_eq!(view.replicas(), expected.replicas);
@@ -313,27 +335,32 @@ fn same_as_plain(image: &Image, plain: &Plain) {
     }
     for broker in (0..12).map(BrokerId) {
         let start = PartitionCursor::default();
-        let naming = plain.on(|it| it.borrow().members().contains(&broker));
-        assert_eq!(sorted(&mut image.partitions_on_broker(broker, start)), naming);
-        let on = plain.on(|it| it.replicas.contains(&broker));
-        assert_eq!(image.replica_count(broker), on.len());
-        let led = plain.on(|it| it.leader == Some(broker));
-        assert_eq!(image.leader_count(broker), led.len());
+        let with_broker =
+            model.keys_where(|partition| partition.borrow().members().contains(&broker));
+        assert_eq!(sorted(&mut image.partitions_on_broker(broker, start)), with_broker);
+        let hosted = model.keys_where(|partition| partition.replicas.contains(&broker));
+        assert_eq!(image.replica_count(broker), hosted.len());
+        let led_partitions = model.keys_where(|partition| partition.leader == Some(broker));
+        assert_eq!(image.leader_count(broker), led_partitions.len());
         // In slices of one partition, each continuing after the previous one.
         let mut slices = Vec::new();
         let mut cursor = start;
-        while let Some(it) = image.partitions_on_broker(broker, cursor).next() {
-            slices.push((it.topic_id(), it.index()));
-            cursor = it.next();
+        while let Some(partition) = image.partitions_on_broker(broker, cursor).next() {
+            slices.push((partition.topic_id(), partition.index()));
+            cursor = partition.next();
         }
         slices.sort();
-        assert_eq!(slices, naming);
+        assert_eq!(slices, with_broker);
     }
     let counts = image.counts();
-    assert_eq!((counts.topics, counts.partitions), (plain.topics.len(), plain.partitions.len()));
-    assert_eq!(counts.leaderless, plain.on(|it| it.leader.is_none()).len());
-    let not_preferred = plain.on(|it| it.leader.is_none() || it.leader != it.preferred_leader());
+    assert_eq!((counts.topics, counts.partitions), (model.topics.len(), model.partitions.len()));
+    assert_eq!(counts.leaderless, model.keys_where(|partition| partition.leader.is_none()).len());
+    let not_preferred = model.keys_where(|partition| {
+        partition.leader.is_none() || partition.leader != partition.preferred_leader()
+    });
     assert_eq!(counts.not_preferred, not_preferred.len());
-    let behind = plain.on(|it| it.isr.len() + it.adding.len() < it.replicas.len());
-    assert_eq!(counts.under_replicated, behind.len());
+    let under_replicated = model.keys_where(|partition| {
+        partition.isr.len() + partition.adding.len() < partition.replicas.len()
+    });
+    assert_eq!(counts.under_replicated, under_replicated.len());
 }

@@ -10,11 +10,11 @@ use crate::records::*;
 
 /// An image under construction: each record is a separate batch, one second after the previous one.
 #[derive(Default)]
-pub(super) struct Build {
+pub(super) struct ImageBuilder {
     pub(super) image: Image,
 }
 
-impl Build {
+impl ImageBuilder {
     /// Applies the record at the next offset.
     #[track_caller]
     pub(super) fn add(&mut self, record: impl Into<Record>) -> Offset {
@@ -94,13 +94,13 @@ pub(super) fn partition(topic: u32, index: i32, replicas: &[i32]) -> PartitionRe
 }
 
 /// The image after writing and loading a snapshot, with or without the file beside it.
-pub(super) fn reloaded(image: &Image, with_side: bool) -> Image {
-    let side = with_side.then(|| image.side_bytes().into());
+pub(super) fn reloaded(image: &Image, with_extra_state: bool) -> Image {
+    let extra_state = with_extra_state.then(|| image.side_bytes().into());
     let mut loader =
-        SnapshotLoader::new(image.end_offset(), image.last_epoch(), side).expect("it reads");
+        SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
     let features = image.features();
-    let head = snapshot_head(image.last_time, features.kraft_version(), features.voters());
-    head.iter().for_each(|record| loader.control(record));
+    let header = snapshot_head(image.last_time, features.kraft_version(), features.voters());
+    header.iter().for_each(|record| loader.control(record));
     for record in image.records() {
         loader.record(&record).expect("a snapshot's records fit each other");
     }

@@ -35,35 +35,38 @@ impl AdmissionPlan {
 }
 
 /// Asks the controllers which replicas the broker of this properties file would lose. It may register if
-/// there are none, or if `agreed` is the code of this plan.
-pub async fn admit_diverged_broker(file: &Path, agreed: Option<&str>) -> Result<AdmissionPlan> {
+/// there are none, or if `confirmation` is the code of this plan.
+pub async fn admit_diverged_broker(
+    file: &Path,
+    confirmation: Option<&str>,
+) -> Result<AdmissionPlan> {
     let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
     let disks = BrokerLogDirs::read(&kafka_client::read_properties(file)?)?;
-    let strays = ask_leader(&controllers, &disks, None).await?;
+    let strays = send_admission_request(&controllers, &disks, None).await?;
     let mut plan = AdmissionPlan { disks, strays, is_agreed: false };
     ensure!(
-        agreed.is_none_or(|code| code == plan.code()),
+        confirmation.is_none_or(|code| code == plan.code()),
         "--confirm: the code does not match the current list of replicas; run the command without --confirm to see it"
     );
-    if agreed.is_some() || plan.strays.is_empty() {
-        ask_leader(&controllers, &plan.disks, Some(plan.strays.clone())).await?;
+    if confirmation.is_some() || plan.strays.is_empty() {
+        send_admission_request(&controllers, &plan.disks, Some(plan.strays.clone())).await?;
         plan.is_agreed = true;
     }
     Ok(plan)
 }
 
 /// The replicas that a broker with these disks would lose.
-async fn ask_leader(
+async fn send_admission_request(
     controllers: &BootstrapControllers,
     disks: &BrokerLogDirs,
-    agreed: Option<Vec<ReplicasOnDisk>>,
+    accepted_strays: Option<Vec<ReplicasOnDisk>>,
 ) -> Result<Vec<ReplicasOnDisk>> {
     let MetaProperties { cluster_id, node_id, directory_id, .. } = &disks.owner;
     let request = AdmitDivergedBroker {
         broker_id: node_id.0,
         directory_id: *directory_id,
         holds: disks.held(),
-        agreed,
+        agreed: accepted_strays,
     };
     match send_to_leader(controllers, cluster_id, &YaktRequest::AdmitDivergedBroker(request))
         .await?

@@ -35,23 +35,23 @@ pub enum Export {
 
 /// Writes Kafka's files from the store of a stopped node into `output`, and returns their paths. An existing
 /// file is an error.
-pub async fn export(settings: &Settings, what: Export, output: &Path) -> Result<Vec<PathBuf>> {
-    export_with_warnings(settings, what, output, &|_| {}).await
+pub async fn export(settings: &Settings, kind: Export, output: &Path) -> Result<Vec<PathBuf>> {
+    export_with_warnings(settings, kind, output, &|_| {}).await
 }
 
 /// The same. `warn` gets the consequences that the operator may not expect.
 pub async fn export_with_warnings(
     settings: &Settings,
-    what: Export,
+    kind: Export,
     output: &Path,
     warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
-    if let Export::Controllers(controllers, from) = &what {
+    if let Export::Controllers(controllers, from) = &kind {
         return migrate_to_kafka::write(settings, from, controllers, output, warn).await;
     }
-    let _held = stopped_node::lock_directory(settings)?;
-    let stopped = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
-    let published = stopped.published();
+    let _lock = stopped_node::lock_directory(settings)?;
+    let store = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
+    let published = store.published();
     ensure!(
         published.image.end_offset() > 0,
         "{} holds no committed records yet",
@@ -59,14 +59,14 @@ pub async fn export_with_warnings(
     );
     fs::create_dir_all(output).with_context(|| format!("cannot create {}", output.display()))?;
     let history = published.log.history();
-    let written = if what == Export::Log {
+    let written = if kind == Export::Log {
         let first = history.map_or(0, |history| history.first_offset());
         write_log(published, first, output, SEGMENT_BYTES_MAX)
     } else {
         write_snapshot(published, SnapshotHeader::of(&published.image), output)
             .map(|path| vec![path])
     };
-    stopped.close();
+    store.close();
     written
 }
 
@@ -77,11 +77,11 @@ pub(crate) fn write_log(
     output: &Path,
     segment_bytes: usize,
 ) -> Result<Vec<PathBuf>> {
-    let tail = &published.log;
+    let log = &published.log;
     let mut segments: Vec<PathBuf> = Vec::new();
     let mut open: Option<(File, usize)> = None;
-    while next < tail.end() {
-        for batch in tail.slice(next, READ_BYTES_MAX)? {
+    while next < log.end() {
+        for batch in log.slice(next, READ_BYTES_MAX)? {
             let fits = |&(_, size): &(File, usize)| size + batch.len() <= segment_bytes;
             let (mut file, size) = match open.take().filter(fits) {
                 Some(open) => open,
@@ -105,14 +105,14 @@ pub(crate) fn write_log(
 /// Writes the state at the end of the log as a snapshot with this header.
 pub(crate) fn write_snapshot(
     published: &PublishedState,
-    head: SnapshotHeader,
+    header: SnapshotHeader,
     output: &Path,
 ) -> Result<PathBuf> {
     let image = &published.image;
     let metadata_version = image.features().metadata_version().context("the log is still empty")?;
     let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
     let path = output.join(id.file_name());
-    snapshot_file::write(&path, id, &head, metadata_version, image.records())?;
+    snapshot_file::write(&path, id, &header, metadata_version, image.records())?;
     Ok(path)
 }
 
@@ -124,16 +124,16 @@ mod tests {
     use crate::records::{NoOpRecord, Record};
 
     #[test]
-    fn the_log_is_cut_into_segments() {
-        let mut tail = MetadataLog::default();
+    fn log_is_split_into_segments() {
+        let mut log = MetadataLog::default();
         let batch = |offset| {
             Batch::build(offset, 1, 0, 30, &[Record::from(NoOpRecord::default())]).expect("a batch")
         };
         let size = batch(0).len();
         for offset in 0..5 {
-            tail.push(batch(offset));
+            log.push(batch(offset));
         }
-        let published = PublishedState { log: tail, ..PublishedState::default() };
+        let published = PublishedState { log, ..PublishedState::default() };
         let output = tempfile::tempdir().expect("a directory");
         let segments = write_log(&published, 0, output.path(), 2 * size + 1).expect("written");
         let names: Vec<_> = segments.iter().map(|path| path.file_name().expect("a name")).collect();

@@ -42,8 +42,8 @@ pub struct LogCopy {
 type CopiedBatches<'a> = Box<dyn Iterator<Item = Result<LoggedBatch>> + 'a>;
 
 enum CopiedLog {
-    Yakts { offline_log: Box<OfflineLog>, _lock: LockedDirectory },
-    Kafkas { copy: Box<KafkaMetadataDir>, image: Box<Image>, tail: MetadataLog },
+    Yakt { offline_log: Box<OfflineLog>, _lock: LockedDirectory },
+    Kafka { copy: Box<KafkaMetadataDir>, image: Box<Image>, tail: MetadataLog },
 }
 
 /// A topic, or partitions of it, that one copy has and another one lacks.
@@ -60,18 +60,18 @@ pub struct MissingTopic {
 impl LogCopy {
     /// Reads a metadata directory. Its controller must not run; a broker may.
     pub async fn read(settings: &Settings, directory: &Path) -> Result<Self, UnreadableCopy> {
-        let shown = directory.display();
+        let path = directory.display();
         if !Quorum::has_log(directory) {
-            return Self::read_kafkas(directory);
+            return Self::read_kafka_copy(directory);
         }
         let lock = LockedDirectory::take(directory).map_err(UnreadableCopy::InUse)?;
         let read = async {
             let owner = MetaProperties::read(directory)?;
             let owner =
-                owner.with_context(|| format!("{shown} has no {}", meta_properties::FILE))?;
+                owner.with_context(|| format!("{path} has no {}", meta_properties::FILE))?;
             let clock = Arc::new(SystemClock::new());
             let offline_log = OfflineLog::read(directory, settings.log_format, clock).await;
-            anyhow::Ok((owner, offline_log.with_context(|| shown.to_string())?))
+            anyhow::Ok((owner, offline_log.with_context(|| path.to_string())?))
         };
         let (owner, offline_log) = read.await.map_err(UnreadableCopy::Damaged)?;
         Ok(Self {
@@ -80,67 +80,67 @@ impl LogCopy {
             end: offline_log.end,
             epoch: offline_log.epoch,
             flaw: offline_log.startup_error.clone(),
-            log: CopiedLog::Yakts { offline_log: Box::new(offline_log), _lock: lock },
+            log: CopiedLog::Yakt { offline_log: Box::new(offline_log), _lock: lock },
         })
     }
 
-    fn read_kafkas(directory: &Path) -> Result<Self, UnreadableCopy> {
+    fn read_kafka_copy(directory: &Path) -> Result<Self, UnreadableCopy> {
         let read = KafkaMetadataDir::read(directory)
             .and_then(|copy| Ok((copy.image()?, copy)))
             .with_context(|| directory.display().to_string());
         let (image, copy) = read.map_err(UnreadableCopy::Damaged)?;
         let tail =
             MetadataLog::without_records(copy.end.end_offset, copy.log.epochs().iter().copied());
-        let read = Self {
+        let log_copy = Self {
             directory: directory.to_owned(),
             owner: copy.owner.clone(),
             end: copy.end,
             epoch: copy.quorum_state.epoch.max(copy.end.epoch),
             flaw: None,
-            log: CopiedLog::Kafkas { copy: Box::new(copy), image: Box::new(image), tail },
+            log: CopiedLog::Kafka { copy: Box::new(copy), image: Box::new(image), tail },
         };
-        match &read.log {
-            CopiedLog::Kafkas { copy, .. } if copy.unused.is_none() && !read.is_brokers() => {
-                let shown = directory.display();
-                let runs =
-                    anyhow::anyhow!("{shown}: {} is running: stop it first", read.owner_name());
-                Err(UnreadableCopy::InUse(runs))
+        match &log_copy.log {
+            CopiedLog::Kafka { copy, .. } if copy.unused.is_none() && !log_copy.is_brokers() => {
+                let path = directory.display();
+                let error =
+                    anyhow::anyhow!("{path}: {} is running: stop it first", log_copy.owner_name());
+                Err(UnreadableCopy::InUse(error))
             }
-            _ => Ok(read),
+            _ => Ok(log_copy),
         }
     }
 
     /// The state at the end of the log.
     pub fn image(&self) -> &Image {
         match &self.log {
-            CopiedLog::Yakts { offline_log, .. } => offline_log.image(),
-            CopiedLog::Kafkas { image, .. } => image,
+            CopiedLog::Yakt { offline_log, .. } => offline_log.image(),
+            CopiedLog::Kafka { image, .. } => image,
         }
     }
 
     /// The voters that the copy names.
     pub fn voters(&self) -> Vec<Voter> {
         match &self.log {
-            CopiedLog::Yakts { offline_log, .. } => offline_log.published().quorum.voters.to_vec(),
-            CopiedLog::Kafkas { image, .. } => image.features().voters().to_vec(),
+            CopiedLog::Yakt { offline_log, .. } => offline_log.published().quorum.voters.to_vec(),
+            CopiedLog::Kafka { image, .. } => image.features().voters().to_vec(),
         }
     }
 
     /// The log and the state at its end, if the copy belongs to a YAKt controller.
     pub fn published(&self) -> Option<&PublishedState> {
         match &self.log {
-            CopiedLog::Yakts { offline_log, .. } => Some(offline_log.published()),
-            CopiedLog::Kafkas { .. } => None,
+            CopiedLog::Yakt { offline_log, .. } => Some(offline_log.published()),
+            CopiedLog::Kafka { .. } => None,
         }
     }
 
     /// Whether it belongs to a broker.
     pub fn is_brokers(&self) -> bool {
         let id = self.owner.node_id;
-        let is_kafkas = matches!(self.log, CopiedLog::Kafkas { .. });
-        is_kafkas
+        let is_kafka_copy = matches!(self.log, CopiedLog::Kafka { .. });
+        is_kafka_copy
             && self.image().broker(id).is_some()
-            && !self.voters().iter().any(|it| it.id == id)
+            && !self.voters().iter().any(|voter| voter.id == id)
     }
 
     /// Its owner, as messages name it.
@@ -150,24 +150,25 @@ impl LogCopy {
 
     /// Newest first. Of two that end alike, the one of a YAKt controller comes first, because it holds more.
     pub fn rank(&self) -> impl Ord + use<> {
-        Reverse((self.end, matches!(self.log, CopiedLog::Yakts { .. })))
+        Reverse((self.end, matches!(self.log, CopiedLog::Yakt { .. })))
     }
 
     /// What the other copy has and this one lacks. Nothing, if this log contains all of the other one: then
     /// the topics were deleted later.
     pub fn missing_topics(&self, other: &Self) -> Vec<MissingTopic> {
-        let (image, others) = (self.image(), other.image());
+        let (image, other_image) = (self.image(), other.image());
         let tail = match &self.log {
-            CopiedLog::Yakts { offline_log, .. } => &offline_log.published().log,
-            CopiedLog::Kafkas { tail, .. } => tail,
+            CopiedLog::Yakt { offline_log, .. } => &offline_log.published().log,
+            CopiedLog::Kafka { tail, .. } => tail,
         };
-        if tail.holds(others.end_offset(), others.last_epoch()) {
+        if tail.holds(other_image.end_offset(), other_image.last_epoch()) {
             return Vec::new();
         }
-        let unknown = others.topics().map(|topic| {
+        let unknown = other_image.topics().map(|topic| {
             let known = image.topic(topic.id());
             let is_unknown = |index| known.is_none_or(|known| known.partition(index).is_none());
-            let partitions = topic.partitions().filter(|it| is_unknown(it.index())).count();
+            let partitions =
+                topic.partitions().filter(|partition| is_unknown(partition.index())).count();
             MissingTopic { name: topic.name().to_owned(), topic_id: topic.id(), partitions }
         });
         unknown.filter(|topic| topic.partitions > 0).collect()
@@ -175,19 +176,19 @@ impl LogCopy {
 
     /// The state where the log begins, and the batches after it. Blocks.
     pub fn first_state_and_batches(&self) -> Result<(Image, CopiedBatches<'_>)> {
-        let (beginning, mut log): (_, CopiedBatches<'_>) = match &self.log {
-            CopiedLog::Yakts { offline_log, .. } => {
-                let beginning = offline_log.first_state()?;
-                let from = beginning.as_ref().map_or(0, Image::end_offset);
-                (beginning, Box::new(offline_log.log(from)))
+        let (start_state, mut log): (_, CopiedBatches<'_>) = match &self.log {
+            CopiedLog::Yakt { offline_log, .. } => {
+                let start_state = offline_log.first_state()?;
+                let from = start_state.as_ref().map_or(0, Image::end_offset);
+                (start_state, Box::new(offline_log.log(from)))
             }
-            CopiedLog::Kafkas { copy, .. } => {
+            CopiedLog::Kafka { copy, .. } => {
                 let batches = copy.log.batches().map(|batch| batch.map(LoggedBatch::from));
                 (copy.log.first_state()?, Box::new(batches))
             }
         };
-        if let Some(beginning) = beginning {
-            return Ok((beginning, log));
+        if let Some(start_state) = start_state {
+            return Ok((start_state, log));
         }
         // A snapshot needs a metadata.version, and no open transaction.
         let mut image = Image::default();
@@ -209,9 +210,9 @@ pub enum UnreadableCopy {
 }
 
 impl From<UnreadableCopy> for anyhow::Error {
-    fn from(why: UnreadableCopy) -> Self {
-        let (UnreadableCopy::InUse(why) | UnreadableCopy::Damaged(why)) = why;
-        why
+    fn from(error: UnreadableCopy) -> Self {
+        let (UnreadableCopy::InUse(error) | UnreadableCopy::Damaged(error)) = error;
+        error
     }
 }
 
@@ -223,14 +224,14 @@ pub(crate) async fn running_voters(
 ) -> Result<String> {
     let settings = Settings { cluster_id: cluster_id.to_owned(), ..settings.clone() };
     let security = ConnectionSecurity::load(&settings)?;
-    let there = quorum::voters_with_log(&settings, security, voters).await;
-    Ok(listed(there))
+    let running = quorum::voters_with_log(&settings, security, voters).await;
+    Ok(listed(running))
 }
 
 /// Refuses copies of different clusters, and directories that are named twice.
 pub(crate) fn check_same_cluster(copies: &[LogCopy]) -> Result<()> {
     let Some((first, others)) = copies.split_first() else { return Ok(()) };
-    for (place, other) in others.iter().enumerate() {
+    for (index, other) in others.iter().enumerate() {
         ensure!(
             other.owner.cluster_id == first.owner.cluster_id,
             "{} belongs to cluster {}, and {} to cluster {}",
@@ -239,9 +240,9 @@ pub(crate) fn check_same_cluster(copies: &[LogCopy]) -> Result<()> {
             other.directory.display(),
             other.owner.cluster_id
         );
-        let is_same = |it: &LogCopy| it.directory == other.directory;
+        let is_same = |copy: &LogCopy| copy.directory == other.directory;
         ensure!(
-            !copies[..=place].iter().any(is_same),
+            !copies[..=index].iter().any(is_same),
             "{} is named twice",
             other.directory.display()
         );

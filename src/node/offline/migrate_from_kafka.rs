@@ -47,26 +47,26 @@ pub fn check_migration_target(settings: &Settings, cluster_id: &str) -> Result<(
 
 /// Creates the data directories of these settings from the copies that were found. They must not hold a log
 /// yet. The node that starts on them continues where the old quorum ended.
-pub async fn migrate_from_kafka(mut settings: Settings, found: &KafkaQuorumCopies) -> Result<()> {
+pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopies) -> Result<()> {
     let directory = settings.metadata_log_dir.clone();
-    let best = found.best();
+    let best = copies.best();
     let _lock = LockedDirectory::take(&directory)?;
     check_migration_target(&settings, &best.owner.cluster_id)?;
-    let mark = directory.join(UNFINISHED);
-    write_durably(&mark, b"")?;
+    let marker = directory.join(UNFINISHED);
+    write_durably(&marker, b"")?;
     let imported_log = ImportedLog {
         cluster_id: best.owner.cluster_id.clone(),
-        beginning: best.log.first_state()?,
+        start_state: best.log.first_state()?,
         log: best.log.batches(),
-        image: &found.image,
-        epoch: found.next_epoch(),
+        image: &copies.image,
+        epoch: copies.next_epoch(),
         may_be_old: false,
     };
     Box::pin(write_imported_log(&mut settings, imported_log)).await?;
     let mut meta = MetaProperties::read(&directory)?.context("it was just written")?;
-    meta.earlier_controllers = earlier_controllers(found.controllers.iter().cloned(), &settings);
+    meta.earlier_controllers = earlier_controllers(copies.controllers.iter().cloned(), &settings);
     meta.write(&directory, SystemClock::new().now())?;
-    fs::remove_file(&mark).with_context(|| format!("cannot remove {}", mark.display()))
+    fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
 }
 
 /// Addresses of the replaced controllers, which the node will ask whether one is active again. `known`:
@@ -80,16 +80,16 @@ pub(crate) fn earlier_controllers(
     let configured = settings.controller_quorum_voters.iter();
     let configured = configured.map(|(_, host, port)| (host.clone(), *port));
     // Port 0 meant a different port at each start.
-    let is_place = |(host, port): &(String, u16)| !host.is_empty() && *port != 0;
-    let places: BTreeSet<_> = known.chain(configured).filter(is_place).collect();
-    places.into_iter().take(EARLIER_CONTROLLERS_MAX).collect()
+    let is_valid = |(host, port): &(String, u16)| !host.is_empty() && *port != 0;
+    let addresses: BTreeSet<_> = known.chain(configured).filter(is_valid).collect();
+    addresses.into_iter().take(EARLIER_CONTROLLERS_MAX).collect()
 }
 
 /// The contents of a new log.
 pub(crate) struct ImportedLog<'a, L> {
     pub(crate) cluster_id: String,
     /// The state where the log begins; `None`: it begins empty.
-    pub(crate) beginning: Option<Image>,
+    pub(crate) start_state: Option<Image>,
     /// The batches after that state.
     pub(crate) log: L,
     /// The state at the end of the log.
@@ -112,35 +112,35 @@ where
 {
     let directory = settings.metadata_log_dir.clone();
     let (clock, random) = (SystemClock::new(), RandomSource::from_entropy());
-    let ask = FormatOptions {
+    let options = FormatOptions {
         cluster_id: imported_log.cluster_id,
         controllers: InitialControllers::None,
         ignore_formatted: true,
         ..FormatOptions::default()
     };
     let now = clock.now();
-    format::format(settings, &ask, now, &random)?;
+    format::format(settings, &options, now, &random)?;
     let meta = MetaProperties::read(&directory)?.context("format has just written it")?;
     settings.directory_id = meta.directory_id;
-    let ImportedLog { beginning, image, epoch, .. } = imported_log;
+    let ImportedLog { start_state, image, epoch, .. } = imported_log;
     let mut expected = image.clone();
-    let back = leader_change_batch(image, epoch, now, settings.node_id)?;
-    back.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
+    let leader_change = leader_change_batch(image, epoch, now, settings.node_id)?;
+    leader_change.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
     let end = expected.clone();
-    let raising = || {
+    let epoch_jumps = || {
         imported_log.may_be_old.then(|| epoch_jump_batches(&end, epoch, now)).into_iter().flatten()
     };
-    let more = || back.clone().map(Ok).into_iter().chain(raising());
-    for batch in raising() {
+    let extra_batches = || leader_change.clone().map(Ok).into_iter().chain(epoch_jumps());
+    for batch in epoch_jumps() {
         expected.apply_batch(&batch?, &[])?;
     }
     let log = imported_log.log.map(|logged| logged.map(Into::into));
-    let log = log.chain(more().map(|batch| batch.map(LoggedBatch::from)));
-    quorum::import_log(settings, beginning.as_ref(), log, epoch)?;
-    let mut stopped = OfflineStore::open(settings, Arc::new(clock)).await?;
-    stopped.take_snapshot().await?;
-    let is_same = stopped.published().image.records().eq(expected.visible().records());
-    stopped.close();
+    let log = log.chain(extra_batches().map(|batch| batch.map(LoggedBatch::from)));
+    quorum::import_log(settings, start_state.as_ref(), log, epoch)?;
+    let mut store = OfflineStore::open(settings, Arc::new(clock)).await?;
+    store.take_snapshot().await?;
+    let is_same = store.published().image.records().eq(expected.visible().records());
+    store.close();
     ensure!(is_same, "{} differs from the source after the import", directory.display());
     lost_log_recovery::note_log_created(settings, now)
 }
@@ -169,14 +169,14 @@ fn epoch_jump_batches(
 ) -> impl Iterator<Item = Result<Batch>> + '_ {
     let time = now.max(image.last_time());
     let metadata_version = image.features().metadata_version().unwrap_or_default();
-    let open = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
-    let mut records = open.into_iter().chain(epoch_jump_records(image.visible())).peekable();
+    let abort = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
+    let mut records = abort.into_iter().chain(epoch_jump_records(image.visible())).peekable();
     let mut next = image.end_offset();
     std::iter::from_fn(move || {
         records.peek()?;
-        let some: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
-        let batch = Batch::build(next, epoch, time, metadata_version, &some);
-        next += some.len() as Offset;
+        let chunk: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
+        let batch = Batch::build(next, epoch, time, metadata_version, &chunk);
+        next += chunk.len() as Offset;
         Some(batch.map_err(Into::into))
     })
 }

@@ -41,7 +41,7 @@ use crate::time_and_random::{Clock, SystemClock};
 use migration_directory::{MigrationDirectory, check_is_not_sealed};
 
 /// Interval between two rounds of requests to the other voters.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum interval between two messages on what this voter waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -50,15 +50,15 @@ struct Migration<'a> {
     settings: Arc<Settings>,
     security: ConnectionSecurity,
     directory: MigrationDirectory,
-    tell: &'a dyn Fn(&str),
+    on_progress: &'a dyn Fn(&str),
 }
 
 /// Returns when the controller of `target` may start on the directory of these settings: at once if the directory is
-/// converted already. `settings.cluster_id` must be set. `tell` gets messages for the operator.
+/// converted already. `settings.cluster_id` must be set. `on_progress` gets messages for the operator.
 pub async fn migrate_in_place(
     settings: Settings,
     target: MigrationTarget,
-    tell: &dyn Fn(&str),
+    on_progress: &dyn Fn(&str),
 ) -> Result<()> {
     let path = settings.metadata_log_dir.clone();
     check_is_not_sealed(&path, Some(target))?;
@@ -67,7 +67,7 @@ pub async fn migrate_in_place(
     }
     let security = ConnectionSecurity::load(&settings)?;
     let directory = MigrationDirectory { path, target };
-    let migration = Migration { settings: Arc::new(settings), security, directory, tell };
+    let migration = Migration { settings: Arc::new(settings), security, directory, on_progress };
     let (name, port) = migration.bind().await?;
     {
         let _lock = LockedDirectory::take(&migration.directory.path)?;
@@ -78,22 +78,22 @@ pub async fn migrate_in_place(
             // The seal is two files.
             migration.directory.seal()?;
         } else if migration.is_converted()? {
-            tell(&format!("This controller is migrated to {target} already."));
+            on_progress(&format!("This controller is migrated to {target} already."));
             return migration.directory.discard();
         }
     }
-    let (report, reported) = watch::channel(Box::pin(migration.prepare()).await?);
+    let (report, report_rx) = watch::channel(Box::pin(migration.prepare()).await?);
     let _lock = LockedDirectory::take(&migration.directory.path)?;
     let server = ReportServer {
         settings: Arc::clone(&migration.settings),
         security: migration.security.at(&name),
-        report: reported,
+        report: report_rx,
         exported: migration.directory.exported_log(),
     };
     let server = tokio::spawn(server.serve(port.listen()?));
-    let agreed = Box::pin(migration.wait_for_selected_log(&report)).await;
+    let selection = Box::pin(migration.wait_for_selected_log(&report)).await;
     server.abort();
-    agreed?;
+    selection?;
     migration.directory.seal()?;
     migration.directory.commit()?;
     migration.finish().map(drop)
@@ -116,8 +116,8 @@ impl Migration<'_> {
         );
         let listener = settings.listeners.iter().find(|listener| listener.name == *name);
         let listener = listener.with_context(|| format!("listeners has no {name}"))?;
-        let shown = format!("port {}", listener.port);
-        Ok((name.clone(), BoundPort::take(shown, &listener.host, listener.port).await?))
+        let label = format!("port {}", listener.port);
+        Ok((name.clone(), BoundPort::take(label, &listener.host, listener.port).await?))
     }
 
     fn voters(&self) -> Vec<i32> {
@@ -145,24 +145,24 @@ impl Migration<'_> {
     /// Converts this voter's log into the folder for the new contents, and returns its first report.
     async fn prepare(&self) -> Result<VoterReport> {
         let (target, stage) = (self.directory.target, self.directory.stage());
-        let new = self.directory.begin_new()?;
+        let new_dir = self.directory.begin_new()?;
         let log = match target {
             _ if stage == MigrationStage::Exported => Ok(None),
-            MigrationTarget::Yakt if self.has_kafka_log()? => self.import(&new).await,
-            MigrationTarget::Kafka if self.has_yakt_log()? => self.export(&new).await,
+            MigrationTarget::Yakt if self.has_kafka_log()? => self.import(&new_dir).await,
+            MigrationTarget::Kafka if self.has_yakt_log()? => self.export(&new_dir).await,
             _ => Ok(None),
         };
         if log.is_err() && stage == MigrationStage::Stopped {
             self.directory.discard()?;
         }
-        let (log, id, shown) = (log?, self.settings.node_id.0, self.directory.path.display());
-        (self.tell)(&match (stage, log) {
+        let (log, id, path) = (log?, self.settings.node_id.0, self.directory.path.display());
+        (self.on_progress)(&match (stage, log) {
             (MigrationStage::Stopped, Some(LogEnd { epoch, end_offset, .. })) => format!(
                 "Controller {id} is ready for the migration to {target}: its log ends at offset {end_offset}, epoch \
                  {epoch}. Restart all other controllers with the same command."
             ),
             (MigrationStage::Stopped, None) => format!(
-                "Warning: {shown} has no metadata log. If the other controllers lose theirs at a restart, too, do not \
+                "Warning: {path} has no metadata log. If the other controllers lose theirs at a restart, too, do not \
                  restart them: the cluster's metadata would be lost."
             ),
             _ => format!("Controller {id} continues its migration to {target}."),
@@ -172,45 +172,46 @@ impl Migration<'_> {
     }
 
     /// Writes a YAKt directory from Kafka's log.
-    async fn import(&self, new: &Path) -> Result<Option<LogEnd>> {
-        let found = KafkaQuorumCopies::read(slice::from_ref(&self.directory.path))?;
+    async fn import(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+        let copies = KafkaQuorumCopies::read(slice::from_ref(&self.directory.path))?;
         // It is used only if no voter has a newer one.
-        let found = KafkaQuorumCopies { is_complete: true, ..found };
-        if found.image.features().metadata_version().is_none() && found.image.brokers().len() == 0 {
+        let copies = KafkaQuorumCopies { is_complete: true, ..copies };
+        if copies.image.features().metadata_version().is_none() && copies.image.brokers().len() == 0
+        {
             return Ok(None);
         }
-        self.check_voters(&found.image, found.voters())?;
-        let findings = check_migration(&found, &self.settings);
+        self.check_voters(&copies.image, copies.voters())?;
+        let findings = check_migration(&copies, &self.settings);
         let obstacles = [findings.running, findings.obstacles].concat();
         ensure!(obstacles.is_empty(), "{}", obstacles.join("; "));
-        for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&found.image)) {
-            (self.tell)(&format!("Warning: {warning}."));
+        for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&copies.image)) {
+            (self.on_progress)(&format!("Warning: {warning}."));
         }
-        let (log_dirs, metadata_log_dir) = (vec![new.to_owned()], new.to_owned());
+        let (log_dirs, metadata_log_dir) = (vec![new_dir.to_owned()], new_dir.to_owned());
         let settings = Settings { log_dirs, metadata_log_dir, ..(*self.settings).clone() };
-        Box::pin(migrate_from_kafka(settings, &found)).await?;
-        let (end, known_epoch) = (found.best().end, found.best().quorum_state.epoch);
+        Box::pin(migrate_from_kafka(settings, &copies)).await?;
+        let (end, known_epoch) = (copies.best().end, copies.best().quorum_state.epoch);
         Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
     }
 
     /// Writes a Kafka directory from YAKt's log.
-    async fn export(&self, new: &Path) -> Result<Option<LogEnd>> {
+    async fn export(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
         let copy = LogCopy::read(&self.settings, &self.directory.path).await?;
-        if let Some(flaw) = &copy.flaw {
-            bail!("{}: {flaw}", copy.directory.display());
+        if let Some(defect) = &copy.flaw {
+            bail!("{}: {defect}", copy.directory.display());
         }
         if copy.image().features().metadata_version().is_none() {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
         if !Demotions::of(copy.image()).demoted().is_empty() {
-            (self.tell)(&format!("Warning: {EXPORT_WARNING}."));
+            (self.on_progress)(&format!("Warning: {EXPORT_WARNING}."));
         }
         if policy::is_in_use(copy.image()) {
-            (self.tell)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
+            (self.on_progress)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
         }
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
-        migrate_to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new)?;
+        migrate_to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new_dir)?;
         let (end, known_epoch) = (copy.end, copy.epoch);
         Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
     }
@@ -234,16 +235,16 @@ impl Migration<'_> {
 
     /// Returns when the folder for the new contents has what this voter continues with.
     async fn wait_for_selected_log(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
-        let mut told: Option<(String, Instant)> = None;
+        let mut last_logged: Option<(String, Instant)> = None;
         loop {
-            let peers = self.ask_peers().await;
+            let peers = self.query_peers().await;
             let step = next_step(&report.borrow(), &peers);
-            let why = match step {
-                MigrationStep::Wait(why) => why,
+            let reason = match step {
+                MigrationStep::Wait(reason) => reason,
                 MigrationStep::Seal => {
                     self.directory.seal()?;
                     report.send_modify(|report| report.stage = MigrationStage::Sealed);
-                    (self.tell)(
+                    (self.on_progress)(
                         "All controllers have stopped. The migration cannot be undone any more.",
                     );
                     continue;
@@ -251,7 +252,9 @@ impl Migration<'_> {
                 MigrationStep::Export => {
                     self.directory.export()?;
                     report.send_modify(|report| report.stage = MigrationStage::Exported);
-                    (self.tell)("This controller has the newest log, and offers it to the others.");
+                    (self.on_progress)(
+                        "This controller has the newest log, and offers it to the others.",
+                    );
                     continue;
                 }
                 MigrationStep::InstallOwnLog => return Ok(()),
@@ -261,18 +264,17 @@ impl Migration<'_> {
                     Err(error) => format!("the download from controller {id} failed: {error:#}"),
                 },
             };
-            if told
-                .as_ref()
-                .is_none_or(|(last, at)| *last != why && at.elapsed() >= PROGRESS_INTERVAL)
-            {
-                (self.tell)(&format!("Waiting: {why}."));
-                told = Some((why, Instant::now()));
+            if last_logged.as_ref().is_none_or(|(last, logged_at)| {
+                *last != reason && logged_at.elapsed() >= PROGRESS_INTERVAL
+            }) {
+                (self.on_progress)(&format!("Waiting: {reason}."));
+                last_logged = Some((reason, Instant::now()));
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn ask_peers(&self) -> Vec<(i32, PeerState)> {
+    async fn query_peers(&self) -> Vec<(i32, PeerState)> {
         let voters = self.settings.controller_quorum_voters.iter();
         let others = voters.filter(|(id, ..)| *id != self.settings.node_id);
         let mut peers = join_all(others.map(|(id, host, port)| async move {
@@ -296,29 +298,29 @@ impl Migration<'_> {
     async fn download(&self, from: BrokerId) -> Result<()> {
         let mut voters = self.settings.controller_quorum_voters.iter();
         let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is no voter")?;
-        let (new, id) = (self.directory.begin_new()?, self.settings.node_id);
-        let log = new.join(LOG_DIRECTORY);
+        let (new_dir, id) = (self.directory.begin_new()?, self.settings.node_id);
+        let log = new_dir.join(LOG_DIRECTORY);
         create_directory(&log)?;
         peer_protocol::download(&self.security, &(host.clone(), *port), &log).await?;
         let now = SystemClock::new().now();
         let mut meta = MetaProperties::new(self.settings.cluster_id.clone(), id, Uuid::nil());
-        meta.write(&new, now)?;
-        let image = KafkaMetadataDir::read(&new)?.image()?;
-        let own = image.features().voters().iter().find(|voter| voter.id == id);
-        meta.directory_id = own.context("its log does not name this voter")?.directory_id;
-        meta.write(&new, now)
+        meta.write(&new_dir, now)?;
+        let image = KafkaMetadataDir::read(&new_dir)?.image()?;
+        let voter = image.features().voters().iter().find(|voter| voter.id == id);
+        meta.directory_id = voter.context("its log does not name this voter")?.directory_id;
+        meta.write(&new_dir, now)
     }
 
     /// Replaces the files if that was decided, and returns whether it was.
     fn finish(&self) -> Result<bool> {
-        let aside = self.directory.finish(SystemClock::new().now())?;
-        if let Some(aside) = &aside {
-            (self.tell)(&format!(
+        let old_files = self.directory.finish(SystemClock::new().now())?;
+        if let Some(old_files) = &old_files {
+            (self.on_progress)(&format!(
                 "This controller is migrated to {}. Its old files are in {}.",
                 self.directory.target,
-                aside.display()
+                old_files.display()
             ));
         }
-        Ok(aside.is_some())
+        Ok(old_files.is_some())
     }
 }

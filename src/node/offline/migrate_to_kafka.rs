@@ -36,11 +36,11 @@ struct MigratedCluster<'a> {
 }
 
 impl<'a> MigratedCluster<'a> {
-    fn of(copy: &'a LogCopy, epoch: Epoch) -> Result<Self> {
-        let shown = copy.directory.display();
+    fn from_copy(copy: &'a LogCopy, epoch: Epoch) -> Result<Self> {
+        let path = copy.directory.display();
         let published = copy.published();
-        let published = published.with_context(|| format!("{shown} holds no log of YAKt's"))?;
-        ensure!(published.image.end_offset() > 0, "{shown} holds no records yet");
+        let published = published.with_context(|| format!("{path} holds no log of YAKt's"))?;
+        ensure!(published.image.end_offset() > 0, "{path} holds no records yet");
         ensure!(
             published.image.open_transaction().is_none(),
             "the log ends within a metadata transaction: start the controllers, and stop them again"
@@ -60,8 +60,8 @@ pub(crate) async fn write(
 ) -> Result<Vec<PathBuf>> {
     let voters = voters(settings, controllers).map_err(anyhow::Error::msg);
     let voters = voters.with_context(|| format!("--controllers {controllers}"))?;
-    let (copies, epoch) = newest(settings, from).await?;
-    let cluster = MigratedCluster::of(&copies[0], epoch)?;
+    let (copies, epoch) = read_majority_copies(settings, from).await?;
+    let cluster = MigratedCluster::from_copy(&copies[0], epoch)?;
     for voter in &voters {
         ensure!(
             cluster.published.image.broker(voter.id).is_none(),
@@ -75,10 +75,10 @@ pub(crate) async fn write(
     if policy::is_in_use(&cluster.published.image) {
         warn(policy::MIGRATION_WARNING);
     }
-    let write = |own: &Voter| {
-        let directory = output.join(own.id.0.to_string());
+    let write = |voter: &Voter| {
+        let directory = output.join(voter.id.0.to_string());
         ensure!(!directory.exists(), "{} already exists", directory.display());
-        write_one(&cluster, own, &voters, &directory).map(|()| directory)
+        write_voter_directory(&cluster, voter, &voters, &directory).map(|()| directory)
     };
     voters.iter().map(write).collect()
 }
@@ -92,43 +92,46 @@ pub(super) fn write_for_configured_voters(
     directory: &Path,
 ) -> Result<()> {
     let voters = new_voters(settings, settings.controller_quorum_voters.clone());
-    let own = voters.iter().find(|voter| voter.id == settings.node_id);
-    let own = own.context("controller.quorum.voters does not name this node")?;
-    write_one(&MigratedCluster::of(copy, epoch)?, own, &voters, directory)
+    let voter = voters.iter().find(|voter| voter.id == settings.node_id);
+    let voter = voter.context("controller.quorum.voters does not name this node")?;
+    write_voter_directory(&MigratedCluster::from_copy(copy, epoch)?, voter, &voters, directory)
 }
 
 /// Copies of the log from a majority of the voters, which must all be stopped, and the latest epoch that any
 /// of them knows. The first copy holds everything that was committed. It is used whole, as after any
 /// election.
-async fn newest(settings: &Settings, from: &[PathBuf]) -> Result<(Vec<LogCopy>, Epoch)> {
-    let own = &settings.metadata_log_dir;
-    ensure!(Quorum::has_log(own), "{} holds no log", own.display());
+async fn read_majority_copies(
+    settings: &Settings,
+    from: &[PathBuf],
+) -> Result<(Vec<LogCopy>, Epoch)> {
+    let local_dir = &settings.metadata_log_dir;
+    ensure!(Quorum::has_log(local_dir), "{} holds no log", local_dir.display());
     let mut copies = Vec::new();
-    for directory in std::iter::once(own).chain(from) {
+    for directory in std::iter::once(local_dir).chain(from) {
         let copy = LogCopy::read(settings, directory).await?;
-        if let Some(flaw) = &copy.flaw {
-            bail!("{}: {flaw}; run yakt recover first", directory.display());
+        if let Some(defect) = &copy.flaw {
+            bail!("{}: {defect}; run yakt recover first", directory.display());
         }
         copies.push(copy);
     }
     check_same_cluster(&copies)?;
     copies.sort_by_key(LogCopy::rank);
     let voters = copies[0].voters();
-    let is_here = |voter: &&Voter| {
-        let own = (voter.id, voter.directory_id);
-        copies.iter().any(|copy| (copy.owner.node_id, copy.owner.directory_id) == own)
+    let has_copy = |voter: &&Voter| {
+        let ids = (voter.id, voter.directory_id);
+        copies.iter().any(|copy| (copy.owner.node_id, copy.owner.directory_id) == ids)
     };
-    let here = voters.iter().filter(is_here).count();
+    let copy_count = voters.iter().filter(has_copy).count();
     ensure!(
-        here > voters.len() / 2,
-        "{here} of {} controllers are no majority, so committed records may be missing: stop all, and name the \
+        copy_count > voters.len() / 2,
+        "{copy_count} of {} controllers are no majority, so committed records may be missing: stop all, and name the \
          directories of more of them with --from",
         voters.len()
     );
     let others = voters.iter().filter(|voter| voter.id != settings.node_id);
     let others: Vec<_> = others.cloned().collect();
-    let there = running_voters(settings, &copies[0].owner.cluster_id, &others).await?;
-    ensure!(there.is_empty(), "controller {there} runs: stop it first");
+    let running = running_voters(settings, &copies[0].owner.cluster_id, &others).await?;
+    ensure!(running.is_empty(), "controller {running} runs: stop it first");
     let epoch = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
     Ok((copies, epoch))
 }
@@ -149,9 +152,9 @@ fn new_voters(settings: &Settings, addresses: Vec<(BrokerId, String, u16)>) -> V
     addresses.into_iter().map(voter).collect()
 }
 
-fn write_one(
+fn write_voter_directory(
     cluster: &MigratedCluster<'_>,
-    own: &Voter,
+    voter: &Voter,
     voters: &[Voter],
     directory: &Path,
 ) -> Result<()> {
@@ -159,16 +162,17 @@ fn write_one(
     let log = directory.join(LOG_DIRECTORY);
     fs::create_dir_all(&log).with_context(|| format!("cannot create {}", log.display()))?;
     // The log does not begin at 0 if it was recovered, or if its beginning was deleted.
-    let kept = published.log.history().map_or(0, |history| history.first_offset());
-    write_log(published, published.log_start().max(kept), &log, SEGMENT_BYTES_MAX)?;
-    let head =
+    let first_offset = published.log.history().map_or(0, |history| history.first_offset());
+    write_log(published, published.log_start().max(first_offset), &log, SEGMENT_BYTES_MAX)?;
+    let header =
         SnapshotHeader { kraft_version: 1, voters: voters.to_vec(), ..SnapshotHeader::of(image) };
-    write_snapshot(published, head, &log)?;
+    write_snapshot(published, header, &log)?;
     let (end, epoch) = (image.end_offset(), cluster.epoch.saturating_add(1));
-    let named = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.to_vec())];
-    let named = Batch::control(end, epoch, image.last_time(), &named)?;
-    write_durably(&log.join(format!("{end:020}.log")), &named.0)?;
+    let voter_records =
+        [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.to_vec())];
+    let batch = Batch::control(end, epoch, image.last_time(), &voter_records)?;
+    write_durably(&log.join(format!("{end:020}.log")), &batch.0)?;
     write_durably(&log.join(kafka_quorum_state::FILE), kafka_quorum_state::text(epoch).as_bytes())?;
-    let meta = MetaProperties::new(cluster.id.to_owned(), own.id, own.directory_id);
+    let meta = MetaProperties::new(cluster.id.to_owned(), voter.id, voter.directory_id);
     meta.write(directory, SystemClock::new().now())
 }

@@ -35,7 +35,7 @@ use crate::time_and_random::{Clock, SystemClock};
 /// Folder of the new files, until the old ones are moved away.
 const RECOVERED: &str = "recovered";
 /// Prefix of the folder for the old files; the epoch follows.
-const ASIDE: &str = "before-epoch-";
+const ARCHIVE_PREFIX: &str = "before-epoch-";
 /// Exists while files are exchanged. It names the current step and the folder for the old files.
 const UNFINISHED: &str = "recover.unfinished";
 
@@ -62,13 +62,15 @@ impl RecoveryPlan {
     /// Reads the node's own directory and these others, and changes nothing. `take`: the copy to continue
     /// with; by default the newest.
     pub async fn plan(settings: Settings, from: &[PathBuf], take: Option<&Path>) -> Result<Self> {
-        let own = settings.metadata_log_dir.clone();
-        check_no_unfinished_migration(&own)?;
+        let local_dir = settings.metadata_log_dir.clone();
+        check_no_unfinished_migration(&local_dir)?;
         let (mut copies, mut unusable) = (Vec::new(), Vec::new());
-        if !Quorum::has_log(&own) {
-            unusable.push(format!("{}, the directory of this node, holds no log", own.display()));
+        if !Quorum::has_log(&local_dir) {
+            unusable
+                .push(format!("{}, the directory of this node, holds no log", local_dir.display()));
         }
-        let directories = Some(&own).filter(|own| Quorum::has_log(own)).into_iter().chain(from);
+        let directories =
+            Some(&local_dir).filter(|local_dir| Quorum::has_log(local_dir)).into_iter().chain(from);
         for directory in directories {
             match LogCopy::read(&settings, directory).await {
                 Ok(copy) => copies.push(copy),
@@ -87,15 +89,15 @@ impl RecoveryPlan {
                 .with_context(|| format!("{} is not one of the usable copies", take.display()))?,
         };
         let best = &copies[chosen];
-        let lacks =
-            copies.iter().enumerate().map(|(place, other)| (place, best.missing_topics(other)));
-        let lacks = lacks.filter(|(_, unknown)| !unknown.is_empty()).collect();
-        let known = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
+        let missing_topics =
+            copies.iter().enumerate().map(|(index, other)| (index, best.missing_topics(other)));
+        let missing_topics = missing_topics.filter(|(_, unknown)| !unknown.is_empty()).collect();
+        let latest_epoch = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
         let plan = Self {
-            lacks,
+            lacks: missing_topics,
             voters: voters(&copies, &settings),
             unseen_brokers: unseen_brokers(best.image(), &copies),
-            epoch: known.saturating_add(SKIPPED_EPOCHS),
+            epoch: latest_epoch.saturating_add(SKIPPED_EPOCHS),
             copies,
             chosen,
             unusable,
@@ -117,13 +119,15 @@ impl RecoveryPlan {
 
     /// The voters whose copies were found.
     pub fn found_voters(&self) -> impl Iterator<Item = &Voter> {
-        let is_found = |id| self.copies.iter().any(|it| !it.is_brokers() && it.owner.node_id == id);
+        let is_found =
+            |id| self.copies.iter().any(|copy| !copy.is_brokers() && copy.owner.node_id == id);
         self.voters.iter().filter(move |voter| is_found(voter.id))
     }
 
     /// A code for exactly this plan, with which the operator confirms it.
     pub fn code(&self) -> String {
-        let copies = self.copies.iter().map(|it| (&it.directory, &it.owner, it.end, it.epoch));
+        let copies =
+            self.copies.iter().map(|copy| (&copy.directory, &copy.owner, copy.end, copy.epoch));
         let copies: Vec<_> = copies.collect();
         let text = format!("{copies:?} {} {:?} {:?}", self.chosen, self.voters, self.lacks);
         format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
@@ -141,44 +145,46 @@ impl RecoveryPlan {
         settings.log_dirs = vec![new.clone()];
         // These errors prevent new clusters only, and this one exists.
         settings.formation_errors.clear();
-        let (beginning, log) = self.best().first_state_and_batches()?;
+        let (start_state, log) = self.best().first_state_and_batches()?;
         let imported_log = ImportedLog {
             cluster_id: self.best().owner.cluster_id.clone(),
-            beginning: Some(beginning),
+            start_state: Some(start_state),
             log,
             image: self.best().image(),
             epoch: self.epoch,
             may_be_old: true,
         };
-        let made = Box::pin(write_imported_log(&mut settings, imported_log))
+        let result = Box::pin(write_imported_log(&mut settings, imported_log))
             .await
             .and_then(|()| self.save_old_voters(&new));
-        if made.is_err() {
+        if result.is_err() {
             fs::remove_dir_all(&new).ok();
         }
-        made?;
-        let aside = format!("{ASIDE}{}", self.epoch);
+        result?;
+        let archive = format!("{ARCHIVE_PREFIX}{}", self.epoch);
         // This releases the lock on the old log, which the exchange of files needs.
         drop(self);
         let _lock = LockedDirectory::take(&directory)?;
-        DirectorySwap { directory, aside }.begin()
+        DirectorySwap { directory, archive }.begin()
     }
 
     /// Writes the old voters to `meta.properties`, so that none of them can rejoin with its old directory.
     fn save_old_voters(&self, new: &Path) -> Result<()> {
         let mut meta = MetaProperties::read(new)?.context("it was just written")?;
         let before = MetaProperties::read(&self.settings.metadata_log_dir).ok().flatten();
-        let (left_behind, places) =
-            before.map(|it| (it.left_behind, it.earlier_controllers)).unwrap_or_default();
+        let (excluded, addresses) =
+            before.map(|meta| (meta.left_behind, meta.earlier_controllers)).unwrap_or_default();
         let voters = self.voters.iter().filter(|voter| !voter.directory_id.is_nil());
         let voters = voters.map(|voter| (voter.id, voter.directory_id));
-        left_behind
+        excluded
             .into_iter()
             .chain(voters)
             .for_each(|(id, directory)| meta.exclude_controller(id, directory));
         let endpoints = self.voters.iter().flat_map(|voter| &voter.endpoints);
-        let places = places.into_iter().chain(endpoints.map(|it| (it.host.clone(), it.port)));
-        meta.earlier_controllers = earlier_controllers(places, &self.settings);
+        let addresses = addresses
+            .into_iter()
+            .chain(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
+        meta.earlier_controllers = earlier_controllers(addresses, &self.settings);
         meta.write(new, SystemClock::new().now())
     }
 
@@ -186,12 +192,13 @@ impl RecoveryPlan {
     /// records.
     async fn check_old_controllers_are_stopped(&self) -> Result<()> {
         let others: Vec<_> = self.others().cloned().collect();
-        let there = running_voters(&self.settings, &self.best().owner.cluster_id, &others).await?;
+        let running =
+            running_voters(&self.settings, &self.best().owner.cluster_id, &others).await?;
         ensure!(
-            there.is_empty(),
+            running.is_empty(),
             "controller {} is running, and has a log: if a majority of the controllers is left, no recovery is \
              needed; otherwise stop it, and name its directory with --from",
-            there
+            running
         );
         Ok(())
     }
@@ -215,48 +222,48 @@ fn voters(copies: &[LogCopy], settings: &Settings) -> Vec<Voter> {
 struct DirectorySwap {
     directory: PathBuf,
     /// Name of the folder for the old files.
-    aside: String,
+    archive: String,
 }
 
 impl DirectorySwap {
     fn begin(self) -> Result<Option<PathBuf>> {
-        let aside = self.directory.join(&self.aside);
+        let archive = self.directory.join(&self.archive);
         let has_old = !self.files_in(&self.directory)?.is_empty();
         if has_old {
-            fs::create_dir_all(&aside)
-                .with_context(|| format!("cannot create {}", aside.display()))?;
+            fs::create_dir_all(&archive)
+                .with_context(|| format!("cannot create {}", archive.display()))?;
         }
         let step = if has_old { "aside" } else { "in" };
-        self.note(step)?;
+        self.write_marker(step)?;
         self.move_files_from(step)?;
-        Ok(Some(aside).filter(|_| has_old))
+        Ok(Some(archive).filter(|_| has_old))
     }
 
     /// The last step that was begun in this directory.
     fn interrupted(directory: &Path) -> Result<Option<(Self, String)>> {
-        let mark = directory.join(UNFINISHED);
-        if !mark.exists() {
+        let marker = directory.join(UNFINISHED);
+        if !marker.exists() {
             return Ok(None);
         }
-        let text = fs::read_to_string(&mark);
-        let text = text.with_context(|| format!("cannot read {}", mark.display()))?;
-        let Some((step, aside)) = text.split_once(' ') else {
-            bail!("{} is invalid: {text}", mark.display());
+        let text = fs::read_to_string(&marker);
+        let text = text.with_context(|| format!("cannot read {}", marker.display()))?;
+        let Some((step, archive)) = text.split_once(' ') else {
+            bail!("{} is invalid: {text}", marker.display());
         };
-        let exchange = Self { directory: directory.to_owned(), aside: aside.to_owned() };
-        Ok(Some((exchange, step.to_owned())))
+        let swap = Self { directory: directory.to_owned(), archive: archive.to_owned() };
+        Ok(Some((swap, step.to_owned())))
     }
 
-    fn note(&self, step: &str) -> Result<()> {
-        let text = format!("{step} {}", self.aside);
+    fn write_marker(&self, step: &str) -> Result<()> {
+        let text = format!("{step} {}", self.archive);
         write_durably(&self.directory.join(UNFINISHED), text.as_bytes())
     }
 
     fn move_files_from(&self, step: &str) -> Result<()> {
-        let (old, new) = (self.directory.join(&self.aside), self.directory.join(RECOVERED));
+        let (old, new) = (self.directory.join(&self.archive), self.directory.join(RECOVERED));
         if step == "aside" {
             self.move_all(&self.directory, &old)?;
-            self.note("in")?;
+            self.write_marker("in")?;
         }
         self.move_all(&new, &self.directory)?;
         let finish = || -> std::io::Result<()> {
@@ -303,8 +310,8 @@ pub fn finish_recovery(settings: &Settings) -> Result<bool> {
         return Ok(false);
     }
     let _lock = LockedDirectory::take(directory)?;
-    if let Some((exchange, step)) = DirectorySwap::interrupted(directory)? {
-        exchange.move_files_from(&step)?;
+    if let Some((swap, step)) = DirectorySwap::interrupted(directory)? {
+        swap.move_files_from(&step)?;
     }
     Ok(true)
 }
@@ -324,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exchange_that_was_interrupted_anywhere_is_finished() {
+    fn interrupted_directory_swap_is_completed() {
         let files = |folder: &Path| {
             let listing = fs::read_dir(folder).expect("it is there");
             let mut files: Vec<_> = listing
@@ -349,18 +356,18 @@ mod tests {
             fs::write(root.path().join("notes"), "").expect("written");
             for name in ["quorum-state", "1.yakt"] {
                 let is_moved = moved > usize::from(name == "1.yakt");
-                let place = if is_moved { &old } else { root.path() };
-                fs::write(place.join(name), "old").expect("written");
+                let directory = if is_moved { &old } else { root.path() };
+                fs::write(directory.join(name), "old").expect("written");
             }
-            for (nth, name) in ["quorum-state", "2.yakt", "meta.properties"].iter().enumerate() {
-                let place = if moved > nth + 2 { root.path() } else { &new };
-                fs::write(place.join(name), "new").expect("written");
+            for (index, name) in ["quorum-state", "2.yakt", "meta.properties"].iter().enumerate() {
+                let directory = if moved > index + 2 { root.path() } else { &new };
+                fs::write(directory.join(name), "new").expect("written");
             }
-            let exchange =
-                DirectorySwap { directory: root.path().to_owned(), aside: "before".to_owned() };
-            exchange.note(if moved > 2 { "in" } else { "aside" }).expect("noted");
-            let refused = check_is_finished(root.path()).expect_err("it is not").to_string();
-            assert!(refused.contains("run it again"), "{refused}");
+            let swap =
+                DirectorySwap { directory: root.path().to_owned(), archive: "before".to_owned() };
+            swap.write_marker(if moved > 2 { "in" } else { "aside" }).expect("noted");
+            let error = check_is_finished(root.path()).expect_err("it is not").to_string();
+            assert!(error.contains("run it again"), "{error}");
 
             assert!(finish_recovery(&settings).expect("finished"));
             let expected = ["2.yakt=new", "meta.properties=new", "notes=", "quorum-state=new"];

@@ -53,34 +53,34 @@ impl RoleRemovalPlan {
     /// configuration with which the broker will start. Changes nothing.
     pub async fn plan(file: &Path) -> Result<Self> {
         let (server, folder) = stopped_server(file)?;
-        let (id, shown) = (server.owner.node_id, folder.display());
-        ensure!(!folder.join(OLD).exists(), "{shown} already belongs to a broker");
+        let (id, path) = (server.owner.node_id, folder.display());
+        ensure!(!folder.join(OLD).exists(), "{path} already belongs to a broker");
         let copy = KafkaMetadataDir::read(&server.metadata_dir)?;
         let image = copy.image()?;
         ensure!(
             image.open_transaction().is_none(),
-            "{shown} ends within a metadata transaction: start the combined server again, and stop it"
+            "{path} ends within a metadata transaction: start the combined server again, and stop it"
         );
-        let way = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
-        let quorum = quorum_description::find(&way.security, &way.servers).await;
+        let bootstrap = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
+        let quorum = quorum_description::find(&bootstrap.security, &bootstrap.servers).await;
         let quorum = quorum.context("no controller leads; start YAKt first")?;
         ensure!(
             quorum.voters.iter().all(|voter| voter.id != id),
             "node {} is a voter of the running controllers: migrate them with yakt take-over first",
             id.0
         );
-        let leader = LeaderConnection::find(&way.security, &way.servers).await?;
+        let leader = LeaderConnection::find(&bootstrap.security, &bootstrap.servers).await?;
         let mut leader = leader.context("no controller leads")?;
         let cluster_id = leader.cluster_id().await?;
         ensure!(
             cluster_id == server.owner.cluster_id,
-            "the controllers have cluster {cluster_id}, and {shown} belongs to cluster {}",
+            "the controllers have cluster {cluster_id}, and {path} belongs to cluster {}",
             server.owner.cluster_id
         );
         let next = fetch(&mut leader.connection, leader.epoch, copy.end).await?.next;
         ensure!(
             !matches!(next, FetchedNext::Diverging),
-            "{shown} has records that the controllers lack: it ends at offset {}, epoch {}. Repeat yakt take-over with \
+            "{path} has records that the controllers lack: it ends at offset {}, epoch {}. Repeat yakt take-over with \
              --from {}",
             copy.end.end_offset,
             copy.end.epoch,
@@ -96,9 +96,15 @@ impl RoleRemovalPlan {
         let level = self.image.features().metadata_version();
         let level = level.context("its log has no metadata.version")?;
         let voters = self.controllers.clone();
-        let head = SnapshotHeader { kraft_version: 1, voters, ..SnapshotHeader::of(&self.image) };
+        let header = SnapshotHeader { kraft_version: 1, voters, ..SnapshotHeader::of(&self.image) };
         let end = self.copy.end;
-        snapshot_file::write(&new.join(end.file_name()), end, &head, level, self.image.records())?;
+        snapshot_file::write(
+            &new.join(end.file_name()),
+            end,
+            &header,
+            level,
+            self.image.records(),
+        )?;
         let state = kafka_quorum_state::text(self.copy.quorum_state.epoch.max(end.epoch));
         write_durably(&new.join(kafka_quorum_state::FILE), state.as_bytes())?;
         rename(&self.folder, &new.join(OLD))?;
@@ -111,10 +117,10 @@ impl RoleRemovalPlan {
 /// controllers: then the old ones would lack records that it knows. Returns the folder of the metadata log.
 pub fn restore_controller_role(file: &Path) -> Result<PathBuf> {
     let (server, folder) = stopped_server(file)?;
-    let shown = folder.display();
-    ensure!(folder.join(OLD).exists(), "{shown} has no files of a combined server");
-    for entry in fs::read_dir(&folder).with_context(|| format!("cannot list {shown}"))? {
-        let entry = entry.with_context(|| format!("cannot list {shown}"))?;
+    let path = folder.display();
+    ensure!(folder.join(OLD).exists(), "{path} has no files of a combined server");
+    for entry in fs::read_dir(&folder).with_context(|| format!("cannot list {path}"))? {
+        let entry = entry.with_context(|| format!("cannot list {path}"))?;
         let is_segment = entry.path().extension().is_some_and(|kind| kind == "log");
         ensure!(
             !is_segment || entry.metadata()?.len() == 0,
@@ -131,19 +137,19 @@ pub fn restore_controller_role(file: &Path) -> Result<PathBuf> {
 
 /// The server that this configuration describes, and the folder of its metadata log. It must not run.
 fn stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
-    let given: BTreeMap<String, String> = kafka_client::read_properties(file)?;
-    let shown = file.display();
-    let get = |key: &str| given.get(key).map_or("", |value| value.trim());
+    let properties: BTreeMap<String, String> = kafka_client::read_properties(file)?;
+    let path = file.display();
+    let get = |key: &str| properties.get(key).map_or("", |value| value.trim());
     ensure!(
         get("process.roles") == "broker",
-        "{shown}: process.roles={}: it must be broker; yakt split writes such a file",
+        "{path}: process.roles={}: it must be broker; yakt split writes such a file",
         get("process.roles")
     );
-    let server = BrokerLogDirs::read(&given)?;
+    let server = BrokerLogDirs::read(&properties)?;
     let id = server.owner.node_id.0;
     ensure!(
         get("node.id") == id.to_string(),
-        "{shown}: node.id={}: it must be {id}, as in {}",
+        "{path}: node.id={}: it must be {id}, as in {}",
         get("node.id"),
         server.metadata_dir.display()
     );
@@ -164,7 +170,10 @@ fn stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
 fn rename(from: &Path, to: &Path) -> Result<()> {
     let parents = [from, to].map(|path| path.parent().unwrap_or(path).to_owned());
     let renamed = fs::rename(from, to).and_then(|()| {
-        parents.iter().filter(|it| it.exists()).try_for_each(|it| File::open(it)?.sync_all())
+        parents
+            .iter()
+            .filter(|parent| parent.exists())
+            .try_for_each(|parent| File::open(parent)?.sync_all())
     });
     renamed.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }

@@ -39,7 +39,7 @@ pub struct StrayReplicas {
     /// What the restored topics still lack afterwards, and how to add it.
     pub(crate) next_steps: Vec<String>,
     history: DeletedTopics,
-    quorum: BootstrapControllers,
+    controllers: BootstrapControllers,
     /// Prevents the start of the broker.
     disks: BrokerLogDirs,
 }
@@ -53,10 +53,10 @@ impl StrayReplicas {
 
     /// The same with all options.
     pub async fn find_with(file: &Path, options: &StrayOptions) -> Result<Self> {
-        let quorum = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
+        let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
         let properties = kafka_client::read_properties(file)?;
         let disks = BrokerLogDirs::read(&properties)?;
-        let renamed = disks.strays.iter().map(|it| (&it.name, it.topic_id, it.index));
+        let renamed = disks.strays.iter().map(|stray| (&stray.name, stray.topic_id, stray.index));
         let others = disks.topics.iter().flat_map(|((name, id), partitions)| {
             partitions.keys().map(move |index| (name, *id, *index))
         });
@@ -68,7 +68,7 @@ impl StrayReplicas {
             on_disk.iter().all(|(_, id, index)| is_known(*id, *index))
         };
         let names = on_disk.iter().map(|(name, _, _)| (*name).clone()).collect();
-        let (state, history) = DeletedTopics::read(&quorum, names, has_all).await?;
+        let (state, history) = DeletedTopics::read(&controllers, names, has_all).await?;
         let owner = disks.owner.clone();
         ensure!(
             state.cluster_id == owner.cluster_id,
@@ -82,17 +82,18 @@ impl StrayReplicas {
             history: &history,
             options,
             now: SystemClock::new().now(),
-            delay_in_file: properties.get(DELETE_DELAY).and_then(|it| it.trim().parse().ok()),
+            delay_in_file: properties.get(DELETE_DELAY).and_then(|value| value.trim().parse().ok()),
         };
-        let found = planner.find()?;
-        let next_steps = planner.next_steps(&found);
-        Ok(Self { owner, found, next_steps, history, quorum, disks })
+        let strays = planner.find()?;
+        let next_steps = planner.next_steps(&strays);
+        Ok(Self { owner, found: strays, next_steps, history, controllers, disks })
     }
 
     /// A code for exactly this plan, with which the operator confirms it.
     pub fn code(&self) -> String {
         // Which other brokers run does not matter: it changes while the operator reads the plan.
-        let actions = self.found.iter().map(|it| (&it.replica, it.has_place(), &it.new_topic));
+        let actions =
+            self.found.iter().map(|stray| (&stray.replica, stray.has_place(), &stray.new_topic));
         let text = format!("{:?} {:?}", self.owner.directory_id, actions.collect::<Vec<_>>());
         format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
     }
@@ -101,7 +102,7 @@ impl StrayReplicas {
     pub async fn restore(&self) -> Result<Vec<String>> {
         let send = async |request| {
             let request = YaktRequest::RestoreTopic(request);
-            match send_to_leader(&self.quorum, &self.owner.cluster_id, &request).await? {
+            match send_to_leader(&self.controllers, &self.owner.cluster_id, &request).await? {
                 YaktResponse::RestoredTopic { partitions } => Ok(partitions),
                 other => bail!("unexpected response from the leader: {other:?}"),
             }
@@ -112,7 +113,7 @@ impl StrayReplicas {
 
 /// Carries out a plan, and returns messages about what failed. `send` returns the partitions that it has added.
 async fn execute(
-    found: &[FoundStray],
+    planned: &[FoundStray],
     disks: &BrokerLogDirs,
     history: &DeletedTopics,
     mut send: impl AsyncFnMut(RestoreTopic) -> Result<Vec<PartitionIndex>>,
@@ -120,9 +121,9 @@ async fn execute(
     let random = RandomSource::from_entropy();
     let mut problems = Vec::new();
     let mut topics = BTreeMap::<_, Vec<(&FoundStray, StrayReplica)>>::new();
-    for stray in found {
+    for stray in planned {
         // From here on the broker deletes none of them, whatever fails.
-        match stray.replica.keep() {
+        match stray.replica.protect_from_deletion() {
             Ok(replica) if stray.is_restored() => {
                 let name = stray.new_topic.as_ref().unwrap_or(&stray.replica.name);
                 // A new topic takes its replicas away before another one needs the name of their directory.
@@ -137,11 +138,11 @@ async fn execute(
         let topic_id = if has_old_name { old_id } else { random.uuid() };
         let (mut renamed, mut partitions) = (Vec::new(), Vec::new());
         for (stray, replica) in strays {
-            let done = match has_old_name {
+            let result = match has_old_name {
                 true => restore_directory(disks, &replica, &random),
                 false => replica.restore_as(name, topic_id),
             };
-            match (done, &stray.partition) {
+            match (result, &stray.partition) {
                 (Ok(()), Some(partition)) => {
                     renamed.push(replica);
                     partitions.push(partition.clone());
@@ -153,7 +154,7 @@ async fn execute(
         if partitions.is_empty() {
             continue;
         }
-        let configs = history.get(topic_id).map(|it| it.configs.clone()).unwrap_or_default();
+        let configs = history.get(topic_id).map(|topic| topic.configs.clone()).unwrap_or_default();
         let restored = send(restore_request(name, topic_id, configs, partitions)).await;
         let restored = restored.unwrap_or_else(|error| {
             problems.push(format!("{name}: {error:#}"));
@@ -161,9 +162,11 @@ async fn execute(
         });
         let restored: BTreeSet<_> = restored.into_iter().collect();
         // A replica of a new topic keeps its new name, under which the next run finds it.
-        for replica in renamed.iter().filter(|it| has_old_name && !restored.contains(&it.index)) {
+        for replica in
+            renamed.iter().filter(|replica| has_old_name && !restored.contains(&replica.index))
+        {
             problems.push(format!("{name}-{} was not restored", replica.index));
-            problems.extend(replica.rename_back().err().map(|it| format!("{it:#}")));
+            problems.extend(replica.rename_back().err().map(|error| format!("{error:#}")));
         }
     }
     problems
@@ -177,7 +180,7 @@ fn restore_directory(
     random: &RandomSource,
 ) -> Result<()> {
     let other = disks.directory(&replica.name, replica.index);
-    if let Some(other) = other.filter(|it| *it != replica.directory && it.exists()) {
+    if let Some(other) = other.filter(|path| *path != replica.directory && path.exists()) {
         set_aside(other, random.uuid())?;
     }
     replica.restore()

@@ -27,7 +27,7 @@ use crate::time_and_random::{Clock, SystemClock};
 /// The first segment of a log that begins at offset 0.
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 /// Prefix of the folder for the files; the time follows.
-const ASIDE: &str = "kafka-log-";
+const ARCHIVE_PREFIX: &str = "kafka-log-";
 
 /// Does so if there is such a log beside YAKt's own. Returns the folder that it was moved to. Blocks.
 pub(super) fn set_aside_kafka_log(settings: &Settings) -> Result<Option<PathBuf>> {
@@ -37,31 +37,31 @@ pub(super) fn set_aside_kafka_log(settings: &Settings) -> Result<Option<PathBuf>
         return Ok(None);
     }
     let _lock = LockedDirectory::take(directory)?;
-    let shown = directory.display();
+    let path = directory.display();
     let unused = UnusedDirectory::check(directory)?;
-    ensure!(unused.is_some(), "{shown} is in use by a Kafka process: stop it first");
+    ensure!(unused.is_some(), "{path} is in use by a Kafka process: stop it first");
     drop(unused);
-    let began = first_batch(&folder)?.map(|first| first.time());
-    if let Some(began) = began {
-        check_is_unrelated(settings, began).with_context(|| {
+    let start_time = first_batch(&folder)?.map(|first| first.time());
+    if let Some(start_time) = start_time {
+        check_is_unrelated(settings, start_time).with_context(|| {
             format!(
-                "{shown} holds the log of YAKt, and in {LOG_DIRECTORY} one of an Apache Kafka controller that was \
+                "{path} holds the log of YAKt, and in {LOG_DIRECTORY} one of an Apache Kafka controller that was \
                  started on it. If the cluster is Kafka's now, give YAKt another directory. If it is YAKt's, move \
                  {LOG_DIRECTORY} away"
             )
         })?;
     }
-    let aside =
-        directory.join(format!("{ASIDE}{}", meta_properties::compact(SystemClock::new().now())));
-    move_log(&folder, &aside)?;
+    let archive = directory
+        .join(format!("{ARCHIVE_PREFIX}{}", meta_properties::compact(SystemClock::new().now())));
+    move_log(&folder, &archive)?;
     kafka_start_guard::write(directory)?;
     tracing::warn!(
-        "an Apache Kafka controller was started on {shown} and began an empty metadata log there. It was moved to {}. \
+        "an Apache Kafka controller was started on {path} and began an empty metadata log there. It was moved to {}. \
          Prevent that controller from starting again. Brokers that were restarted meanwhile may have marked replicas as \
          stray: see yakt strays",
-        aside.display()
+        archive.display()
     );
-    Ok(Some(aside))
+    Ok(Some(archive))
 }
 
 /// The batch at offset 0; `None` if the log is empty.
@@ -75,15 +75,15 @@ fn first_batch(folder: &Path) -> Result<Option<Batch>> {
 }
 
 /// Fails unless this log has no topics and begins after the last batch of YAKt's log.
-fn check_is_unrelated(settings: &Settings, began: Millis) -> Result<()> {
+fn check_is_unrelated(settings: &Settings, start_time: Millis) -> Result<()> {
     let directory = &settings.metadata_log_dir;
     let clock = Arc::new(SystemClock::new());
-    let reading = OfflineLog::read(directory, settings.log_format, clock);
+    let read_log = OfflineLog::read(directory, settings.log_format, clock);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let own = runtime.context("cannot start a worker thread")?.block_on(reading)?;
-    ensure!(own.image().end_offset() > 0, "YAKt's log is empty");
+    let yakt_log = runtime.context("cannot start a worker thread")?.block_on(read_log)?;
+    ensure!(yakt_log.image().end_offset() > 0, "YAKt's log is empty");
     ensure!(
-        began > own.image().last_time(),
+        start_time > yakt_log.image().last_time(),
         "Kafka's log does not begin after the end of YAKt's, so it may continue it"
     );
     let topics = KafkaMetadataDir::read(directory)?.image()?.counts().topics;
@@ -93,14 +93,14 @@ fn check_is_unrelated(settings: &Settings, began: Millis) -> Result<()> {
 
 /// Moves the files of a log, the first segment last, so that an interrupted move is repeated. The snapshot with the
 /// initial voters stays, because `yakt format` has written it.
-fn move_log(folder: &Path, aside: &Path) -> Result<()> {
-    let context = || format!("cannot move {} to {}", folder.display(), aside.display());
+fn move_log(folder: &Path, archive: &Path) -> Result<()> {
+    let context = || format!("cannot move {} to {}", folder.display(), archive.display());
     let listing = fs::read_dir(folder).with_context(context)?;
-    let names = listing.map(|entry| entry.map(|it| it.file_name()));
+    let names = listing.map(|entry| entry.map(|entry| entry.file_name()));
     let mut names = names.collect::<std::io::Result<Vec<_>>>().with_context(context)?;
     names.retain(|name| name != VOTERS_FILE);
     names.sort_by_key(|name| name == FIRST_SEGMENT);
-    fs::create_dir_all(aside).with_context(context)?;
-    let mut moves = names.iter().map(|name| fs::rename(folder.join(name), aside.join(name)));
+    fs::create_dir_all(archive).with_context(context)?;
+    let mut moves = names.iter().map(|name| fs::rename(folder.join(name), archive.join(name)));
     moves.try_for_each(|moved| moved).with_context(context)
 }

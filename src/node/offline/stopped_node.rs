@@ -84,13 +84,13 @@ pub fn confirm_format(settings: &Settings, cluster_id: &str) -> Result<Option<St
 pub async fn accept_loss(mut settings: Settings) -> Result<String> {
     let (lock, meta) = lock_directory(&settings)?;
     settings.directory_id = meta.directory_id;
-    let mut told = quorum::accept_loss(&settings)?;
+    let mut message = quorum::accept_loss(&settings)?;
     drop(lock);
     let plan = RecoveryPlan::plan(settings, &[], None).await?;
     if plan.best().image().features().metadata_version().is_some()
-        && let Some(aside) = plan.execute().await?
+        && let Some(old_files) = plan.execute().await?
     {
-        told += &format!(" Its old files are in {}.", aside.display());
+        message += &format!(" Its old files are in {}.", old_files.display());
     }
-    Ok(told)
+    Ok(message)
 }

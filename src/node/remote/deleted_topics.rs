@@ -25,12 +25,15 @@ pub(crate) struct DeletedTopic {
 
 impl DeletedTopic {
     /// The topic as it is in a backup.
-    pub(crate) fn of(topic: TopicView<'_>, configs: &ConfigsWithoutMoves<'_>) -> Self {
+    pub(crate) fn from_view(topic: TopicView<'_>, configs: &ConfigsWithoutMoves<'_>) -> Self {
         Self {
             name: topic.name().to_owned(),
             id: topic.id(),
             configs: configs.get(&ConfigResource::topic(topic.name())),
-            partitions: topic.partitions().map(|it| (it.index(), it.to_owned())).collect(),
+            partitions: topic
+                .partitions()
+                .map(|partition| (partition.index(), partition.to_owned()))
+                .collect(),
             deleted: None,
             unfenced: BTreeSet::new(),
         }
@@ -103,10 +106,11 @@ impl DeletedTopics {
     /// The topics with this name or id, in the order of their deletion.
     pub(crate) fn find(&self, name_or_id: &str) -> Vec<&DeletedTopic> {
         let selected = BTreeSet::from([name_or_id.to_owned()]);
-        let found = self.topics.values().filter(|it| is_selected(&selected, &it.name, it.id));
-        let mut found: Vec<_> = found.collect();
-        found.sort_by_key(|it| it.deleted.map(|it| it.offset));
-        found
+        let topics =
+            self.topics.values().filter(|topic| is_selected(&selected, &topic.name, topic.id));
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_by_key(|topic| topic.deleted.map(|topic| topic.offset));
+        topics
     }
 
     /// What a broker did after this record.
@@ -115,24 +119,29 @@ impl DeletedTopics {
         broker: BrokerId,
         after: Stamp,
     ) -> impl Iterator<Item = (Stamp, BrokerTransition)> {
-        let later = self.transitions.iter().filter(move |it| it.0.offset > after.offset);
-        later.filter(move |it| it.1 == broker).map(|(stamp, _, what)| (*stamp, *what))
+        let later =
+            self.transitions.iter().filter(move |transition| transition.0.offset > after.offset);
+        later
+            .filter(move |transition| transition.1 == broker)
+            .map(|(stamp, _, transition)| (*stamp, *transition))
     }
 
     fn add_deletions(&mut self, before: &Image, after: &Image) {
         let since = before.end_offset() - 1;
         let tombstones = after.deleted_since(since, ObjectKinds::TOPIC);
-        let tombstones = tombstones.filter_map(|it| match it.what {
+        let tombstones = tombstones.filter_map(|tombstone| match tombstone.what {
             ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => before.topic(*id),
             _ => None,
         });
         // One batch can delete more objects than there are tombstones.
         let mut deleted: Vec<_> = match after.complete_since() <= since {
             true => tombstones.collect(),
-            false => before.topics().filter(|it| after.topic(it.id()).is_none()).collect(),
+            false => before.topics().filter(|topic| after.topic(topic.id()).is_none()).collect(),
         };
         let selected = self.selected.as_ref();
-        deleted.retain(|topic| selected.is_none_or(|it| is_selected(it, topic.name(), topic.id())));
+        deleted.retain(|topic| {
+            selected.is_none_or(|names| is_selected(names, topic.name(), topic.id()))
+        });
         if deleted.is_empty() {
             return;
         }
@@ -140,23 +149,26 @@ impl DeletedTopics {
         // All transitions of brokers in the same batch count as later.
         let stamp = Stamp { offset: since, time: after.last_time() };
         for topic in deleted {
-            let unfenced = before.brokers().filter(|it| !it.fenced).map(|it| it.id).collect();
-            let topic = DeletedTopic::of(topic, &configs);
+            let unfenced =
+                before.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect();
+            let topic = DeletedTopic::from_view(topic, &configs);
             self.topics.insert(topic.id, DeletedTopic { deleted: Some(stamp), unfenced, ..topic });
         }
     }
 
     fn add_transitions(&mut self, before: &Image, after: &Image) {
-        for now in after.brokers().filter(|it| it.stamp.offset >= before.end_offset()) {
-            let same_process = before.broker(now.id).filter(|it| it.epoch == now.epoch);
-            let was_fenced = same_process.is_none_or(|it| it.fenced);
+        for current in after.brokers().filter(|broker| broker.stamp.offset >= before.end_offset()) {
+            let same_process =
+                before.broker(current.id).filter(|broker| broker.epoch == current.epoch);
+            let was_fenced = same_process.is_none_or(|broker| broker.fenced);
             let transitions = [
                 (same_process.is_none(), BrokerTransition::Registered),
-                (was_fenced && !now.fenced, BrokerTransition::Unfenced),
-                (!was_fenced && now.fenced, BrokerTransition::Fenced),
+                (was_fenced && !current.fenced, BrokerTransition::Unfenced),
+                (!was_fenced && current.fenced, BrokerTransition::Fenced),
             ];
-            let happened = transitions.into_iter().filter(|(has_happened, _)| *has_happened);
-            self.transitions.extend(happened.map(|(_, what)| (now.stamp, now.id, what)));
+            let applicable = transitions.into_iter().filter(|(applies, _)| *applies);
+            self.transitions
+                .extend(applicable.map(|(_, transition)| (current.stamp, current.id, transition)));
         }
     }
 }

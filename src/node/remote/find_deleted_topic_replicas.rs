@@ -58,15 +58,19 @@ pub(crate) struct RecordsToSave {
     /// The stopped brokers to take them from.
     pub(crate) stopped: BTreeSet<BrokerId>,
     /// The time until the first of the running brokers removes them; `None` if none does.
-    pub(crate) left_ms: Option<Millis>,
+    pub(crate) remaining_ms: Option<Millis>,
 }
 
-/// The delay of a broker. `in_file` is the value in a broker's properties file, which controllers do not see.
-pub(crate) fn delete_delay_ms(image: &Image, broker: BrokerId, in_file: Option<Millis>) -> Millis {
+/// The delay of a broker. `static_delay` is the value in a broker's properties file, which controllers do not see.
+pub(crate) fn delete_delay_ms(
+    image: &Image,
+    broker: BrokerId,
+    static_delay: Option<Millis>,
+) -> Millis {
     let value = |resource| image.config_value(&resource, DELETE_DELAY)?.trim().parse().ok();
     let dynamic =
         value(ConfigResource::broker(broker)).or_else(|| value(ConfigResource::cluster()));
-    dynamic.or(in_file).unwrap_or(DELETE_DELAY_DEFAULT_MS)
+    dynamic.or(static_delay).unwrap_or(DELETE_DELAY_DEFAULT_MS)
 }
 
 /// Whether this broker had all committed records of the partition.
@@ -76,7 +80,7 @@ pub(crate) fn was_in_sync(partition: &Partition, broker: BrokerId) -> bool {
 
 impl<'a> RemainingReplicas<'a> {
     /// The replicas at the time `now`, when the cluster is in the state `image`.
-    pub(crate) fn of(
+    pub(crate) fn new(
         topic: &'a DeletedTopic,
         history: &DeletedTopics,
         image: &'a Image,
@@ -86,7 +90,7 @@ impl<'a> RemainingReplicas<'a> {
         let mut remaining =
             Self { topic, image, files: BTreeMap::new(), restarted: BTreeSet::new() };
         // A broker without a listener was registered for placement only, and has no records.
-        for broker in image.brokers().filter(|it| !it.end_points.is_empty()) {
+        for broker in image.brokers().filter(|broker| !broker.end_points.is_empty()) {
             let Some(deleted) = topic.deleted else {
                 // Each stopped broker may have been offline at the deletion.
                 remaining
@@ -96,11 +100,13 @@ impl<'a> RemainingReplicas<'a> {
             };
             let delay_ms = delete_delay_ms(image, broker.id, delay_in_file);
             let transitions = history.transitions(broker.id, deleted);
-            let transitions: Vec<_> = transitions.map(|(stamp, what)| (stamp.time, what)).collect();
+            let transitions: Vec<_> =
+                transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
             let was_unfenced = topic.unfenced.contains(&broker.id);
             let files = files_after(deleted.time, was_unfenced, &transitions, delay_ms, now);
             remaining.files.insert(broker.id, files);
-            if transitions.iter().any(|(_, what)| *what == BrokerTransition::Registered) {
+            if transitions.iter().any(|(_, transition)| *transition == BrokerTransition::Registered)
+            {
                 remaining.restarted.insert(broker.id);
             }
         }
@@ -130,17 +136,17 @@ impl<'a> RemainingReplicas<'a> {
         chosen: &BTreeSet<BrokerId>,
     ) -> Option<BrokerId> {
         let holders = self.holders(partition).into_iter().filter_map(|id| self.image.broker(id));
-        let best = holders.max_by_key(|it| {
-            let is_in_sync = was_in_sync(partition, it.id);
-            let is_at_hand = is_in_sync && (chosen.contains(&it.id) || !it.is_active());
-            let stopped_at = if it.is_active() { -1 } else { it.stamp.offset };
-            (is_in_sync, is_at_hand, stopped_at, partition.leader == Some(it.id))
+        let best = holders.max_by_key(|broker| {
+            let is_in_sync = was_in_sync(partition, broker.id);
+            let is_convenient = is_in_sync && (chosen.contains(&broker.id) || !broker.is_active());
+            let stopped_at = if broker.is_active() { -1 } else { broker.stamp.offset };
+            (is_in_sync, is_convenient, stopped_at, partition.leader == Some(broker.id))
         });
-        best.map(|it| it.id)
+        best.map(|broker| broker.id)
     }
 
     /// Whether `holder` serves the best remaining records of the partition as soon as it starts.
-    pub(crate) fn needs_only_a_start(&self, partition: &Partition, holder: BrokerId) -> bool {
+    pub(crate) fn is_served_on_start(&self, partition: &Partition, holder: BrokerId) -> bool {
         let is_behind = |other| was_in_sync(partition, holder) && !was_in_sync(partition, other);
         self.holders(partition)
             .into_iter()
@@ -164,7 +170,8 @@ impl<'a> RemainingReplicas<'a> {
         });
         let (running, stopped) = chosen.iter().partition(|id| self.is_active(**id));
         let (name, topic_id) = (self.topic.name.clone(), self.topic.id);
-        let records = RecordsToSave { name, topic_id, running, stopped, left_ms: removals.min() };
+        let records =
+            RecordsToSave { name, topic_id, running, stopped, remaining_ms: removals.min() };
         (!chosen.is_empty()).then_some(records)
     }
 
@@ -188,7 +195,7 @@ impl<'a> RemainingReplicas<'a> {
         let mut replicas: Vec<_> = target
             .filter(|id| Some(*id) == holder || self.is_active(*id) || may_follow(*id))
             .collect();
-        if holder.is_some_and(|it| !replicas.contains(&it)) {
+        if holder.is_some_and(|id| !replicas.contains(&id)) {
             replicas.extend(holder);
         }
         RestoredPartition {
@@ -201,7 +208,7 @@ impl<'a> RemainingReplicas<'a> {
     }
 
     fn is_active(&self, broker: BrokerId) -> bool {
-        self.image.broker(broker).is_some_and(|it| it.is_active())
+        self.image.broker(broker).is_some_and(|broker| broker.is_active())
     }
 }
 
@@ -212,7 +219,7 @@ pub(crate) fn restore_request(
     mut configs: BTreeMap<String, String>,
     partitions: Vec<RestoredPartition>,
 ) -> RestoreTopic {
-    if partitions.iter().any(|it| !it.holders.is_empty()) {
+    if partitions.iter().any(|partition| !partition.holders.is_empty()) {
         // The remaining records are all that is left: tiered storage was emptied with the topic, and records may have
         // grown older than the retention.
         configs.retain(|key, _| !TIERED_STORAGE.iter().any(|prefix| key.starts_with(prefix)));
@@ -231,7 +238,7 @@ fn files_after(
 ) -> ReplicaFiles {
     use BrokerTransition::{Fenced, Registered, Unfenced};
     use ReplicaFiles::{RemovalInterrupted, Removed, RemovedAt, Stray, Unchanged};
-    let at = |files, time: Millis| match files {
+    let state_at = |files, time: Millis| match files {
         RemovedAt(due) if time > due.saturating_add(UNCERTAINTY_MS) => {
             // A broker that was stopped in between may have missed the deletion, or `yakt strays` may have renamed its
             // directories.
@@ -243,15 +250,15 @@ fn files_after(
     };
     let removal_from = |time: Millis| RemovedAt(time.saturating_add(delay_ms));
     let mut files = if was_unfenced { removal_from(deleted_at) } else { Unchanged };
-    for (time, what) in transitions {
-        files = match (at(files, *time), what) {
+    for (time, transition) in transitions {
+        files = match (state_at(files, *time), transition) {
             (Unchanged, Registered) => Stray,
             (RemovedAt(_), Fenced | Registered) => RemovalInterrupted,
             (Unchanged | RemovalInterrupted, Unfenced) => removal_from(*time),
             (files, _) => files,
         };
     }
-    at(files, now)
+    state_at(files, now)
 }
 
 #[cfg(test)]
@@ -262,7 +269,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn the_files_follow_the_stops_and_starts_of_a_broker() {
+    fn replica_file_state_follows_broker_transitions() {
         let stopped = [(5, Fenced)];
         let restarted = [(5, Fenced), (500, Registered), (510, Unfenced)];
         // The deletion is at 0. All times are seconds.
@@ -279,16 +286,17 @@ mod tests {
             (false, &[(500, Unfenced)], 510, RemovedAt(560_000)),
         ] {
             let in_ms: Vec<_> =
-                transitions.iter().map(|(time, what)| (time * 1_000, *what)).collect();
+                transitions.iter().map(|(time, transition)| (time * 1_000, *transition)).collect();
             let files = files_after(0, was_unfenced, &in_ms, 60_000, now * 1_000);
             assert_eq!(files, expected, "{was_unfenced} {transitions:?} {now}");
         }
     }
 
     #[test]
-    fn a_dynamic_delay_takes_precedence_over_the_file() {
-        let delay =
-            |cluster: &TestCluster, in_file| delete_delay_ms(&cluster.image, BrokerId(1), in_file);
+    fn dynamic_delay_overrides_static_delay() {
+        let delay = |cluster: &TestCluster, static_delay| {
+            delete_delay_ms(&cluster.image, BrokerId(1), static_delay)
+        };
         let cluster = TestCluster::new();
         assert_eq!((delay(&cluster, None), delay(&cluster, Some(5))), (60_000, 5));
         let cluster = cluster.config(ConfigResource::cluster(), DELETE_DELAY, "7");

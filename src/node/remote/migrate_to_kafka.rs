@@ -13,9 +13,9 @@ use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::takeover::end_quorum_epoch;
 
 /// The new Kafka controllers elect a leader within this time, even on busy machines.
-const LED_WITHIN: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between requests.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Result of a migration to Apache's controllers, or of its check.
 #[derive(Debug)]
@@ -39,9 +39,9 @@ pub struct MigrationOutcome {
 pub async fn migrate_to_kafka(
     controllers: &BootstrapControllers,
     to: Vec<i32>,
-    is_agreed: bool,
+    is_confirmed: bool,
 ) -> Result<MigrationOutcome> {
-    let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed });
+    let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed: is_confirmed });
     match send_to_cluster(controllers, &request).await? {
         YaktResponse::MigrationToKafka {
             successors,
@@ -73,16 +73,16 @@ pub async fn wait_for_leader(
         Voter { id: BrokerId(successor.id), directory_id: Uuid::nil(), endpoints }
     };
     let voters: Vec<_> = successors.iter().map(voter).collect();
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         match end_quorum_epoch::find_leader(&controllers.security, &voters).await {
             Ok(successor) => return Ok(successor.leader),
-            Err(error) if begun.elapsed() > LED_WITHIN => {
+            Err(error) if start.elapsed() > ELECTION_TIMEOUT => {
                 return Err(error.context(
                     "migration done, but the new controllers have not elected a leader yet",
                 ));
             }
-            Err(_) => sleep(ASK_EVERY).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::rules::maintenance::demotions::broker_of_key;
 use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
-const AT_ONCE_MAX: usize = 5_000;
+const REQUEST_ENTRIES_MAX: usize = 5_000;
 
 /// Kafka's resource type of topics in ACLs.
 const TOPIC_RESOURCE: i8 = 2;
@@ -58,8 +58,8 @@ pub struct RestoreSelection {
 impl RestoreSelection {
     /// Whether an object of this topic, or with `None` of no topic, is within the named topics.
     pub(crate) fn covers(&self, topic: Option<&str>) -> bool {
-        let named = self.topics.as_ref().filter(|it| !it.is_empty());
-        named.is_none_or(|named| topic.is_some_and(|it| named.contains(it)))
+        let names = self.topics.as_ref().filter(|names| !names.is_empty());
+        names.is_none_or(|names| topic.is_some_and(|name| names.contains(name)))
     }
 
     /// Whether this ACL is to be restored. One with a prefix concerns other topics, too.
@@ -99,34 +99,42 @@ pub struct RecordHolder {
 
 impl RestorePlan {
     /// Compares both states, without the log between them.
-    pub fn plan(then: &Image, now: &Image, wanted: &RestoreSelection) -> Result<Self> {
-        Self::from_backup(then, now, &DeletedTopics::default(), wanted, now.last_time())
+    pub fn plan(backup: &Image, current: &Image, selection: &RestoreSelection) -> Result<Self> {
+        Self::from_backup(
+            backup,
+            current,
+            &DeletedTopics::default(),
+            selection,
+            current.last_time(),
+        )
     }
 
     /// Restores these topics, by name or id, as they were before their deletion.
     pub(crate) fn from_history(
-        now: &Image,
+        current: &Image,
         history: &DeletedTopics,
-        wanted: &RestoreSelection,
+        selection: &RestoreSelection,
         time: Millis,
     ) -> Result<Self> {
         let mut plan = Self::default();
-        for name in wanted.topics.iter().flatten() {
-            let mut found = history.find(name);
-            if found.iter().any(|it| now.topic(it.id).is_some()) {
-                found.retain(|it| now.topic(it.id).is_some());
+        for name in selection.topics.iter().flatten() {
+            let mut candidates = history.find(name);
+            if candidates.iter().any(|topic| current.topic(topic.id).is_some()) {
+                candidates.retain(|topic| current.topic(topic.id).is_some());
             }
-            match found[..] {
-                [] if now.topic_by_name(name).is_some() => {}
+            match candidates[..] {
+                [] if current.topic_by_name(name).is_some() => {}
                 [] => bail!("the history has no deleted topic {name}: name a backup with --from"),
-                [topic] => plan.add_topic(topic, now, history, wanted.is_empty_accepted, time),
+                [topic] => {
+                    plan.add_topic(topic, current, history, selection.is_empty_accepted, time)
+                }
                 _ => {
                     let mut ids = Vec::new();
-                    for topic in found {
+                    for topic in candidates {
                         let partitions: Vec<_> = topic.partitions.values().collect();
-                        let remaining = RemainingReplicas::of(topic, history, now, time, None);
+                        let remaining = RemainingReplicas::new(topic, history, current, time, None);
                         plan.to_save.extend(remaining.records_to_save(&partitions, time));
-                        let deleted = date(topic.deleted.map_or(0, |it| it.time));
+                        let deleted = date(topic.deleted.map_or(0, |stamp| stamp.time));
                         ids.push(format!("--topic {} (deleted {deleted})", base64(topic.id)));
                     }
                     plan.obstacles.push(format!(
@@ -141,36 +149,37 @@ impl RestorePlan {
 
     /// Compares a backup with the current state. `history` has the deletions between them.
     pub(crate) fn from_backup(
-        then: &Image,
-        now: &Image,
+        backup: &Image,
+        current: &Image,
         history: &DeletedTopics,
-        wanted: &RestoreSelection,
+        selection: &RestoreSelection,
         time: Millis,
     ) -> Result<Self> {
         let mut plan = Self::default();
         if let Some(unknown) =
-            wanted.topics.iter().flatten().find(|name| then.topic_by_name(name).is_none())
+            selection.topics.iter().flatten().find(|name| backup.topic_by_name(name).is_none())
         {
             bail!("the backup has no topic {unknown}");
         }
-        let is_wanted = |name: &str| wanted.topics.as_ref().is_none_or(|it| it.contains(name));
-        let configs = ConfigsWithoutMoves::of(then);
-        for topic in then.topics().filter(|it| is_wanted(it.name())) {
-            let mut topic = DeletedTopic::of(topic, &configs);
+        let is_selected =
+            |name: &str| selection.topics.as_ref().is_none_or(|names| names.contains(name));
+        let configs = ConfigsWithoutMoves::of(backup);
+        for topic in backup.topics().filter(|topic| is_selected(topic.name())) {
+            let mut topic = DeletedTopic::from_view(topic, &configs);
             // The records are where the replicas were at the deletion.
             if let Some(last) = history.get(topic.id).cloned() {
                 topic.partitions.extend(last.partitions);
                 (topic.deleted, topic.unfenced) = (last.deleted, last.unfenced);
             }
-            plan.add_topic(&topic, now, history, wanted.is_empty_accepted, time);
+            plan.add_topic(&topic, current, history, selection.is_empty_accepted, time);
         }
-        let acls = then.acls().filter(|it| wanted.has_acl(it) && !now.has_acl(it));
-        plan.acls.extend(acls.map(|it| it.value.clone()));
-        if wanted.configs {
-            plan.add_configs(then, &configs, now, wanted);
+        let acls = backup.acls().filter(|acl| selection.has_acl(acl) && !current.has_acl(acl));
+        plan.acls.extend(acls.map(|acl| acl.value.clone()));
+        if selection.configs {
+            plan.add_configs(backup, &configs, current, selection);
         }
-        if wanted.users {
-            plan.add_users(then, now);
+        if selection.users {
+            plan.add_users(backup, current);
         }
         Ok(plan)
     }
@@ -197,19 +206,21 @@ impl RestorePlan {
     fn add_topic(
         &mut self,
         topic: &DeletedTopic,
-        now: &Image,
+        current: &Image,
         history: &DeletedTopics,
         is_empty_accepted: bool,
         time: Millis,
     ) {
-        let (name, exists) = (&topic.name, now.topic(topic.id).is_some());
-        let missing =
-            topic.partitions.values().filter(|it| now.partition(topic.id, it.index).is_none());
+        let (name, exists) = (&topic.name, current.topic(topic.id).is_some());
+        let missing = topic
+            .partitions
+            .values()
+            .filter(|partition| current.partition(topic.id, partition.index).is_none());
         let missing: Vec<_> = missing.collect();
         if missing.is_empty() && exists {
             return;
         }
-        let remaining = RemainingReplicas::of(topic, history, now, time, None);
+        let remaining = RemainingReplicas::new(topic, history, current, time, None);
         let holder_of = |partition| {
             remaining.best_holder(partition, &BTreeSet::new()).filter(|_| !is_empty_accepted)
         };
@@ -217,26 +228,28 @@ impl RestorePlan {
         let needs_strays = |partition| {
             topic.deleted.is_some()
                 && holder_of(partition)
-                    .is_some_and(|it| !remaining.needs_only_a_start(partition, it))
+                    .is_some_and(|holder| !remaining.is_served_on_start(partition, holder))
         };
         let is_postponed = missing.iter().copied().any(needs_strays);
         if is_postponed {
             self.to_save.extend(remaining.records_to_save(&missing, time));
         }
-        if !exists && now.topic_by_name(name).is_some() {
+        if !exists && current.topic_by_name(name).is_some() {
             self.obstacles.push(format!("another topic has the name {name} now: delete it first"));
             return;
         }
         if is_postponed {
             return;
         }
-        let restored = missing.iter().map(|it| remaining.restored(it, holder_of(it), false));
+        let restored = missing
+            .iter()
+            .map(|partition| remaining.restored(partition, holder_of(partition), false));
         let partitions: Vec<_> = restored.collect();
-        if partitions.iter().any(|it| it.replicas.is_empty()) {
+        if partitions.iter().any(|partition| partition.replicas.is_empty()) {
             self.obstacles.push(format!("no broker of {name} is available: start one"));
             return;
         }
-        for broker in partitions.iter().flat_map(|it| &it.holders) {
+        for broker in partitions.iter().flat_map(|partition| &partition.holders) {
             let holder = self.holders.entry(BrokerId(*broker)).or_default();
             holder.topics.insert(name.clone());
             holder.has_strays |= topic.deleted.is_none();
@@ -246,38 +259,43 @@ impl RestorePlan {
 
     fn add_configs(
         &mut self,
-        then: &Image,
+        backup: &Image,
         configs: &ConfigsWithoutMoves<'_>,
-        now: &Image,
-        wanted: &RestoreSelection,
+        current: &Image,
+        selection: &RestoreSelection,
     ) {
-        for (resource, _) in then.configs() {
-            if !wanted.covers((resource.kind == ConfigKind::Topic).then_some(&resource.name)) {
+        for (resource, _) in backup.configs() {
+            if !selection.covers((resource.kind == ConfigKind::Topic).then_some(&resource.name)) {
                 continue;
             }
             // A restored topic brings its own configuration. A new topic of the same name keeps the one that
             // it has.
             let id = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
-            if resource.kind == ConfigKind::Topic && (id(now).is_none() || id(now) != id(then)) {
+            if resource.kind == ConfigKind::Topic
+                && (id(current).is_none() || id(current) != id(backup))
+            {
                 continue;
             }
-            let today = now.config(resource);
+            let current_value = current.config(resource);
             let mut keys = configs.get(resource);
             // A demotion belongs to a maintenance at the time of the backup.
             keys.retain(|key, _| broker_of_key(resource, key).is_none());
-            keys.retain(|key, value| today.and_then(|today| today.get(key)) != Some(value));
+            keys.retain(|key, value| {
+                current_value.and_then(|current_value| current_value.get(key)) != Some(value)
+            });
             if !keys.is_empty() {
                 self.configs.insert(resource.clone(), keys);
             }
         }
     }
 
-    fn add_users(&mut self, then: &Image, now: &Image) {
-        for (entity, quotas) in then.quotas() {
-            let today = now.quota(entity);
-            let is_other =
-                |key: &str, value: f64| today.and_then(|it| it.value.get(key)) != Some(&value);
-            let ops = quotas.value.iter().filter(|(key, value)| is_other(key, **value));
+    fn add_users(&mut self, backup: &Image, current: &Image) {
+        for (entity, quotas) in backup.quotas() {
+            let current_value = current.quota(entity);
+            let differs = |key: &str, value: f64| {
+                current_value.and_then(|quota| quota.value.get(key)) != Some(&value)
+            };
+            let ops = quotas.value.iter().filter(|(key, value)| differs(key, **value));
             let ops =
                 ops.map(|(key, value)| OpData::default().with_key(text(key)).with_value(*value));
             let ops: Vec<_> = ops.collect();
@@ -291,18 +309,18 @@ impl RestorePlan {
                 self.quotas.push(entry);
             }
         }
-        let users = then.scram_credentials().filter(|before| {
-            let today = now.scram_credential(before.mechanism, &before.name);
-            today.is_none_or(|today| today.value != before.value)
+        let users = backup.scram_credentials().filter(|before| {
+            let current_value = current.scram_credential(before.mechanism, &before.name);
+            current_value.is_none_or(|current_value| current_value.value != before.value)
         });
-        self.users.extend(users.map(|it| it.value.clone()));
+        self.users.extend(users.map(|credential| credential.value.clone()));
     }
 
     /// Writes everything in order. What was written before an error stays.
     pub async fn execute(self, controllers: &BootstrapControllers, cluster_id: &str) -> Result<()> {
         for topic in self.topics {
             // A topic that was created over HTTP may have no partitions.
-            let mut parts = topic.partitions.chunks(AT_ONCE_MAX);
+            let mut parts = topic.partitions.chunks(REQUEST_ENTRIES_MAX);
             let mut part = parts.next();
             loop {
                 let partitions = part.unwrap_or_default().to_vec();
@@ -326,13 +344,13 @@ impl RestorePlan {
         if self.acls.is_empty() && self.configs.is_empty() && self.quotas.is_empty() {
             return Ok(());
         }
-        let mut client = controllers.ask_any(async |client| Ok(client)).await?;
-        for acls in self.acls.chunks(AT_ONCE_MAX) {
-            let creations = acls.iter().map(creation).collect();
+        let mut client = controllers.send_to_any(async |client| Ok(client)).await?;
+        for acls in self.acls.chunks(REQUEST_ENTRIES_MAX) {
+            let creations = acls.iter().map(acl_creation).collect();
             let request = CreateAclsRequest::default().with_creations(creations);
-            let answer = client.send(3, &request).await?;
-            for result in answer.results {
-                check(result.error_code, result.error_message.as_ref())?;
+            let response = client.send(3, &request).await?;
+            for result in response.results {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
             }
         }
         for (resource, keys) in self.configs {
@@ -346,27 +364,27 @@ impl RestorePlan {
                 .with_resource_name(text(&resource.name))
                 .with_configs(configs.collect());
             let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-            let answer = client.send(1, &request).await?;
-            for result in answer.responses {
-                check(result.error_code, result.error_message.as_ref())?;
+            let response = client.send(1, &request).await?;
+            for result in response.responses {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
             }
             if !policy.is_empty() {
                 let request = YaktRequest::Policy(PolicyRequest::restore(policy));
                 send_to_leader(controllers, cluster_id, &request).await?;
             }
         }
-        for quotas in self.quotas.chunks(AT_ONCE_MAX) {
+        for quotas in self.quotas.chunks(REQUEST_ENTRIES_MAX) {
             let request = AlterClientQuotasRequest::default().with_entries(quotas.to_vec());
-            let answer = client.send(1, &request).await?;
-            for result in answer.entries {
-                check(result.error_code, result.error_message.as_ref())?;
+            let response = client.send(1, &request).await?;
+            for result in response.entries {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
             }
         }
         Ok(())
     }
 }
 
-fn check(code: i16, message: Option<&StrBytes>) -> Result<()> {
+fn check_error_code(code: i16, message: Option<&StrBytes>) -> Result<()> {
     let error = ResponseError::try_from_code(code);
     ensure!(
         error.is_none(),
@@ -376,7 +394,7 @@ fn check(code: i16, message: Option<&StrBytes>) -> Result<()> {
     Ok(())
 }
 
-fn creation(entry: &AccessControlEntryRecord) -> AclCreation {
+fn acl_creation(entry: &AccessControlEntryRecord) -> AclCreation {
     AclCreation::default()
         .with_resource_type(entry.resource_type)
         .with_resource_name(text(&entry.resource_name))
@@ -399,65 +417,71 @@ mod tests {
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     #[test]
-    fn only_what_is_gone_comes_back_and_nothing_that_is_new_goes() {
+    fn deleted_topics_are_restored_and_new_ones_kept() {
         let config = ConfigResource::topic;
         let fixture = || {
             TestCluster::new().brokers(3).topic("gone", &[&[1, 2], &[2, 3]]).topic("kept", &[&[1]])
         };
-        let then = fixture().topic("renewed", &[&[3]]).config(config("gone"), "retention.ms", "5");
-        let then = then.config(config("kept"), "retention.ms", "5").image;
-        let mut now = fixture().config(config("kept"), "retention.ms", "6");
-        now.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
+        let backup =
+            fixture().topic("renewed", &[&[3]]).config(config("gone"), "retention.ms", "5");
+        let backup = backup.config(config("kept"), "retention.ms", "5").image;
+        let mut current = fixture().config(config("kept"), "retention.ms", "6");
+        current.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
         let id = crate::ids::Uuid::from_u128(9_999);
-        now.write([crate::records::TopicRecord { name: "renewed".to_owned(), topic_id: id }]);
-        let plan = |wanted: &RestoreSelection| RestorePlan::plan(&then, &now.image, wanted);
+        current.write([crate::records::TopicRecord { name: "renewed".to_owned(), topic_id: id }]);
+        let plan =
+            |selection: &RestoreSelection| RestorePlan::plan(&backup, &current.image, selection);
 
-        let all = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() })
+        let full_plan = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() })
             .expect("there");
-        let [gone] = &all.topics[..] else { panic!("{all:?}") };
+        let [restored] = &full_plan.topics[..] else { panic!("{full_plan:?}") };
         assert_eq!(
-            (&*gone.name, gone.topic_id, gone.partitions.len()),
+            (&*restored.name, restored.topic_id, restored.partitions.len()),
             ("gone", topic_id("gone"), 2)
         );
-        assert_eq!(gone.partitions[1].replicas, [2, 3]);
-        assert_eq!(gone.configs["retention.ms"], "5");
-        assert_eq!(all.obstacles, ["another topic has the name renewed now: delete it first"]);
-        assert_eq!(all.configs.keys().collect::<Vec<_>>(), [&config("kept")]);
+        assert_eq!(restored.partitions[1].replicas, [2, 3]);
+        assert_eq!(restored.configs["retention.ms"], "5");
+        assert_eq!(
+            full_plan.obstacles,
+            ["another topic has the name renewed now: delete it first"]
+        );
+        assert_eq!(full_plan.configs.keys().collect::<Vec<_>>(), [&config("kept")]);
 
-        let named = |name: &str| RestoreSelection {
+        let select_topic = |name: &str| RestoreSelection {
             topics: Some([name.to_owned()].into()),
             ..RestoreSelection::default()
         };
-        assert!(plan(&named("kept")).expect("there").is_empty());
-        let said = plan(&named("other")).expect_err("unknown").to_string();
-        assert_eq!(said, "the backup has no topic other");
+        assert!(plan(&select_topic("kept")).expect("there").is_empty());
+        let error = plan(&select_topic("other")).expect_err("unknown").to_string();
+        assert_eq!(error, "the backup has no topic other");
     }
 
     #[test]
-    fn without_the_log_each_stopped_broker_may_have_records() {
+    fn without_history_stopped_brokers_may_hold_records() {
         let backup = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]).image;
-        let now = TestCluster::new().brokers(2).fenced(&[1]).image;
-        let plan = RestorePlan::plan(&backup, &now, &RestoreSelection::default()).unwrap();
+        let current = TestCluster::new().brokers(2).fenced(&[1]).image;
+        let plan = RestorePlan::plan(&backup, &current, &RestoreSelection::default()).unwrap();
         assert_eq!(plan.topics[0].partitions[0].holders, [1]);
         assert!(plan.holders[&BrokerId(1)].has_strays);
     }
 
     #[test]
-    fn a_partition_that_was_being_reassigned_keeps_its_replication_factor() {
+    fn reassigning_partition_keeps_replication_factor() {
         let mut cluster = TestCluster::new().brokers(3).topic("t", &[&[1, 2]]);
         let partition = cluster.image.partition(topic_id("t"), 0).unwrap();
-        let move_to = |it| {
+        let move_to = |replicas| {
             LeaderEligibility::of(&cluster.ctx(0)).reassign(
                 partition.topic(),
                 &partition.to_owned(),
-                it,
+                replicas,
             )
         };
         let record = move_to(&[BrokerId(3), BrokerId(2)]).unwrap();
         cluster.write([record]);
-        let then = cluster.image.clone();
+        let backup = cluster.image.clone();
         cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]);
-        let plan = RestorePlan::plan(&then, &cluster.image, &RestoreSelection::default()).unwrap();
+        let plan =
+            RestorePlan::plan(&backup, &cluster.image, &RestoreSelection::default()).unwrap();
         assert_eq!(plan.topics[0].partitions[0].replicas, [3, 2]);
     }
 }

@@ -16,15 +16,15 @@ use crate::sockets::host_name;
 
 /// The servers are asked so many times while they answer that they do not lead, which outlasts an election.
 const ROUNDS_MAX: usize = 20;
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Asks for the cluster id and the leader, and sends the request there first.
 pub(crate) async fn send_to_cluster(
     controllers: &BootstrapControllers,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    let asked = controllers.ask_any(async |mut client| client.cluster().await).await;
-    let (cluster_id, leader) = asked.context("no controller answers")?;
+    let cluster = controllers.send_to_any(async |mut client| client.cluster().await).await;
+    let (cluster_id, leader) = cluster.context("no controller answers")?;
     let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
     let controllers = BootstrapControllers { servers, security: controllers.security.clone() };
     send_to_leader(&controllers, &cluster_id, change).await
@@ -41,22 +41,22 @@ pub(crate) async fn send_to_leader(
     let caller = Caller { host: host_name().to_owned(), listener, ..Caller::internal() };
     let request = put_change(cluster_id, &caller, change)?;
     let security = &controllers.security;
-    let mut why = anyhow!("no controller address was given");
+    let mut last_error = anyhow!("no controller address was given");
     for _ in 0..ROUNDS_MAX {
         let mut has_follower = false;
         for server in &controllers.servers {
             let (host, port) = server;
-            let answer =
+            let reply =
                 quorum::send_request(security, server, CHANGE_KEY, COMMAND_VERSION, &request).await;
-            match answer.and_then(take_done).map(|(_, answered)| YaktResponse::of(answered)) {
-                Ok(Ok(done)) => return Ok(done),
+            match reply.and_then(take_done).map(|(_, result)| YaktResponse::of(result)) {
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {
                     has_follower = true;
-                    why = anyhow!("{host}:{port} does not lead: {}", refusal.text);
+                    last_error = anyhow!("{host}:{port} does not lead: {}", refusal.text);
                 }
                 Ok(Err(refusal)) => bail!("{}", refusal.text),
                 Err(error) => {
-                    why = error
+                    last_error = error
                         .context(format!("{host}:{port} does not answer for cluster {cluster_id}"));
                 }
             }
@@ -64,7 +64,7 @@ pub(crate) async fn send_to_leader(
         if !has_follower {
             break;
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    Err(why).context("no leader found among the given controllers")
+    Err(last_error).context("no leader found among the given controllers")
 }

@@ -18,7 +18,7 @@ use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
 /// A voter that lacks records for longer than this is behind.
-const BEHIND_AFTER_MS: Millis = 5_000;
+const LAG_TIME_MAX_MS: Millis = 5_000;
 /// Maximum number of responses to request for partitions, of 2,000 partitions each.
 const PAGES_MAX: usize = 10_000;
 
@@ -74,33 +74,34 @@ pub struct VoterStatus {
 impl VoterStatus {
     /// Whether it has lacked records for a while.
     pub fn is_behind(&self) -> bool {
-        self.behind_ms.is_none_or(|ms| ms > BEHIND_AFTER_MS)
+        self.behind_ms.is_none_or(|ms| ms > LAG_TIME_MAX_MS)
     }
 }
 
 /// Asks these controllers for the state of the cluster.
 pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
-    controllers.ask_any(async |client| ask_about_all(client, controllers).await).await
+    controllers.send_to_any(async |client| fetch_status(client, controllers).await).await
 }
 
 /// The same from the HTTP listener of one node.
-pub async fn status_over_http(web: &HttpClient) -> Result<ClusterStatus> {
-    let cluster = web.json(Method::GET, "/v1/cluster").await?;
-    let quorum = web.json(Method::GET, "/v1/quorum").await?;
-    let brokers = web.json(Method::GET, "/v1/brokers").await?;
-    let number = |from: &Value, name: &str| {
-        from[name].as_i64().with_context(|| format!("the response of {web} has no {name}"))
+pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
+    let cluster = client.json(Method::GET, "/v1/cluster").await?;
+    let quorum = client.json(Method::GET, "/v1/quorum").await?;
+    let brokers = client.json(Method::GET, "/v1/brokers").await?;
+    let number = |object: &Value, name: &str| {
+        object[name].as_i64().with_context(|| format!("the response of {client} has no {name}"))
     };
     let count = |name: &str| Ok::<_, anyhow::Error>(usize::try_from(number(&cluster, name)?)?);
-    let id = |from: &Value| Ok::<_, anyhow::Error>(BrokerId(i32::try_from(number(from, "id")?)?));
-    let list = |from: &Value, name: &str| from[name].as_array().cloned().unwrap_or_default();
-    let voter = |it: &Value| {
-        let place = &it["endpoint"];
+    let id =
+        |object: &Value| Ok::<_, anyhow::Error>(BrokerId(i32::try_from(number(object, "id")?)?));
+    let list = |object: &Value, name: &str| object[name].as_array().cloned().unwrap_or_default();
+    let voter = |voter: &Value| {
+        let endpoint = &voter["endpoint"];
         let address =
-            || Some(join(place["host"].as_str()?, place["port"].as_u64()?.try_into().ok()?));
-        let lag = it["lag"].as_i64().unwrap_or_default();
-        let behind_ms = it["behind_ms"].as_i64();
-        Ok(VoterStatus { id: id(it)?, address: address(), lag, behind_ms })
+            || Some(join(endpoint["host"].as_str()?, endpoint["port"].as_u64()?.try_into().ok()?));
+        let lag = voter["lag"].as_i64().unwrap_or_default();
+        let behind_ms = voter["behind_ms"].as_i64();
+        Ok(VoterStatus { id: id(voter)?, address: address(), lag, behind_ms })
     };
     let quorum = match quorum["leader"].as_i64() {
         None => None,
@@ -112,9 +113,9 @@ pub async fn status_over_http(web: &HttpClient) -> Result<ClusterStatus> {
             voters: list(&quorum, "voters").iter().map(voter).collect::<Result<_>>()?,
         }),
     };
-    let broker = |it: &Value| Ok((id(it)?, it["fenced"] == true));
+    let broker = |broker: &Value| Ok((id(broker)?, broker["fenced"] == true));
     // Nodes of older releases do not have this route.
-    let health = web.json(Method::GET, "/v1/health").await.ok();
+    let health = client.json(Method::GET, "/v1/health").await.ok();
     let health = health.and_then(|health| serde_json::from_value(health).ok());
     let status = ClusterStatus {
         cluster_id: cluster["cluster_id"].as_str().unwrap_or_default().to_owned(),
@@ -134,17 +135,21 @@ impl ClusterStatus {
     pub(crate) fn with_health(mut self, reported: Option<ClusterHealth>) -> Self {
         if let Some(health) = &reported {
             // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
-            let problem =
-                health.problems.iter().find(|it| it.name == "under_replicated_partitions");
-            self.under_replicated = self.under_replicated.min(problem.map_or(0, |it| it.count));
+            let problem = health
+                .problems
+                .iter()
+                .find(|problem| problem.name == "under_replicated_partitions");
+            self.under_replicated =
+                self.under_replicated.min(problem.map_or(0, |problem| problem.count));
         }
         self.health = reported.unwrap_or_else(|| {
             let quorum = self.quorum.as_ref();
             let leader = quorum.map(|quorum| quorum.leader);
             let voters = quorum.filter(|quorum| quorum.is_by_leader).map(|quorum| &quorum.voters);
-            let is_behind = |it: &&VoterStatus| Some(it.id) != leader && it.is_behind();
+            let is_behind = |voter: &&VoterStatus| Some(voter.id) != leader && voter.is_behind();
             let behind = voters.into_iter().flatten().filter(is_behind).map(|voter| voter.id);
-            let fenced = self.brokers.iter().filter(|(_, is_fenced)| *is_fenced).map(|it| it.0);
+            let fenced =
+                self.brokers.iter().filter(|(_, is_fenced)| *is_fenced).map(|broker| broker.0);
             ClusterHealth::of_counts(
                 leader,
                 self.leaderless,
@@ -157,7 +162,7 @@ impl ClusterStatus {
     }
 }
 
-async fn ask_about_all(
+async fn fetch_status(
     mut client: KafkaClient,
     BootstrapControllers { servers, security }: &BootstrapControllers,
 ) -> Result<ClusterStatus> {
@@ -165,27 +170,28 @@ async fn ask_about_all(
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
         Some(leader) => {
-            let (quorum, health) = quorum(security, &mut client, &leader, servers).await?;
+            let (quorum, health) =
+                describe_at_leader(security, &mut client, &leader, servers).await?;
             status.quorum = Some(quorum);
             health
         }
         None => describe_with_health(&mut client).await?.1,
     };
-    let voters = status.quorum.iter().flat_map(|it| &it.voters).map(|it| it.id);
+    let voters = status.quorum.iter().flat_map(|voter| &voter.voters).map(|voter| voter.id);
     let voters: Vec<BrokerId> = voters.collect();
     let brokers = DescribeClusterRequest::default().with_endpoint_type(1);
     let brokers = client.send(2, &brokers.with_include_fenced_brokers(true)).await?;
-    refused(brokers.error_code)?;
+    check_error_code(brokers.error_code)?;
     // If no broker is alive, the response names a controller in place of the brokers.
-    let brokers = brokers.brokers.iter().filter(|it| !voters.contains(&it.broker_id));
-    status.brokers = brokers.map(|it| (it.broker_id, it.is_fenced)).collect();
-    partitions(&mut client, &mut status).await?;
+    let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
+    status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
+    count_partitions(&mut client, &mut status).await?;
     Ok(status.with_health(health))
 }
 
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,
 /// because the one that the leader advertises may not work from here.
-async fn quorum(
+async fn describe_at_leader(
     security: &ConnectionSecurity,
     client: &mut KafkaClient,
     leader: &(String, u16),
@@ -194,18 +200,18 @@ async fn quorum(
     if let (Some(quorum), health) = describe_with_health(client).await? {
         return Ok((quorum, health));
     }
-    let mut failed = anyhow!("no active controller among the given addresses");
+    let mut last_error = anyhow!("no active controller among the given addresses");
     for server in [leader].into_iter().chain(servers) {
-        let asked = async {
+        let attempt = async {
             describe_with_health(&mut KafkaClient::connect(security, server).await?).await
         };
-        match asked.await {
+        match attempt.await {
             Ok((Some(quorum), health)) => return Ok((quorum, health)),
             Ok((None, _)) => {}
-            Err(error) => failed = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(failed.context(format!("the leader, {}, does not answer", join(&leader.0, leader.1))))
+    Err(last_error.context(format!("the leader, {}, does not answer", join(&leader.0, leader.1))))
 }
 
 /// The quorum as this node describes it; `None`: it is not the leader.
@@ -218,31 +224,31 @@ async fn describe_with_health(
     client: &mut KafkaClient,
 ) -> Result<(Option<QuorumStatus>, Option<ClusterHealth>)> {
     let request = cluster_health_monitor::describe_quorum(None);
-    let answer = client.send(DESCRIBE_QUORUM_VERSION, &request).await?;
-    Ok((quorum_in(&answer)?, cluster_health_monitor::health_of(&answer)))
+    let response = client.send(DESCRIBE_QUORUM_VERSION, &request).await?;
+    Ok((parse_quorum(&response)?, cluster_health_monitor::health_of(&response)))
 }
 
-fn quorum_in(answer: &DescribeQuorumResponse) -> Result<Option<QuorumStatus>> {
-    refused(answer.error_code)?;
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+fn parse_quorum(response: &DescribeQuorumResponse) -> Result<Option<QuorumStatus>> {
+    check_error_code(response.error_code)?;
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.context("the DescribeQuorum response is empty")?;
     if partition.error_code == ResponseError::NotLeaderOrFollower.code() {
         return Ok(None);
     }
-    refused(partition.error_code)?;
+    check_error_code(partition.error_code)?;
     let voters = &partition.current_voters;
-    let leader = voters.iter().find(|it| it.replica_id == partition.leader_id);
-    let now = leader.map_or(-1, |it| it.last_fetch_timestamp);
-    let end = leader.map_or(0, |it| it.log_end_offset);
+    let leader = voters.iter().find(|voter| voter.replica_id == partition.leader_id);
+    let now = leader.map_or(-1, |voter| voter.last_fetch_timestamp);
+    let end = leader.map_or(0, |voter| voter.log_end_offset);
     let voters = voters.iter().map(|voter| {
-        let node = answer.nodes.iter().find(|it| it.node_id == voter.replica_id);
+        let node = response.nodes.iter().find(|node| node.node_id == voter.replica_id);
         let listener = node.and_then(|node| node.listeners.first());
-        let caught_up = Some(voter.last_caught_up_timestamp).filter(|at| *at >= 0);
+        let caught_up = Some(voter.last_caught_up_timestamp).filter(|time| *time >= 0);
         VoterStatus {
             id: voter.replica_id,
-            address: listener.map(|it| join(&it.host, it.port)),
+            address: listener.map(|listener| join(&listener.host, listener.port)),
             lag: (end - voter.log_end_offset.max(0)).max(0),
-            behind_ms: caught_up.map(|at| (now - at).max(0)),
+            behind_ms: caught_up.map(|time| (now - time).max(0)),
         }
     });
     let voters = voters.collect();
@@ -250,23 +256,24 @@ fn quorum_in(answer: &DescribeQuorumResponse) -> Result<Option<QuorumStatus>> {
     Ok(Some(QuorumStatus { leader, epoch, is_by_leader: true, now, voters }))
 }
 
-async fn partitions(client: &mut KafkaClient, status: &mut ClusterStatus) -> Result<()> {
+async fn count_partitions(client: &mut KafkaClient, status: &mut ClusterStatus) -> Result<()> {
     let mut cursor = None;
     for _ in 0..PAGES_MAX {
-        let begins_within = cursor.as_ref().is_some_and(|it: &Cursor| it.partition_index > 0);
+        let starts_mid_topic =
+            cursor.as_ref().is_some_and(|cursor: &Cursor| cursor.partition_index > 0);
         let request = DescribeTopicPartitionsRequest::default()
             .with_response_partition_limit(i32::MAX)
             .with_cursor(cursor);
-        let answer = client.send(0, &request).await?;
+        let response = client.send(0, &request).await?;
         status.topics +=
-            answer.topics.len() - usize::from(begins_within && !answer.topics.is_empty());
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            response.topics.len() - usize::from(starts_mid_topic && !response.topics.is_empty());
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             status.partitions += 1;
             status.leaderless += usize::from(partition.leader_id == NO_BROKER);
             let is_behind = partition.isr_nodes.len() < partition.replica_nodes.len();
             status.under_replicated += usize::from(is_behind);
         }
-        let Some(next) = answer.next_cursor else { return Ok(()) };
+        let Some(next) = response.next_cursor else { return Ok(()) };
         let next = Cursor::default()
             .with_topic_name(next.topic_name)
             .with_partition_index(next.partition_index);
@@ -275,7 +282,7 @@ async fn partitions(client: &mut KafkaClient, status: &mut ClusterStatus) -> Res
     Err(anyhow!("the cluster has more partitions than this command can examine"))
 }
 
-fn refused(code: i16) -> Result<()> {
+fn check_error_code(code: i16) -> Result<()> {
     let error = ResponseError::try_from_code(code);
     ensure!(
         error != Some(ResponseError::ClusterAuthorizationFailed),

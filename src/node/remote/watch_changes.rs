@@ -16,7 +16,7 @@ use crate::ids::Offset;
 
 /// After this silence the connection counts as lost: a node sends an event, or a keep-alive, every 15
 /// seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(45);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 /// Pause between attempts to reconnect.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 
@@ -52,16 +52,16 @@ pub enum ChangesEnd {
 }
 
 impl HttpClient {
-    /// Passes the changes since that moment to `tell`, then each new change when it is committed. Returns the
-    /// first error of `tell`, or an error if the first connection fails.
+    /// Passes the changes since that moment to `on_event`, then each new change when it is committed. Returns the
+    /// first error of `on_event`, or an error if the first connection fails.
     pub async fn follow(
         &self,
         since: Option<&str>,
-        tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
+        on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
         self.read_changes(
             &ChangeQuery { since: since.map(str::to_owned), ..ChangeQuery::default() },
-            tell,
+            on_event,
         )
         .await
     }
@@ -70,31 +70,31 @@ impl HttpClient {
     pub async fn read_changes(
         &self,
         query: &ChangeQuery,
-        tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
+        on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
-        let (ends, mut after) = (query.until != ChangesEnd::Never, None);
-        if ends || query.since.is_some() {
-            after = Some(self.read_past_changes(query, tell).await?);
+        let (has_end, mut after) = (query.until != ChangesEnd::Never, None);
+        if has_end || query.since.is_some() {
+            after = Some(self.read_past_changes(query, on_event).await?);
         }
-        if ends {
+        if has_end {
             return Ok(());
         }
-        let answer = self.watch(query, after).await?;
+        let response = self.watch(query, after).await?;
         if after.is_none() {
-            http_client::warnings(&answer)
+            http_client::warnings(&response)
                 .into_iter()
-                .try_for_each(|it| tell(WatchEvent::Warning(it)))?;
+                .try_for_each(|warning| on_event(WatchEvent::Warning(warning)))?;
         }
-        let mut answer = answer.into_body();
+        let mut body = response.into_body();
         loop {
-            let ended = listen(answer, &mut after, tell).await?;
-            tell(WatchEvent::Warning(format!(
-                "connection to {self} lost ({ended:#}): reconnecting"
+            let reason = read_events(body, &mut after, on_event).await?;
+            on_event(WatchEvent::Warning(format!(
+                "connection to {self} lost ({reason:#}): reconnecting"
             )))?;
-            answer = loop {
+            body = loop {
                 sleep(RECONNECT_DELAY).await;
-                if let Ok(answer) = self.watch(query, after).await {
-                    break answer.into_body();
+                if let Ok(response) = self.watch(query, after).await {
+                    break response.into_body();
                 }
             };
         }
@@ -104,36 +104,38 @@ impl HttpClient {
     async fn read_past_changes(
         &self,
         query: &ChangeQuery,
-        tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
+        on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<Offset> {
         let to = if let ChangesEnd::At(to) = &query.until { Some(to.clone()) } else { None };
-        let (mut from, mut present, mut warned) = (query.since.clone(), None, BTreeSet::new());
+        let (mut from, mut end_offset, mut warned) = (query.since.clone(), None, BTreeSet::new());
         loop {
-            let to = to.clone().or_else(|| present.map(|it: Offset| it.to_string()));
+            let to = to.clone().or_else(|| end_offset.map(|offset: Offset| offset.to_string()));
             let range = [("from", from), ("to", to)]
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)));
             let range =
                 form_urlencoded::Serializer::new(String::new()).extend_pairs(range).finish();
-            let answer = self
+            let response = self
                 .get(&format!("/v1/audit?order=asc&limit=1000&{range}&{}", query.parameters))
                 .await?;
-            let end =
-                answer.headers().get("yakt-offset").and_then(|it| it.to_str().ok()?.parse().ok());
-            let present =
-                *present.get_or_insert(end.context("the response has no yakt-offset header")?);
-            for warning in http_client::warnings(&answer) {
+            let end = response
+                .headers()
+                .get("yakt-offset")
+                .and_then(|value| value.to_str().ok()?.parse().ok());
+            let end_offset =
+                *end_offset.get_or_insert(end.context("the response has no yakt-offset header")?);
+            for warning in http_client::warnings(&response) {
                 if warned.insert(warning.clone()) {
-                    tell(WatchEvent::Warning(warning))?;
+                    on_event(WatchEvent::Warning(warning))?;
                 }
             }
-            let mut page: Value = http_client::json(answer).await?;
+            let mut page: Value = http_client::json(response).await?;
             for entry in page["entries"].as_array_mut().into_iter().flatten() {
-                tell(WatchEvent::Change(entry.take()))?;
+                on_event(WatchEvent::Change(entry.take()))?;
             }
-            match page["next"].as_i64().filter(|next| *next < present) {
+            match page["next"].as_i64().filter(|next| *next < end_offset) {
                 Some(next) => from = Some(next.to_string()),
-                None => return Ok(present),
+                None => return Ok(end_offset),
             }
         }
     }
@@ -148,24 +150,24 @@ impl HttpClient {
     }
 }
 
-/// Passes events to `tell`, and returns the reason why the stream ended.
-async fn listen(
+/// Passes events to `on_event`, and returns the reason why the stream ended.
+async fn read_events(
     mut body: Incoming,
     after: &mut Option<Offset>,
-    tell: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
+    on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
 ) -> Result<anyhow::Error> {
     let mut events = ServerSentEvents::default();
     loop {
-        let chunk = match timeout(SILENCE_MAX, chunk(&mut body)).await {
+        let chunk = match timeout(IDLE_TIMEOUT, chunk(&mut body)).await {
             Err(_) => return Ok(anyhow::anyhow!("no events received in time")),
             Ok(None) => return Ok(anyhow::anyhow!("it closed the stream")),
             Ok(Some(Err(error))) => return Ok(error),
             Ok(Some(Ok(chunk))) => chunk,
         };
-        for event in events.take(&chunk)? {
+        for event in events.push_chunk(&chunk)? {
             match event.name.as_str() {
-                "change" => tell(WatchEvent::Change(serde_json::from_str(&event.data)?))?,
-                "reset" => tell(WatchEvent::Warning(
+                "change" => on_event(WatchEvent::Change(serde_json::from_str(&event.data)?))?,
+                "reset" => on_event(WatchEvent::Warning(
                     "changes made in between are no longer available: continuing with new ones"
                         .to_owned(),
                 ))?,
@@ -191,11 +193,11 @@ struct ServerSentEvent {
 
 impl ServerSentEvents {
     /// The events that this chunk completes.
-    fn take(&mut self, piece: &[u8]) -> Result<Vec<ServerSentEvent>> {
-        self.rest.extend_from_slice(piece);
+    fn push_chunk(&mut self, chunk: &[u8]) -> Result<Vec<ServerSentEvent>> {
+        self.rest.extend_from_slice(chunk);
         ensure!(self.rest.len() <= TEXT_BYTES_MAX, "an event of more than {TEXT_BYTES_MAX} bytes");
         let mut events = Vec::new();
-        while let Some(end) = self.rest.windows(2).position(|two| two == b"\n\n") {
+        while let Some(end) = self.rest.windows(2).position(|pair| pair == b"\n\n") {
             let text = self.rest.split_to(end + 2);
             let mut event = ServerSentEvent::default();
             for line in std::str::from_utf8(&text)?.lines() {
@@ -217,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_in_pieces() {
+    fn events_are_parsed_across_chunks() {
         let text = "retry:2000\nevent:hello\nid: 3\ndata:{}\n\nid:5\n\nevent: change\ndata: {\"a\":1}\nid:7\n\nevent";
         let event = |name: &str, data: &str, id| ServerSentEvent {
             name: name.into(),
@@ -231,8 +233,8 @@ mod tests {
         ];
         for size in [1, 7, 1000] {
             let mut events = ServerSentEvents::default();
-            let pieces = text.as_bytes().chunks(size);
-            let read: Vec<_> = pieces.flat_map(|piece| events.take(piece).unwrap()).collect();
+            let chunks = text.as_bytes().chunks(size);
+            let read: Vec<_> = chunks.flat_map(|chunk| events.push_chunk(chunk).unwrap()).collect();
             assert_eq!(read, expected, "{size}");
         }
     }

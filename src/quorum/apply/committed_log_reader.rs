@@ -23,7 +23,7 @@ use crate::quorum::encoding::raft_values;
 use crate::quorum::log::offset_index::{IndexedBatch, OffsetIndex};
 use crate::quorum::log::store_layout;
 use crate::quorum::openraft_types::{BatchEntry, EntryPayload};
-use crate::quorum::snapshot::KeptStates;
+use crate::quorum::snapshot::RetainedStates;
 use crate::records::batch::Batch;
 
 /// Clones share one state.
@@ -32,8 +32,8 @@ pub(crate) struct StoredLogHistory(Arc<StoredLogHistoryInner>);
 
 struct StoredLogHistoryInner {
     entries: Keyspace,
-    states: KeptStates,
-    known: Mutex<AppliedLogEnd>,
+    states: RetainedStates,
+    log_end: Mutex<AppliedLogEnd>,
 }
 
 /// Number of runs of entries whose exact end offset is kept.
@@ -43,47 +43,47 @@ const RECENT_MAX: usize = 4_096;
 #[derive(Clone, Default)]
 struct AppliedLogEnd {
     index: OffsetIndex,
-    applied: Option<u64>,
+    applied_index: Option<u64>,
     end: Offset,
     /// The newest runs: index of the last entry, and the offset after it.
     recent: Vector<(u64, Offset)>,
 }
 
 impl StoredLogHistory {
-    pub(crate) fn new(entries: Keyspace, states: KeptStates) -> Self {
-        Self(Arc::new(StoredLogHistoryInner { entries, states, known: Mutex::default() }))
+    pub(crate) fn new(entries: Keyspace, states: RetainedStates) -> Self {
+        Self(Arc::new(StoredLogHistoryInner { entries, states, log_end: Mutex::default() }))
     }
 
     /// Sets the state that was published last.
-    pub(crate) fn applied(&self, state: &AppliedState) {
-        let mut known = self.known();
-        known.index = state.index.clone();
-        known.applied = state.last.map(|last| last.index);
-        known.end = state.end_offset();
-        let run = (known.applied.unwrap_or_default(), known.end);
-        if known.recent.last() != Some(&run) {
-            known.recent.push_back(run);
+    pub(crate) fn set_applied(&self, state: &AppliedState) {
+        let mut log_end = self.log_end();
+        log_end.index = state.index.clone();
+        log_end.applied_index = state.last_applied.map(|last| last.index);
+        log_end.end = state.end_offset();
+        let run = (log_end.applied_index.unwrap_or_default(), log_end.end);
+        if log_end.recent.last() != Some(&run) {
+            log_end.recent.push_back(run);
         }
-        if known.recent.len() > RECENT_MAX {
-            known.recent.pop_front();
+        if log_end.recent.len() > RECENT_MAX {
+            log_end.recent.pop_front();
         }
     }
 
     /// The offset after the last applied record.
     pub(crate) fn end_offset(&self) -> Offset {
-        self.known().end
+        self.log_end().end
     }
 
     /// The offset after the last record up to this entry: exact for the newest entries, slightly too low for
     /// older ones.
     pub(crate) fn end_offset_at(&self, index: u64) -> Offset {
-        let known = self.known();
-        if known.applied.is_none_or(|applied| applied <= index) {
-            return known.end;
+        let log_end = self.log_end();
+        if log_end.applied_index.is_none_or(|applied_index| applied_index <= index) {
+            return log_end.end;
         }
-        let recent = known.recent.iter().rev().find(|(last, _)| *last <= index);
+        let recent = log_end.recent.iter().rev().find(|(last, _)| *last <= index);
         let indexed_batch = || {
-            known
+            log_end
                 .index
                 .indexed_batch_at_index(index)
                 .map_or(0, |indexed_batch| indexed_batch.offset)
@@ -93,40 +93,40 @@ impl StoredLogHistory {
 
     /// The offset index as last published.
     pub(crate) fn index(&self) -> OffsetIndex {
-        self.known().index.clone()
+        self.log_end().index.clone()
     }
 
     /// Removes what is known about entries below `floor`, which are about to be deleted.
     pub(crate) fn forget_below(&self, floor: u64) {
-        self.known().index.forget_below(floor);
+        self.log_end().index.remove_below(floor);
     }
 
-    fn known(&self) -> MutexGuard<'_, AppliedLogEnd> {
-        lock(&self.0.known)
+    fn log_end(&self) -> MutexGuard<'_, AppliedLogEnd> {
+        lock(&self.0.log_end)
     }
 
-    /// Calls `take` with each batch that was applied, starting at an index position, until `take` returns
+    /// Calls `visit` with each batch that was applied, starting at an index position, until `visit` returns
     /// false.
     fn scan(
         &self,
         from: IndexedBatch,
-        known: &AppliedLogEnd,
-        mut take: impl FnMut(BatchEntry) -> Result<bool>,
+        log_end: &AppliedLogEnd,
+        mut visit: impl FnMut(BatchEntry) -> Result<bool>,
     ) -> Result<()> {
-        let Some(applied) = known.applied else {
+        let Some(applied_index) = log_end.applied_index else {
             return Ok(());
         };
-        let range = store_layout::log_key(from.index)..=store_layout::log_key(applied);
+        let range = store_layout::log_key(from.index)..=store_layout::log_key(applied_index);
         for (expected, item) in (from.index..).zip(self.0.entries.range(range)) {
             let (key, value) = item.into_inner().context("cannot read the log")?;
             let index = store_layout::log_index(&key).context("the log has an invalid key")?;
             ensure!(index == expected, "entry {expected} is missing in the log");
-            if known.index.is_void(index) {
+            if log_end.index.is_void(index) {
                 continue;
             }
             let entry = raft_values::decode_entry(index, Bytes::copy_from_slice(&value))?;
             if let EntryPayload::Normal(change) = entry.payload
-                && !take(change)?
+                && !visit(change)?
             {
                 break;
             }
@@ -141,32 +141,32 @@ impl StoredLogHistory {
         bytes_max: usize,
         read: impl Fn(BatchEntry) -> Result<T>,
     ) -> Result<Vec<T>> {
-        let known = self.known().clone();
-        let indexed_batch = known.index.indexed_batch_for_offset(offset);
-        let indexed_batch = indexed_batch.filter(|_| offset < known.end);
+        let log_end = self.log_end().clone();
+        let indexed_batch = log_end.index.indexed_batch_for_offset(offset);
+        let indexed_batch = indexed_batch.filter(|_| offset < log_end.end);
         let indexed_batch = indexed_batch.with_context(|| format!("offset {offset} is deleted"))?;
-        let mut found = Vec::new();
+        let mut batches = Vec::new();
         let mut bytes = 0;
-        self.scan(indexed_batch, &known, |change| {
+        self.scan(indexed_batch, &log_end, |change| {
             let batch = Batch(change.batch.clone());
             if batch.next_offset() <= offset {
                 return Ok(true);
             }
             bytes += batch.len();
-            let fits = found.is_empty() || bytes <= bytes_max;
+            let fits = batches.is_empty() || bytes <= bytes_max;
             if fits {
-                found.push(read(change)?);
+                batches.push(read(change)?);
             }
             Ok(fits)
         })?;
-        ensure!(!found.is_empty(), "offset {offset} is not on the disk yet");
-        Ok(found)
+        ensure!(!batches.is_empty(), "offset {offset} is not on the disk yet");
+        Ok(batches)
     }
 }
 
 impl fmt::Debug for StoredLogHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "History(up to {:?})", self.known().applied)
+        write!(f, "History(up to {:?})", self.log_end().applied_index)
     }
 }
 
@@ -184,34 +184,40 @@ impl metadata_log::LogHistory for StoredLogHistory {
     }
 
     fn back(&self, offset: Offset, bytes: u64) -> Offset {
-        let known = self.known();
-        known.index.back(offset, bytes).map_or(known.end, |indexed_batch| indexed_batch.offset)
+        let log_end = self.log_end();
+        log_end
+            .index
+            .indexed_batch_before(offset, bytes)
+            .map_or(log_end.end, |indexed_batch| indexed_batch.offset)
     }
 
     fn offset_for_time(&self, time: Millis) -> Result<Option<Offset>> {
-        let known = self.known().clone();
-        let Some(indexed_batch) = known.index.indexed_batch_for_time(time) else {
+        let log_end = self.log_end().clone();
+        let Some(indexed_batch) = log_end.index.indexed_batch_for_time(time) else {
             return Ok(None);
         };
-        let mut found = None;
-        self.scan(indexed_batch, &known, |change| {
+        let mut offset = None;
+        self.scan(indexed_batch, &log_end, |change| {
             let batch = Batch(change.batch);
-            found = (batch.time() >= time).then(|| batch.base_offset());
-            Ok(found.is_none())
+            offset = (batch.time() >= time).then(|| batch.base_offset());
+            Ok(offset.is_none())
         })?;
-        Ok(found)
+        Ok(offset)
     }
 
     fn first_offset(&self) -> Offset {
-        let known = self.known();
-        known.index.first_indexed_batch().map_or(known.end, |indexed_batch| indexed_batch.offset)
+        let log_end = self.log_end();
+        log_end
+            .index
+            .first_indexed_batch()
+            .map_or(log_end.end, |indexed_batch| indexed_batch.offset)
     }
 
     fn state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
         // The log has a gap after an older one.
         let first = self.first_offset().max(after + 1);
-        let kept = self.0.states.newest(first, last)?;
-        Ok(kept.or_else(|| (first == 0).then(Image::default)))
+        let image = self.0.states.newest(first, last)?;
+        Ok(image.or_else(|| (first == 0).then(Image::default)))
     }
 
     fn snapshots(&self) -> Vec<Arc<Snapshot>> {

@@ -22,38 +22,38 @@ pub(crate) struct ProposedImages(Arc<Mutex<VecDeque<ProposedImage>>>);
 #[derive(Debug)]
 struct ProposedImage {
     ticket: u64,
-    place: ProposalPosition,
-    after: Image,
+    position: ProposalPosition,
+    image: Image,
 }
 
 impl ProposedImages {
     /// Stores the image of a proposal.
-    pub(crate) fn push(&self, ticket: u64, place: ProposalPosition, after: Image) {
-        self.with(|queue| queue.push_back(ProposedImage { ticket, place, after }));
+    pub(crate) fn push(&self, ticket: u64, position: ProposalPosition, image: Image) {
+        self.with_queue(|queue| queue.push_back(ProposedImage { ticket, position, image }));
     }
 
     /// The image of the batch that was decided at this position, if this node proposed it. Images of earlier
     /// positions are dropped, since their entries cannot follow any more.
-    pub(crate) fn take(&self, place: ProposalPosition) -> Option<Image> {
-        self.with(|queue| {
-            while queue.front().is_some_and(|waiting| waiting.place < place) {
+    pub(crate) fn take(&self, position: ProposalPosition) -> Option<Image> {
+        self.with_queue(|queue| {
+            while queue.front().is_some_and(|proposed| proposed.position < position) {
                 queue.pop_front();
             }
-            let found = queue.front().is_some_and(|waiting| waiting.place == place);
-            if found { queue.pop_front().map(|waiting| waiting.after) } else { None }
+            let is_match = queue.front().is_some_and(|proposed| proposed.position == position);
+            if is_match { queue.pop_front().map(|proposed| proposed.image) } else { None }
         })
     }
 
     /// Drops the image of a proposal that failed, or that is not applied through this node.
     pub(crate) fn forget(&self, ticket: u64) {
-        self.with(|queue| {
-            if let Ok(at) = queue.binary_search_by_key(&ticket, |waiting| waiting.ticket) {
-                queue.remove(at);
+        self.with_queue(|queue| {
+            if let Ok(index) = queue.binary_search_by_key(&ticket, |proposed| proposed.ticket) {
+                queue.remove(index);
             }
         });
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut VecDeque<ProposedImage>) -> T) -> T {
+    fn with_queue<T>(&self, work: impl FnOnce(&mut VecDeque<ProposedImage>) -> T) -> T {
         work(&mut lock(&self.0))
     }
 }
@@ -63,19 +63,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_is_found_by_the_place_it_was_decided_at() {
+    fn image_is_found_by_proposal_position() {
         let pending = ProposedImages::default();
-        let place = |run, base_offset| ProposalPosition { epoch: 4, run, base_offset };
-        for (ticket, place) in
-            [(1, place(1, 0)), (2, place(1, 5)), (3, place(1, 6)), (4, place(2, 5))]
+        let position = |run, base_offset| ProposalPosition { epoch: 4, run, base_offset };
+        for (ticket, position) in
+            [(1, position(1, 0)), (2, position(1, 5)), (3, position(1, 6)), (4, position(2, 5))]
         {
-            pending.push(ticket, place, Image::default());
+            pending.push(ticket, position, Image::default());
         }
-        assert!(pending.take(place(1, 1)).is_none(), "nobody proposed it");
+        assert!(pending.take(position(1, 1)).is_none(), "nobody proposed it");
         pending.forget(2);
-        assert!(pending.take(place(1, 5)).is_none(), "it was given up");
-        assert!(pending.take(place(1, 6)).is_some());
-        assert!(pending.take(place(2, 5)).is_some());
-        assert!(pending.take(place(2, 5)).is_none(), "only once");
+        assert!(pending.take(position(1, 5)).is_none(), "it was given up");
+        assert!(pending.take(position(1, 6)).is_some());
+        assert!(pending.take(position(2, 5)).is_some());
+        assert!(pending.take(position(2, 5)).is_none(), "only once");
     }
 }

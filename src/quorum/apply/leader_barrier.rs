@@ -36,9 +36,9 @@ struct LeadershipInner {
 struct LeadershipState {
     role: RaftRole,
     /// Term of the newest applied entry.
-    applied: u64,
+    applied_term: u64,
     /// The term that was announced as led by this node.
-    announced: Option<u64>,
+    announced_term: Option<u64>,
     voters: Arc<Vec<Voter>>,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct RaftRole {
     /// Its leader, if known.
     pub(crate) leader: Option<u64>,
     /// This node has been removed from the quorum.
-    pub(crate) is_out: bool,
+    pub(crate) is_removed: bool,
 }
 
 impl Leadership {
@@ -65,8 +65,8 @@ impl Leadership {
     }
 
     /// Handles a change of openraft's state.
-    pub(crate) fn changed(&self, role: RaftRole) {
-        self.with(|shared, inner| {
+    pub(crate) fn on_role_change(&self, role: RaftRole) {
+        self.with_state(|shared, inner| {
             if inner.role == role {
                 return;
             }
@@ -76,13 +76,13 @@ impl Leadership {
                 shared.publisher.current().contact.note_acknowledgement(shared.clock.ticks());
             }
             if inner
-                .announced
+                .announced_term
                 .is_some_and(|term| role.term != term || role.leader != Some(shared.node_id))
             {
-                inner.announced = None;
+                inner.announced_term = None;
             }
-            if inner.announced.is_none() {
-                shared.show(inner);
+            if inner.announced_term.is_none() {
+                shared.publish(inner);
                 let leader = role.leader.map(kafka_id);
                 shared.send_event(QuorumEvent::Following { epoch: epoch_of(role.term), leader });
             }
@@ -91,54 +91,54 @@ impl Leadership {
     }
 
     /// Handles an entry of this term that was applied and published.
-    pub(crate) fn applied(&self, term: u64) {
-        self.with(|shared, inner| {
-            if inner.applied != term {
-                inner.applied = term;
+    pub(crate) fn on_applied(&self, term: u64) {
+        self.with_state(|shared, inner| {
+            if inner.applied_term != term {
+                inner.applied_term = term;
                 shared.announce(inner);
             }
         });
     }
 
     /// Handles a new voter set that was applied.
-    pub(crate) fn voters(&self, voters: Vec<Voter>) {
-        self.with(|shared, inner| {
+    pub(crate) fn on_voters(&self, voters: Vec<Voter>) {
+        self.with_state(|shared, inner| {
             if *inner.voters != voters {
                 inner.voters = Arc::new(voters.clone());
-                shared.show(inner);
+                shared.publish(inner);
                 shared.send_event(QuorumEvent::Voters(voters));
             }
         });
     }
 
     /// The voters as last applied.
-    pub(crate) fn voters_now(&self) -> Arc<Vec<Voter>> {
-        self.with(|_, inner| Arc::clone(&inner.voters))
+    pub(crate) fn current_voters(&self) -> Arc<Vec<Voter>> {
+        self.with_state(|_, inner| Arc::clone(&inner.voters))
     }
 
     /// Reports that this node leads the term but a majority no longer answers.
-    pub(crate) fn out_of_contact(&self, epoch: Epoch) {
-        self.with(|shared, inner| {
-            if inner.announced.map(epoch_of) == Some(epoch) {
+    pub(crate) fn report_out_of_contact(&self, epoch: Epoch) {
+        self.with_state(|shared, inner| {
+            if inner.announced_term.map(epoch_of) == Some(epoch) {
                 shared.send_event(QuorumEvent::OutOfContact { epoch });
             }
         });
     }
 
     /// The term that was announced as led by this node.
-    pub(crate) fn leading(&self) -> Option<u64> {
-        self.with(|_, inner| inner.announced)
+    pub(crate) fn leader_term(&self) -> Option<u64> {
+        self.with_state(|_, inner| inner.announced_term)
     }
 
     /// The term whose leader is in contact, and whether this node is that leader.
-    pub(crate) fn followed(&self) -> Option<(u64, bool)> {
-        self.with(|shared, inner| {
-            let leads = inner.role.leader? == shared.node_id;
-            (!leads || inner.announced.is_some()).then_some((inner.role.term, leads))
+    pub(crate) fn term_with_leader(&self) -> Option<(u64, bool)> {
+        self.with_state(|shared, inner| {
+            let is_leader = inner.role.leader? == shared.node_id;
+            (!is_leader || inner.announced_term.is_some()).then_some((inner.role.term, is_leader))
         })
     }
 
-    fn with<T>(&self, work: impl FnOnce(&LeadershipInner, &mut LeadershipState) -> T) -> T {
+    fn with_state<T>(&self, work: impl FnOnce(&LeadershipInner, &mut LeadershipState) -> T) -> T {
         work(&self.0, &mut lock(&self.0.inner))
     }
 }
@@ -147,23 +147,23 @@ impl LeadershipInner {
     /// Announces the leadership if both conditions hold and it was not announced yet.
     fn announce(&self, inner: &mut LeadershipState) {
         let RaftRole { term, leader, .. } = inner.role;
-        let leads = leader == Some(self.node_id) && inner.applied == term && term > 0;
-        if !leads || inner.announced.is_some() {
+        let is_leader = leader == Some(self.node_id) && inner.applied_term == term && term > 0;
+        if !is_leader || inner.announced_term.is_some() {
             return;
         }
-        inner.announced = Some(term);
-        self.show(inner);
+        inner.announced_term = Some(term);
+        self.publish(inner);
         self.publisher.current().contact.note_acknowledgement(self.clock.ticks());
         let image = self.publisher.committed();
         self.send_event(QuorumEvent::Leading { epoch: epoch_of(term), image });
     }
 
-    fn show(&self, inner: &LeadershipState) {
-        let RaftRole { term, leader, is_out } = inner.role;
-        let active = inner.announced.is_some();
-        let me = kafka_id(self.node_id);
-        let voters = if is_out {
-            Arc::new(inner.voters.iter().filter(|voter| voter.id != me).cloned().collect())
+    fn publish(&self, inner: &LeadershipState) {
+        let RaftRole { term, leader, is_removed } = inner.role;
+        let active = inner.announced_term.is_some();
+        let local_id = kafka_id(self.node_id);
+        let voters = if is_removed {
+            Arc::new(inner.voters.iter().filter(|voter| voter.id != local_id).cloned().collect())
         } else {
             Arc::clone(&inner.voters)
         };
@@ -199,21 +199,21 @@ mod tests {
 
     #[track_caller]
     fn check(steps: &[Step], expected: &[&str]) {
-        let (events, mut told) = mpsc::unbounded_channel();
+        let (events, mut receiver) = mpsc::unbounded_channel();
         let clock = Arc::new(ManualClock::default());
         let publisher = Publisher::new(PublishedState::default());
         let leadership = Leadership::new(1, clock, publisher.clone(), events);
         for step in steps {
             match *step {
                 Changed(term, leader) => {
-                    leadership.changed(RaftRole { term, leader, is_out: false })
+                    leadership.on_role_change(RaftRole { term, leader, is_removed: false })
                 }
-                Applied(term) => leadership.applied(term),
+                Applied(term) => leadership.on_applied(term),
             }
         }
-        let mut shown = Vec::new();
-        while let Ok(event) = told.try_recv() {
-            shown.push(match event {
+        let mut actual = Vec::new();
+        while let Ok(event) = receiver.try_recv() {
+            actual.push(match event {
                 QuorumEvent::Leading { epoch, .. } => format!("leading {epoch}"),
                 QuorumEvent::Following { epoch, leader } => {
                     format!("following {epoch} {}", leader.map_or(-1, |leader| leader.0))
@@ -221,14 +221,14 @@ mod tests {
                 other => panic!("{other:?}"),
             });
         }
-        assert_eq!(shown, expected);
-        let leads = shown.last().is_some_and(|last| last.starts_with("leading"));
-        assert_eq!(publisher.current().quorum.active, leads);
-        assert_eq!(leadership.leading().is_some(), leads);
+        assert_eq!(actual, expected);
+        let is_leader = actual.last().is_some_and(|last| last.starts_with("leading"));
+        assert_eq!(publisher.current().quorum.active, is_leader);
+        assert_eq!(leadership.leader_term().is_some(), is_leader);
     }
 
     #[test]
-    fn leading_begins_when_the_own_term_is_applied() {
+    fn leadership_starts_when_own_term_is_applied() {
         check(&[Changed(2, Some(1)), Applied(1)], &["following 2 1"]);
         check(&[Changed(2, Some(1)), Applied(2)], &["following 2 1", "leading 2"]);
         check(&[Applied(2), Changed(2, Some(1))], &["following 2 1", "leading 2"]);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn leading_ends_with_the_term() {
+    fn leadership_ends_with_term() {
         check(
             &[Changed(2, Some(1)), Applied(2), Changed(3, None), Changed(3, Some(2)), Applied(3)],
             &["following 2 1", "leading 2", "following 3 -1", "following 3 2"],

@@ -23,10 +23,10 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
 /// How often both decisions are made.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A compaction for fewer entries, or fewer bytes, than this is not worth its cost.
-const PIECE_ENTRIES: u64 = 1_000;
-const PIECE_BYTES: u64 = 8 * 1024 * 1024;
+const COMPACTION_ENTRIES_MIN: u64 = 1_000;
+const COMPACTION_BYTES_MIN: u64 = 8 * 1024 * 1024;
 
 /// Everything that the retention task needs.
 pub(crate) struct LogRetention {
@@ -43,7 +43,7 @@ impl LogRetention {
     /// Runs until the node stops.
     pub(crate) async fn run(self) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             if (self.snapshots.is_due(&self.settings) || self.snapshots.is_awaited())
                 && self.raft.trigger().snapshot().await.is_err()
             {
@@ -71,14 +71,14 @@ impl LogRetention {
             ),
         };
         let index = self.history.index();
-        let wanted = retention.floor(&index, self.clock.now(), limit);
-        let floor = match self.snapshots.floor_at_base(wanted, &index) {
+        let retention_floor = retention.floor(&index, self.clock.now(), limit);
+        let floor = match self.snapshots.floor_at_base(retention_floor, &index) {
             Some(floor) => floor,
-            None if index.is_whole() => return Ok(()),
+            None if index.starts_at_zero() => return Ok(()),
             // This directory was written by a release that kept no older snapshots.
-            None => {
-                index.indexed_batch_at_index(wanted).map_or(0, |indexed_batch| indexed_batch.index)
-            }
+            None => index
+                .indexed_batch_at_index(retention_floor)
+                .map_or(0, |indexed_batch| indexed_batch.index),
         };
         if !is_worth_compacting(&index, self.snapshots.history_floor(), floor) {
             return Ok(());
@@ -86,11 +86,13 @@ impl LogRetention {
         self.snapshots.raise_history_floor(floor).await?;
         self.history.forget_below(floor);
         let (entries, snapshots) = (self.entries.clone(), self.snapshots.clone());
-        let drop = move || {
+        let drop_entries = move || {
             snapshots.delete_old_bases();
             entries.tree.drop_range(..store_layout::log_key(floor))
         };
-        tokio::task::spawn_blocking(drop).await?.context("the store cannot drop old entries")?;
+        tokio::task::spawn_blocking(drop_entries)
+            .await?
+            .context("the store cannot drop old entries")?;
         tracing::info!("deleted log entries before {floor} (retention)");
         Ok(())
     }
@@ -101,7 +103,8 @@ fn is_worth_compacting(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool 
     let index_entries =
         index.indexed_batches().take_while(|indexed_batch| indexed_batch.index < floor).count()
             as u64;
-    floor >= old_floor + PIECE_ENTRIES || index_entries * INDEX_INTERVAL_BYTES >= PIECE_BYTES
+    floor >= old_floor + COMPACTION_ENTRIES_MIN
+        || index_entries * INDEX_INTERVAL_BYTES >= COMPACTION_BYTES_MIN
 }
 
 /// How much of `yakt.history.retention.bytes` is left for log entries beside the old snapshots: at least half of it. -1:
@@ -122,15 +125,17 @@ impl Retention {
     fn floor(&self, index: &OffsetIndex, now: Millis, limit: u64) -> u64 {
         let by_time = (self.ms >= 0).then(|| {
             let oldest = now.saturating_sub(self.ms);
-            let stays = index.indexed_batches().find(|indexed_batch| indexed_batch.time >= oldest);
-            stays.map_or(limit, |indexed_batch| indexed_batch.index)
+            let first_retained =
+                index.indexed_batches().find(|indexed_batch| indexed_batch.time >= oldest);
+            first_retained.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         let by_size = (self.bytes >= 0).then(|| {
             let index_entries = index.indexed_batches().count();
-            let stay = usize::try_from(self.bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
+            let retained_count = usize::try_from(self.bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
                 .unwrap_or(index_entries);
-            let stays = index.indexed_batches().nth(index_entries.saturating_sub(stay));
-            stays.map_or(limit, |indexed_batch| indexed_batch.index)
+            let first_retained =
+                index.indexed_batches().nth(index_entries.saturating_sub(retained_count));
+            first_retained.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         by_time.max(by_size).unwrap_or(0).min(limit)
     }
@@ -154,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stricter_bound_decides_but_never_beyond_what_is_needed() {
+    fn stricter_retention_bound_applies_up_to_limit() {
         let floor = |ms, bytes, limit| Retention { ms, bytes }.floor(&index(1), 1_000, limit);
         assert_eq!(floor(-1, -1, 95), 0);
         assert_eq!(floor(500, -1, 95), 50);
@@ -174,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn large_batches_are_kept_by_their_bytes() {
-        let index_entries = PIECE_BYTES / INDEX_INTERVAL_BYTES;
-        let retention = Retention { ms: -1, bytes: 3 * PIECE_BYTES as i64 };
+    fn large_batches_are_retained_by_size() {
+        let index_entries = COMPACTION_BYTES_MIN / INDEX_INTERVAL_BYTES;
+        let retention = Retention { ms: -1, bytes: 3 * COMPACTION_BYTES_MIN as i64 };
         assert_eq!(retention.floor(&index(index_entries), 1_000, 95), 70);
         // Small entries are deleted by the thousand, large ones one by one.
         assert!(
@@ -184,7 +189,7 @@ mod tests {
                 && !is_worth_compacting(&index(index_entries), 0, 0)
         );
         assert!(
-            is_worth_compacting(&index(1), 0, PIECE_ENTRIES)
+            is_worth_compacting(&index(1), 0, COMPACTION_ENTRIES_MIN)
                 && !is_worth_compacting(&index(1), 0, 90)
         );
     }

@@ -26,9 +26,9 @@ const PENDING_OUTCOMES_MAX: usize = 16_384;
 /// Proposes batches for the controller.
 pub(crate) struct Proposer {
     raft: Raft<TypeConfig, StateMachine>,
-    pending: ProposedImages,
-    level: LogFormatVersion,
-    report: OutcomeReporter,
+    proposed_images: ProposedImages,
+    log_format: LogFormatVersion,
+    reporter: OutcomeReporter,
     closed: AtomicBool,
 }
 
@@ -42,17 +42,17 @@ struct OutcomeReporter {
 impl Proposer {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
-        pending: ProposedImages,
-        level: LogFormatVersion,
+        proposed_images: ProposedImages,
+        log_format: LogFormatVersion,
         events: QuorumEventSender,
     ) -> Self {
-        let report = OutcomeReporter { events, in_flight: Arc::default() };
-        Self { raft, pending, level, report, closed: AtomicBool::new(false) }
+        let reporter = OutcomeReporter { events, in_flight: Arc::default() };
+        Self { raft, proposed_images, log_format, reporter, closed: AtomicBool::new(false) }
     }
 
     /// Whether all nodes run a release that supports the migration to other controllers.
-    pub(crate) fn supports_quorum_transfer(&self) -> bool {
-        self.level.next_entry_format() >= log_format_version::QUORUM_TRANSFER_SINCE
+    pub(crate) fn supports_migration_to_kafka(&self) -> bool {
+        self.log_format.next_entry_format() >= log_format_version::MIGRATION_FORMAT_MIN
     }
 
     /// Refuses all further proposals, because the node stops.
@@ -68,20 +68,20 @@ impl Proposer {
     /// Proposes a batch without blocking. There is one caller, and the log has the order of its calls.
     pub(crate) fn propose(&self, proposal: Proposal) {
         let Proposal { ticket, epoch, run, batch, sessionless, origins, after } = proposal;
-        let full = self.report.in_flight.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
-        if full || self.is_closed() {
-            return self.report.report(ticket, ProposalOutcome::NotAppended);
+        let is_full = self.reporter.in_flight.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
+        if is_full || self.is_closed() {
+            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
         }
         // The state machine checks this again. A record that cannot be read would stop every broker.
         if let Err(error) = batch.verify() {
             tracing::error!("refused to propose a damaged batch: {error}");
-            return self.report.report(ticket, ProposalOutcome::NotAppended);
+            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
         }
         let Ok(term) = u64::try_from(epoch) else {
-            return self.report.report(ticket, ProposalOutcome::NotAppended);
+            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
         };
-        let place = ProposalPosition { epoch, run, base_offset: batch.base_offset() };
-        let format = self.level.next_entry_format();
+        let position = ProposalPosition { epoch, run, base_offset: batch.base_offset() };
+        let format = self.log_format.next_entry_format();
         let change = BatchEntry {
             format,
             run,
@@ -89,23 +89,23 @@ impl Proposer {
             sessionless: raft_values::encode_sessionless(&sessionless),
             batch: batch.0,
         };
-        self.report.in_flight.fetch_add(1, Ordering::Relaxed);
-        self.pending.push(ticket, place, after);
-        let (report, pending) = (self.report.clone(), self.pending.clone());
+        self.reporter.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.proposed_images.push(ticket, position, after);
+        let (reporter, proposed_images) = (self.reporter.clone(), self.proposed_images.clone());
         let reply = WriteResponder::new(move |result| {
             let outcome = outcome(result);
             if matches!(outcome, ProposalOutcome::NotAppended | ProposalOutcome::Unknown) {
-                pending.forget(ticket);
+                proposed_images.forget(ticket);
             }
-            report.in_flight.fetch_sub(1, Ordering::Relaxed);
-            report.report(ticket, outcome);
+            reporter.in_flight.fetch_sub(1, Ordering::Relaxed);
+            reporter.report(ticket, outcome);
         });
         let leader = CommittedLeaderId::new(term);
         let write = self.raft.write(change).with_leader(leader);
         // Raft's queue has space, so one poll is enough, and no task needs to be woken. If raft has ended, it
         // drops the reply, which reports that.
-        let handing_over = tokio::task::unconstrained(write.responder(reply).into_future());
-        if !matches!(handing_over.now_or_never(), Some(Ok(()))) {
+        let enqueue = tokio::task::unconstrained(write.responder(reply).into_future());
+        if !matches!(enqueue.now_or_never(), Some(Ok(()))) {
             tracing::debug!(ticket, "not proposed");
         }
     }
@@ -119,7 +119,7 @@ impl OutcomeReporter {
 
 fn outcome(result: Option<ClientWriteResult<TypeConfig>>) -> ProposalOutcome {
     match result {
-        Some(Ok(written)) => match written.data {
+        Some(Ok(response)) => match response.data {
             ApplyResult::Done => ProposalOutcome::Applied,
             ApplyResult::Void => ProposalOutcome::Void,
         },

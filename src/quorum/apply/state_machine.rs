@@ -38,7 +38,7 @@ use crate::quorum::snapshot::{RaftSnapshot, SnapshotBuilder, SnapshotFiles, Snap
 use crate::records::batch::Batch;
 
 /// During a long run of entries the image is published after this many.
-const PUBLISH_EVERY: usize = 4_096;
+const PUBLISH_INTERVAL_ENTRIES: usize = 4_096;
 
 /// Debug builds compare images up to this number of partitions completely.
 const COMPARED_PARTITIONS_MAX: usize = 1_000;
@@ -46,10 +46,10 @@ const COMPARED_PARTITIONS_MAX: usize = 1_000;
 /// The state machine of one node.
 pub(crate) struct StateMachine {
     state: AppliedState,
-    tail: MetadataLog,
+    log: MetadataLog,
     /// The membership that was published last.
-    shown_membership: Option<LogId>,
-    pending: ProposedImages,
+    published_membership: Option<LogId>,
+    proposed_images: ProposedImages,
     publisher: Publisher,
     leadership: Leadership,
     snapshots: SnapshotStore,
@@ -59,7 +59,7 @@ pub(crate) struct StateMachine {
 
 impl StateMachine {
     pub(crate) fn new(
-        pending: ProposedImages,
+        proposed_images: ProposedImages,
         publisher: Publisher,
         leadership: Leadership,
         snapshots: SnapshotStore,
@@ -67,12 +67,12 @@ impl StateMachine {
         fault: FaultHandler,
     ) -> Self {
         let state = AppliedState::default();
-        let tail = new_tail(&state, &history);
+        let log = new_metadata_log(&state, &history);
         Self {
             state,
-            tail,
-            shown_membership: None,
-            pending,
+            log,
+            published_membership: None,
+            proposed_images,
             publisher,
             leadership,
             snapshots,
@@ -83,7 +83,7 @@ impl StateMachine {
 
     fn apply_entry(&mut self, entry: LogEntry) -> Result<ApplyResult> {
         let id = entry.log_id;
-        let applied = match entry.payload {
+        let result = match entry.payload {
             EntryPayload::Blank => ApplyResult::Done,
             EntryPayload::Membership(membership) => {
                 self.state.membership = StoredMembership::new(Some(id), membership);
@@ -93,28 +93,28 @@ impl StateMachine {
                 self.apply_change(id, &change).with_context(|| format!("entry {id}"))?
             }
         };
-        self.state.last = Some(id);
-        Ok(applied)
+        self.state.last_applied = Some(id);
+        Ok(result)
     }
 
     fn apply_change(&mut self, id: LogId, change: &BatchEntry) -> Result<ApplyResult> {
         let batch = Batch(change.batch.clone());
-        let place = ProposalPosition {
+        let position = ProposalPosition {
             epoch: batch.epoch(),
             run: change.run,
             base_offset: batch.base_offset(),
         };
-        let proposed = self.pending.take(place);
-        let claim = BatchBase {
-            term: u64::try_from(place.epoch).context("a batch of a negative epoch")?,
-            run: place.run,
-            base_offset: place.base_offset,
+        let proposed = self.proposed_images.take(position);
+        let base = BatchBase {
+            term: u64::try_from(position.epoch).context("a batch of a negative epoch")?,
+            run: position.run,
+            base_offset: position.base_offset,
         };
-        if !self.state.fence.pass(claim, term_of(&id), self.state.end_offset()) {
+        if !self.state.fence.pass(base, term_of(&id), self.state.end_offset()) {
             tracing::warn!(
                 "entry {id}: skipped the batch at offset {} of run {}, which depends on an uncommitted one",
-                place.base_offset,
-                place.run
+                position.base_offset,
+                position.run
             );
             self.state.index.push_void(id.index);
             return Ok(ApplyResult::Void);
@@ -134,37 +134,37 @@ impl StateMachine {
             bail!("the batch ends at offset {}, the image after it at {end}", batch.next_offset());
         }
         let indexed_batch =
-            IndexedBatch { offset: place.base_offset, time: batch.time(), index: id.index };
+            IndexedBatch { offset: position.base_offset, time: batch.time(), index: id.index };
         self.state.index.push(indexed_batch, epoch_of(term_of(&id)), change.size_hint());
-        self.snapshots.applied(batch.len() as u64);
-        self.tail.push(batch);
+        self.snapshots.note_applied(batch.len() as u64);
+        self.log.push(batch);
         Ok(ApplyResult::Done)
     }
 
     /// Publishes what was applied, then completes the waiting requests.
-    fn publish(&mut self, told: &mut Vec<(ApplyResponder<TypeConfig>, ApplyResult)>) {
-        self.state.index.forget_below(self.snapshots.history_floor());
-        self.history.applied(&self.state);
-        self.publisher.commit(&self.state.image, &self.tail);
+    fn publish(&mut self, responders: &mut Vec<(ApplyResponder<TypeConfig>, ApplyResult)>) {
+        self.state.index.remove_below(self.snapshots.history_floor());
+        self.history.set_applied(&self.state);
+        self.publisher.commit(&self.state.image, &self.log);
         // Before the leader barrier, because a leader starts with the voters of its log.
         let membership = &self.state.membership;
-        if self.shown_membership != *membership.log_id() {
-            self.shown_membership = *membership.log_id();
+        if self.published_membership != *membership.log_id() {
+            self.published_membership = *membership.log_id();
             if let Some(voters) = uniform_voters(membership.membership()) {
-                self.leadership.voters(voters);
+                self.leadership.on_voters(voters);
             }
         }
-        if let Some(last) = &self.state.last {
-            self.leadership.applied(term_of(last));
+        if let Some(last) = &self.state.last_applied {
+            self.leadership.on_applied(term_of(last));
         }
-        for (responder, applied) in told.drain(..) {
-            responder.send(applied);
+        for (responder, result) in responders.drain(..) {
+            responder.send(result);
         }
     }
 
     /// Replaces the whole state by that of a snapshot.
     pub(crate) fn replace(&mut self, state: AppliedState) {
-        self.tail = new_tail(&state, &self.history);
+        self.log = new_metadata_log(&state, &self.history);
         self.state = state;
         self.publish(&mut Vec::new());
         self.publisher.edit(|published| published.snapshots_loaded += 1);
@@ -178,12 +178,12 @@ impl StateMachine {
 
     fn fatal(&self, error: &anyhow::Error) -> io::Error {
         self.fault.raise(format!("cannot apply the log: {error:#}"));
-        self.fault.as_io()
+        self.fault.to_io_error()
     }
 }
 
 /// The metadata log for this state, without batches in memory.
-fn new_tail(state: &AppliedState, history: &StoredLogHistory) -> MetadataLog {
+fn new_metadata_log(state: &AppliedState, history: &StoredLogHistory) -> MetadataLog {
     let history = Arc::new(history.clone());
     MetadataLog::new(state.end_offset(), state.index.epochs(), history)
 }
@@ -199,10 +199,10 @@ fn apply(image: &mut Image, batch: &Batch, change: &BatchEntry) -> Result<()> {
 /// Debug builds apply each proposal a second time and compare: the leader must publish the same state as all
 /// others.
 fn check_same(applied: &Image, proposed: &Image) -> Result<()> {
-    let of = |image: &Image| (image.end_offset(), image.last_epoch(), image.last_time());
-    let small = applied.counts().partitions <= COMPARED_PARTITIONS_MAX;
-    if of(applied) != of(proposed) || (small && applied != proposed) {
-        bail!("the proposal's image at {:?} differs from its records", of(proposed));
+    let position_of = |image: &Image| (image.end_offset(), image.last_epoch(), image.last_time());
+    let is_small = applied.counts().partitions <= COMPARED_PARTITIONS_MAX;
+    if position_of(applied) != position_of(proposed) || (is_small && applied != proposed) {
+        bail!("the proposal's image at {:?} differs from its records", position_of(proposed));
     }
     Ok(())
 }
@@ -212,7 +212,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.state.last, self.state.membership.clone()))
+        Ok((self.state.last_applied, self.state.membership.clone()))
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -220,19 +220,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         let mut entries = pin!(entries);
-        let mut told = Vec::new();
+        let mut responders = Vec::new();
         let mut unpublished = 0;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item.map_err(|error| self.fatal(&error.into()))?;
-            let applied = self.apply_entry(entry).map_err(|error| self.fatal(&error))?;
-            told.extend(responder.map(|responder| (responder, applied)));
+            let result = self.apply_entry(entry).map_err(|error| self.fatal(&error))?;
+            responders.extend(responder.map(|responder| (responder, result)));
             unpublished += 1;
-            if unpublished == PUBLISH_EVERY {
-                self.publish(&mut told);
+            if unpublished == PUBLISH_INTERVAL_ENTRIES {
+                self.publish(&mut responders);
                 unpublished = 0;
             }
         }
-        self.publish(&mut told);
+        self.publish(&mut responders);
         Ok(())
     }
 
@@ -254,7 +254,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let state = self.snapshots.install(meta, files).await;
         let state = state.map_err(|error| {
             self.fault.raise(format!("cannot install a snapshot: {error:#}"));
-            self.fault.as_io()
+            self.fault.to_io_error()
         })?;
         self.replace(state);
         Ok(())

@@ -95,7 +95,7 @@ impl ByteReader {
         Ok(StoredMembership::new(self.log_id()?, self.membership()?))
     }
     /// Returns an error if there are bytes left.
-    pub(crate) fn end(&self) -> Result<()> {
+    pub(crate) fn expect_end(&self) -> Result<()> {
         ensure!(self.0.is_empty(), "{} unexpected bytes at the end", self.0.len());
         Ok(())
     }

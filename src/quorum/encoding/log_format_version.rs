@@ -18,7 +18,7 @@ use crate::locks::lock;
 /// The format that every release can read.
 pub(crate) const OLDEST: u8 = 1;
 /// Releases that read this format support the migration to other controllers.
-pub(crate) const QUORUM_TRANSFER_SINCE: u8 = 2;
+pub(crate) const MIGRATION_FORMAT_MIN: u8 = 2;
 /// Maximum number of nodes whose incompatibility is remembered. A quorum has far fewer.
 const LOGGED_NODES_MAX: usize = 1_000;
 
@@ -37,7 +37,7 @@ impl SupportedFormats {
     /// The formats of the first release, which does not report them.
     pub(crate) const UNREPORTED: Self = Self { oldest: OLDEST, newest: OLDEST, written: OLDEST };
 
-    fn reads(&self, format: u8) -> bool {
+    fn can_read(&self, format: u8) -> bool {
         (self.oldest..=self.newest).contains(&format)
     }
 }
@@ -52,9 +52,9 @@ struct LogFormatVersionInner {
     /// The newest format in this node's log.
     written: AtomicU8,
     /// The newest format that all members read, as far as this leader knows.
-    agreed: AtomicU8,
+    common: AtomicU8,
     /// Nodes whose incompatibility was logged.
-    told: Mutex<BTreeSet<u64>>,
+    logged_nodes: Mutex<BTreeSet<u64>>,
 }
 
 impl LogFormatVersion {
@@ -63,40 +63,40 @@ impl LogFormatVersion {
         Self(Arc::new(LogFormatVersionInner {
             newest,
             written: AtomicU8::new(written.max(OLDEST)),
-            agreed: AtomicU8::new(OLDEST),
-            told: Mutex::default(),
+            common: AtomicU8::new(OLDEST),
+            logged_nodes: Mutex::default(),
         }))
     }
 
     /// The formats that this node reports.
-    pub(crate) fn own(&self) -> SupportedFormats {
+    pub(crate) fn supported(&self) -> SupportedFormats {
         let written = self.0.written.load(Ordering::Acquire);
         SupportedFormats { oldest: OLDEST, newest: self.0.newest, written }
     }
 
     /// The format of the next entry if this node leads.
     pub(crate) fn next_entry_format(&self) -> u8 {
-        self.own().written.max(self.0.agreed.load(Ordering::Acquire))
+        self.supported().written.max(self.0.common.load(Ordering::Acquire))
     }
 
     /// Notes the format of an appended entry. Returns whether it is newer than all before.
-    pub(crate) fn appended(&self, format: u8) -> bool {
+    pub(crate) fn note_appended(&self, format: u8) -> bool {
         self.0.written.fetch_max(format, Ordering::AcqRel) < format
     }
 
     /// Sets the newest format that all members read.
     pub(crate) fn set_common(&self, format: u8) {
-        self.0.agreed.store(format, Ordering::Release);
+        self.0.common.store(format, Ordering::Release);
     }
 
     /// Logs once when `node` and this one become incompatible, and once when they are compatible again.
     pub(crate) fn log_incompatibility(&self, node: u64, problem: Option<&str>) {
-        let mut told = lock(&self.0.told);
+        let mut logged_nodes = lock(&self.0.logged_nodes);
         match problem {
-            Some(problem) if told.len() < LOGGED_NODES_MAX && told.insert(node) => {
+            Some(problem) if logged_nodes.len() < LOGGED_NODES_MAX && logged_nodes.insert(node) => {
                 tracing::error!("{problem}");
             }
-            None if told.remove(&node) => {
+            None if logged_nodes.remove(&node) => {
                 tracing::info!("node {node} supports the current log format again");
             }
             _ => {}
@@ -106,11 +106,12 @@ impl LogFormatVersion {
 
 /// Why a follower cannot read the log of this leader, and the remedy. Both nodes log the same text.
 pub(crate) fn describe_incompatibility(
-    (leader, leaders): (u64, SupportedFormats),
-    (follower, followers): (u64, SupportedFormats),
+    (leader, leader_formats): (u64, SupportedFormats),
+    (follower, follower_formats): (u64, SupportedFormats),
 ) -> Option<String> {
-    let (written, SupportedFormats { oldest, newest, .. }) = (leaders.written, followers);
-    (!followers.reads(written)).then(|| {
+    let (written, SupportedFormats { oldest, newest, .. }) =
+        (leader_formats.written, follower_formats);
+    (!follower_formats.can_read(written)).then(|| {
         format!(
             "node {follower} cannot read the log: it supports log formats {oldest} to {newest}, \
              and the leader, node {leader}, writes format {written}. Start node {follower} with \
@@ -133,8 +134,8 @@ pub(crate) struct NewerFormatError {
 
 impl NewerFormatError {
     /// Returns an error if the format is newer than `newest`.
-    pub(crate) fn check(what: impl Into<String>, format: u8, newest: u8) -> Result<(), Self> {
-        if format <= newest { Ok(()) } else { Err(Self { what: what.into(), format, newest }) }
+    pub(crate) fn check(subject: impl Into<String>, format: u8, newest: u8) -> Result<(), Self> {
+        if format <= newest { Ok(()) } else { Err(Self { what: subject.into(), format, newest }) }
     }
 }
 
@@ -143,29 +144,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_keeps_a_format_that_was_taken_up() {
-        let level = LogFormatVersion::new(3, 0);
-        assert_eq!(level.next_entry_format(), OLDEST);
-        level.set_common(2);
-        assert_eq!(level.next_entry_format(), 2);
-        level.set_common(OLDEST);
-        assert_eq!(level.next_entry_format(), OLDEST, "nothing was written yet: each may go back");
-        assert!(level.appended(2) && !level.appended(2));
-        assert_eq!((level.next_entry_format(), level.own().written), (2, 2));
+    fn written_format_is_never_downgraded() {
+        let log_format = LogFormatVersion::new(3, 0);
+        assert_eq!(log_format.next_entry_format(), OLDEST);
+        log_format.set_common(2);
+        assert_eq!(log_format.next_entry_format(), 2);
+        log_format.set_common(OLDEST);
+        assert_eq!(
+            log_format.next_entry_format(),
+            OLDEST,
+            "nothing was written yet: each may go back"
+        );
+        assert!(log_format.note_appended(2) && !log_format.note_appended(2));
+        assert_eq!((log_format.next_entry_format(), log_format.supported().written), (2, 2));
     }
 
     #[test]
-    fn an_incompatible_log_format_is_reported_with_the_remedy() {
-        let of = |oldest, newest, written| SupportedFormats { oldest, newest, written };
-        let cut_off = |leaders, followers| describe_incompatibility((1, leaders), (2, followers));
-        assert_eq!(cut_off(of(1, 2, 1), SupportedFormats::UNREPORTED), None);
-        assert_eq!(cut_off(of(1, 2, 2), of(1, 3, 1)), None);
-        for (followers, range) in
-            [(SupportedFormats::UNREPORTED, "1 to 1"), (of(3, 4, 3), "3 to 4")]
+    fn incompatible_format_is_reported_with_remedy() {
+        let formats = |oldest, newest, written| SupportedFormats { oldest, newest, written };
+        let describe = |leader_formats, follower_formats| {
+            describe_incompatibility((1, leader_formats), (2, follower_formats))
+        };
+        assert_eq!(describe(formats(1, 2, 1), SupportedFormats::UNREPORTED), None);
+        assert_eq!(describe(formats(1, 2, 2), formats(1, 3, 1)), None);
+        for (follower_formats, range) in
+            [(SupportedFormats::UNREPORTED, "1 to 1"), (formats(3, 4, 3), "3 to 4")]
         {
-            let said = cut_off(of(1, 2, 2), followers).unwrap();
-            assert!(said.contains("node 2 cannot read the log") && said.contains(range), "{said}");
-            assert!(said.ends_with("Start node 2 with the release that node 1 runs"), "{said}");
+            let message = describe(formats(1, 2, 2), follower_formats).unwrap();
+            assert!(
+                message.contains("node 2 cannot read the log") && message.contains(range),
+                "{message}"
+            );
+            assert!(
+                message.ends_with("Start node 2 with the release that node 1 runs"),
+                "{message}"
+            );
         }
     }
 }

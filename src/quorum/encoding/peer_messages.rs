@@ -49,20 +49,20 @@ pub(crate) const PRE_VOTE: i16 = 20_002;
 /// Sends a snapshot in chunks.
 pub(crate) const SNAPSHOT: i16 = 20_003;
 /// Transfers leadership.
-pub(crate) const HAND_OVER: i16 = 20_004;
+pub(crate) const TRANSFER_LEADER: i16 = 20_004;
 /// Introduces a node to another one.
 pub(crate) const HELLO: i16 = 20_005;
 /// Reports the new endpoints of a voter.
-pub(crate) const MOVED: i16 = 20_006;
+pub(crate) const UPDATE_ENDPOINTS: i16 = 20_006;
 
 /// Exchanges the supported log formats.
 pub(crate) const FORMATS: i16 = 20_007;
 /// Reports a shutdown, and asks whether the receiver is shutting down as well.
-pub(crate) const LEAVING: i16 = 20_008;
+pub(crate) const SHUTDOWN_NOTICE: i16 = 20_008;
 
 /// The version of each request.
 pub(crate) fn version_of(key: i16) -> i16 {
-    i16::from(matches!(key, FORMATS | LEAVING))
+    i16::from(matches!(key, FORMATS | SHUTDOWN_NOTICE))
 }
 
 /// Format of an [`PeerRequestHeader`].
@@ -90,7 +90,7 @@ pub(crate) struct PeerRequestHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerStatus {
     /// It accepts the request; the response follows.
-    Fine,
+    Accepted,
     /// It belongs to another cluster.
     OtherCluster,
     /// Its directory id differs from the addressed one: it lost its directory, or is another node. It neither
@@ -109,7 +109,7 @@ pub(crate) enum PeerStatus {
 
 impl PeerStatus {
     const ALL: [Self; 7] = [
-        Self::Fine,
+        Self::Accepted,
         Self::OtherCluster,
         Self::OtherIdentity,
         Self::UnknownSender,
@@ -119,7 +119,7 @@ impl PeerStatus {
     ];
 
     fn code(self) -> u8 {
-        Self::ALL.iter().position(|status| *status == self).map_or(u8::MAX, |at| at as u8)
+        Self::ALL.iter().position(|status| *status == self).map_or(u8::MAX, |index| index as u8)
     }
 
     fn from_code(code: u8) -> Result<Self> {
@@ -137,15 +137,15 @@ fn take_identity(input: &mut ByteReader) -> Result<ReplicaKey> {
 }
 
 /// Appends the header of a request.
-pub(crate) fn put_address(out: &mut Vec<u8>, address: &PeerRequestHeader) {
+pub(crate) fn put_header(out: &mut Vec<u8>, header: &PeerRequestHeader) {
     out.put_u8(FORMAT);
-    raft_values::put_string(out, &address.cluster_id);
-    put_identity(out, address.from);
-    put_identity(out, address.to);
+    raft_values::put_string(out, &header.cluster_id);
+    put_identity(out, header.from);
+    put_identity(out, header.to);
 }
 
 /// Reads the header of a request.
-pub(crate) fn take_address(input: &mut ByteReader) -> Result<PeerRequestHeader> {
+pub(crate) fn take_header(input: &mut ByteReader) -> Result<PeerRequestHeader> {
     let format = input.u8()?;
     ensure!(format == FORMAT, "a peer uses message format {format}, this node {FORMAT}");
     Ok(PeerRequestHeader {
@@ -156,7 +156,7 @@ pub(crate) fn take_address(input: &mut ByteReader) -> Result<PeerRequestHeader> 
 }
 
 /// Encodes a response with its status and sender.
-pub(crate) fn answer(
+pub(crate) fn encode_response(
     status: PeerStatus,
     from: ReplicaKey,
     body: impl FnOnce(&mut Vec<u8>),
@@ -168,8 +168,8 @@ pub(crate) fn answer(
     out.into()
 }
 
-/// The inverse of [`answer`]; the body is left in `input`.
-pub(crate) fn take_answer(input: &mut ByteReader) -> Result<(PeerStatus, ReplicaKey)> {
+/// The inverse of [`encode_response`]; the body is left in `input`.
+pub(crate) fn take_response_header(input: &mut ByteReader) -> Result<(PeerStatus, ReplicaKey)> {
     Ok((PeerStatus::from_code(input.u8()?)?, take_identity(input)?))
 }
 
@@ -189,12 +189,12 @@ pub(crate) fn put_append(out: &mut Vec<u8>, request: &AppendEntriesRequest<TypeC
 
 fn put_sized_entry(out: &mut Vec<u8>, entry: &LogEntry) {
     out.put_u64(entry.log_id.index);
-    let length_at = out.len();
+    let length_position = out.len();
     out.put_u32(0);
     raft_values::put_entry(out, entry);
-    let length = (out.len() - length_at - 4) as u32;
-    if let Some(place) = out.get_mut(length_at..length_at + 4) {
-        place.copy_from_slice(&length.to_be_bytes());
+    let length = (out.len() - length_position - 4) as u32;
+    if let Some(length_field) = out.get_mut(length_position..length_position + 4) {
+        length_field.copy_from_slice(&length.to_be_bytes());
     }
 }
 
@@ -218,12 +218,12 @@ pub(crate) fn take_append(
         NewerFormatError::check(format!("entry {index}"), format, newest)?;
         entries.push(raft_values::decode_entry(index, entry)?);
     }
-    input.end()?;
+    input.expect_end()?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
 /// Body of the response to an append.
-pub(crate) fn put_appended(out: &mut Vec<u8>, response: &AppendEntriesResponse<TypeConfig>) {
+pub(crate) fn put_append_response(out: &mut Vec<u8>, response: &AppendEntriesResponse<TypeConfig>) {
     match response {
         AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => out.put_u8(0),
         AppendEntriesResponse::Conflict => out.put_u8(1),
@@ -234,15 +234,17 @@ pub(crate) fn put_appended(out: &mut Vec<u8>, response: &AppendEntriesResponse<T
     }
 }
 
-/// The inverse of [`put_appended`].
-pub(crate) fn take_appended(input: &mut ByteReader) -> Result<AppendEntriesResponse<TypeConfig>> {
+/// The inverse of [`put_append_response`].
+pub(crate) fn take_append_response(
+    input: &mut ByteReader,
+) -> Result<AppendEntriesResponse<TypeConfig>> {
     let response = match input.u8()? {
         0 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::Conflict,
         2 => AppendEntriesResponse::HigherVote(input.vote()?),
         other => bail!("unknown result of an append: {other}"),
     };
-    input.end()?;
+    input.expect_end()?;
     Ok(response)
 }
 
@@ -257,41 +259,46 @@ pub(crate) fn put_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConf
 pub(crate) fn take_vote_request(input: &mut ByteReader) -> Result<VoteRequest<TypeConfig>> {
     let mut request = VoteRequest::new(input.vote()?, input.log_id()?);
     request.leadership_transfer = input.flag()?;
-    input.end()?;
+    input.expect_end()?;
     Ok(request)
 }
 
 /// Body of the response to a vote request.
-pub(crate) fn put_voted(out: &mut Vec<u8>, response: &VoteResponse<TypeConfig>) {
+pub(crate) fn put_vote_response(out: &mut Vec<u8>, response: &VoteResponse<TypeConfig>) {
     raft_values::put_vote(out, &response.vote);
     out.put_u8(u8::from(response.vote_granted));
     raft_values::put_log_id(out, response.last_log_id.as_ref());
 }
 
-/// The inverse of [`put_voted`].
-pub(crate) fn take_voted(input: &mut ByteReader) -> Result<VoteResponse<TypeConfig>> {
+/// The inverse of [`put_vote_response`].
+pub(crate) fn take_vote_response(input: &mut ByteReader) -> Result<VoteResponse<TypeConfig>> {
     let (vote, granted) = (input.vote()?, input.flag()?);
     let last = input.log_id()?;
-    input.end()?;
+    input.expect_end()?;
     Ok(VoteResponse::new(vote, last, granted))
 }
 
 /// Body of a request to transfer leadership.
-pub(crate) fn put_hand_over(out: &mut Vec<u8>, request: &TransferLeaderRequest<TypeConfig>) {
+pub(crate) fn put_transfer_request(out: &mut Vec<u8>, request: &TransferLeaderRequest<TypeConfig>) {
     raft_values::put_vote(out, request.from_leader());
     out.put_u64(*request.to_node_id());
     raft_values::put_log_id(out, request.last_log_id());
 }
 
-/// The inverse of [`put_hand_over`].
-pub(crate) fn take_hand_over(input: &mut ByteReader) -> Result<TransferLeaderRequest<TypeConfig>> {
+/// The inverse of [`put_transfer_request`].
+pub(crate) fn take_transfer_request(
+    input: &mut ByteReader,
+) -> Result<TransferLeaderRequest<TypeConfig>> {
     let request = TransferLeaderRequest::new(input.vote()?, input.u64()?, input.log_id()?);
-    input.end()?;
+    input.expect_end()?;
     Ok(request)
 }
 
 /// Body of the response to it.
-pub(crate) fn put_handed_over(out: &mut Vec<u8>, response: &TransferLeaderResponse<TypeConfig>) {
+pub(crate) fn put_transfer_response(
+    out: &mut Vec<u8>,
+    response: &TransferLeaderResponse<TypeConfig>,
+) {
     match response {
         Ok(()) => out.put_u8(0),
         Err(TransferLeaderError::VoteChanged { expected, actual }) => {
@@ -307,8 +314,8 @@ pub(crate) fn put_handed_over(out: &mut Vec<u8>, response: &TransferLeaderRespon
     }
 }
 
-/// The inverse of [`put_handed_over`].
-pub(crate) fn take_handed_over(
+/// The inverse of [`put_transfer_response`].
+pub(crate) fn take_transfer_response(
     input: &mut ByteReader,
 ) -> Result<TransferLeaderResponse<TypeConfig>> {
     let response = match input.u8()? {
@@ -323,7 +330,7 @@ pub(crate) fn take_handed_over(
         }
         other => bail!("unknown result of a leadership transfer: {other}"),
     };
-    input.end()?;
+    input.expect_end()?;
     Ok(response)
 }
 
@@ -378,7 +385,7 @@ pub(crate) fn take_snapshot_step(input: &mut ByteReader) -> Result<SnapshotStep>
         2 => SnapshotStep::End { vote: input.vote()? },
         other => bail!("unknown snapshot step {other}"),
     };
-    input.end()?;
+    input.expect_end()?;
     Ok(step)
 }
 
@@ -390,21 +397,24 @@ pub(crate) struct HelloResponse {
     /// It has the same configured voters.
     pub(crate) same_voters: bool,
     /// It is the only voter of its quorum, so its log is another one.
-    pub(crate) alone: bool,
+    pub(crate) is_only_voter: bool,
 }
 
 /// Body of the response to Hello.
 pub(crate) fn put_hello(out: &mut Vec<u8>, hello: HelloResponse) {
     out.put_u8(u8::from(hello.empty));
     out.put_u8(u8::from(hello.same_voters));
-    out.put_u8(u8::from(hello.alone));
+    out.put_u8(u8::from(hello.is_only_voter));
 }
 
 /// The inverse of [`put_hello`].
 pub(crate) fn take_hello(input: &mut ByteReader) -> Result<HelloResponse> {
-    let hello =
-        HelloResponse { empty: input.flag()?, same_voters: input.flag()?, alone: input.flag()? };
-    input.end()?;
+    let hello = HelloResponse {
+        empty: input.flag()?,
+        same_voters: input.flag()?,
+        is_only_voter: input.flag()?,
+    };
+    input.expect_end()?;
     Ok(hello)
 }
 
@@ -419,17 +429,17 @@ pub(crate) fn take_formats(input: &mut ByteReader) -> Result<SupportedFormats> {
 }
 
 /// Appends whether the sender is shutting down.
-pub(crate) fn put_leaving(out: &mut Vec<u8>, leaves: bool) {
-    out.put_u8(u8::from(leaves));
+pub(crate) fn put_shutting_down(out: &mut Vec<u8>, is_shutting_down: bool) {
+    out.put_u8(u8::from(is_shutting_down));
 }
 
-/// The inverse of [`put_leaving`].
-pub(crate) fn take_leaving(input: &mut ByteReader) -> Result<bool> {
+/// The inverse of [`put_shutting_down`].
+pub(crate) fn take_shutting_down(input: &mut ByteReader) -> Result<bool> {
     input.flag()
 }
 
 /// A whole request frame, length included.
-pub(crate) fn request(
+pub(crate) fn encode_request(
     key: i16,
     version: i16,
     correlation: i32,
@@ -443,8 +453,8 @@ pub(crate) fn request(
     out.put_i16(-1);
     body(&mut out);
     let length = (out.len() - 4) as i32;
-    if let Some(place) = out.get_mut(..4) {
-        place.copy_from_slice(&length.to_be_bytes());
+    if let Some(length_field) = out.get_mut(..4) {
+        length_field.copy_from_slice(&length.to_be_bytes());
     }
     out
 }

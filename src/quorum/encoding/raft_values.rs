@@ -39,7 +39,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 const SESSIONLESS: u8 = 0;
 
 /// Since this format an origin includes the host and the API or periodic task.
-const HOSTS_SINCE: u8 = 2;
+const HOST_FORMAT_MIN: u8 = 2;
 
 /// The API number of an origin that came over HTTP.
 const API_HTTP: i16 = -2;
@@ -130,7 +130,7 @@ pub(crate) fn decode_entry(index: u64, mut bytes: Bytes) -> Result<LogEntry> {
         KIND_MEMBERSHIP => EntryPayload::Membership(input.membership()?),
         kind => bail!("entry {index} is of unknown kind {kind}"),
     };
-    input.end().with_context(|| format!("entry {index}"))?;
+    input.expect_end().with_context(|| format!("entry {index}"))?;
     Ok(LogEntry { log_id: log_id(term, index), payload })
 }
 
@@ -222,11 +222,11 @@ pub(crate) fn encode_origins(format: u8, origins: &[(u32, RecordOrigin)]) -> Byt
     // A principal or client id can have any length and must not prevent the write.
     const TEXT_MAX: usize = 1_024;
     let mut out = BytesMut::new();
-    let says_more = format >= HOSTS_SINCE;
+    let has_details = format >= HOST_FORMAT_MIN;
     for (records, origin) in origins {
         out.put_u32(*records);
         let texts = [&origin.principal, &origin.client_id, &origin.host];
-        for text in texts.into_iter().take(if says_more { 3 } else { 2 }) {
+        for text in texts.into_iter().take(if has_details { 3 } else { 2 }) {
             let mut len = text.len().min(TEXT_MAX);
             while !text.is_char_boundary(len) {
                 len -= 1;
@@ -239,16 +239,16 @@ pub(crate) fn encode_origins(format: u8, origins: &[(u32, RecordOrigin)]) -> Byt
             ChangeSource::Http => API_HTTP,
             ChangeSource::Command => API_COMMAND,
             ChangeSource::BackgroundTask(task) => {
-                number_of(if says_more { task } else { BackgroundTask::Unknown })
+                task_code(if has_details { task } else { BackgroundTask::Unknown })
             }
         });
     }
     out.freeze()
 }
 
-fn number_of(task: BackgroundTask) -> i16 {
-    let found = BACKGROUND_TASK_CODES.iter().find(|(_, known)| *known == task);
-    found.map_or(-1, |(number, _)| *number)
+fn task_code(task: BackgroundTask) -> i16 {
+    let entry = BACKGROUND_TASK_CODES.iter().find(|(_, candidate)| *candidate == task);
+    entry.map_or(-1, |(number, _)| *number)
 }
 
 /// The inverse of [`encode_origins`].
@@ -258,7 +258,7 @@ pub(crate) fn decode_origins(format: u8, bytes: &Bytes) -> Result<Vec<(u32, Reco
     while !input.0.is_empty() {
         let records = input.u32()?;
         let (principal, client_id) = (input.string()?.into(), input.string()?.into());
-        let host = if format >= HOSTS_SINCE { input.string()?.into() } else { Arc::default() };
+        let host = if format >= HOST_FORMAT_MIN { input.string()?.into() } else { Arc::default() };
         let source = source_of(input.u16()? as i16);
         origins.push((records, RecordOrigin { principal, client_id, host, source }));
     }
@@ -272,7 +272,7 @@ fn source_of(number: i16) -> ChangeSource {
         Err(_) if number == API_COMMAND => ChangeSource::Command,
         Err(_) if number >= 0 => ChangeSource::Newer(number),
         Err(_) => {
-            let task = BACKGROUND_TASK_CODES.iter().find(|(known, _)| *known == number);
+            let task = BACKGROUND_TASK_CODES.iter().find(|(candidate, _)| *candidate == number);
             ChangeSource::BackgroundTask(task.map_or(BackgroundTask::Unknown, |(_, task)| *task))
         }
     }
@@ -306,7 +306,7 @@ pub(crate) fn decode_sessionless(bytes: &Bytes) -> Result<Vec<BrokerId>> {
         ensure!(kind == SESSIONLESS, "the batch has additional data of unknown kind {kind}");
         brokers.push(BrokerId(input.u32()? as i32));
     }
-    input.end().context("sessionless brokers")?;
+    input.expect_end().context("sessionless brokers")?;
     Ok(brokers)
 }
 
@@ -314,7 +314,7 @@ pub(crate) fn decode_sessionless(bytes: &Bytes) -> Result<Vec<BrokerId>> {
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote> {
     let mut input = ByteReader(Bytes::copy_from_slice(bytes));
     let vote = input.vote()?;
-    input.end().context("vote")?;
+    input.expect_end().context("vote")?;
     Ok(vote)
 }
 
@@ -322,7 +322,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote> {
 pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<Option<LogId>> {
     let mut input = ByteReader(Bytes::copy_from_slice(bytes));
     let id = input.log_id()?;
-    input.end().context("log id")?;
+    input.expect_end().context("log id")?;
     Ok(id)
 }
 
@@ -365,17 +365,20 @@ mod tests {
         assert_eq!(hex(&bytes), golden);
         let decoded = decode_entry(9, Bytes::from(bytes.clone())).unwrap();
         assert_eq!(decoded, entry);
-        for at in 0..bytes.len() {
+        for position in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 0x40;
-            assert!(decode_entry(9, damaged.into()).is_err(), "damage at byte {at} is not seen");
-            assert!(decode_entry(9, Bytes::from(bytes[..at].to_vec())).is_err());
+            damaged[position] ^= 0x40;
+            assert!(
+                decode_entry(9, damaged.into()).is_err(),
+                "damage at byte {position} is not seen"
+            );
+            assert!(decode_entry(9, Bytes::from(bytes[..position].to_vec())).is_err());
         }
         assert!(decode_entry(10, bytes.into()).is_err(), "an entry at another index is not seen");
     }
 
     #[test]
-    fn entries_are_these_bytes_for_ever() {
+    fn entry_encoding_is_stable() {
         check(EntryPayload::Blank, "010000000000000005006414dd27");
         check(
             EntryPayload::Normal(sample_change(1)),
@@ -392,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn small_values_are_these_bytes_for_ever() {
+    fn vote_and_log_id_encoding_is_stable() {
         let vote = Vote::new_committed(7, 3);
         assert_eq!(hex(&encode_vote(&vote)), "0000000000000007000000000000000301");
         assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
@@ -405,19 +408,19 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_cut_at_a_character() {
+    fn long_principal_is_truncated_at_char_boundary() {
         let origin = RecordOrigin {
             principal: "ä".repeat(600).into(),
             ..RecordOrigin::background_task(BackgroundTask::Idle)
         };
-        let back = decode_origins(2, &encode_origins(2, &[(1, origin.clone())])).unwrap();
-        let (_, back) = &back[0];
-        assert_eq!((back.principal.chars().count(), back.source), (512, origin.source));
+        let decoded = decode_origins(2, &encode_origins(2, &[(1, origin.clone())])).unwrap();
+        let (_, decoded) = &decoded[0];
+        assert_eq!((decoded.principal.chars().count(), decoded.source), (512, origin.source));
     }
 
     #[test]
-    fn sources_are_these_numbers_for_ever() {
-        for (source, first, second) in [
+    fn change_source_codes_are_stable() {
+        for (source, format1_hex, format2_hex) in [
             (ChangeSource::Kafka(ApiKey::CreateTopics), "0013", "0013"),
             (ChangeSource::Newer(9_999), "270f", "270f"),
             (ChangeSource::Http, "fffe", "fffe"),
@@ -444,23 +447,23 @@ mod tests {
                     ..RecordOrigin::background_task(BackgroundTask::Idle)
                 },
             )];
-            assert_eq!(hex(&encode_origins(1, &origins)), format!("0000000100000000{first}"));
+            assert_eq!(hex(&encode_origins(1, &origins)), format!("0000000100000000{format1_hex}"));
             let bytes = encode_origins(2, &origins);
-            assert_eq!(hex(&bytes), format!("0000000100000000000168{second}"));
+            assert_eq!(hex(&bytes), format!("0000000100000000000168{format2_hex}"));
             assert_eq!(decode_origins(2, &bytes).unwrap(), origins);
         }
     }
 
     #[test]
-    fn an_entry_of_the_first_format_says_less() {
+    fn format_1_omits_host_and_task() {
         let source = ChangeSource::BackgroundTask(BackgroundTask::Idle);
         let origin = RecordOrigin {
             principal: "User:a".into(),
             ..RecordOrigin::background_task(BackgroundTask::Idle)
         };
         let origin = RecordOrigin { host: "h".into(), source, ..origin };
-        let back = decode_origins(1, &encode_origins(1, &[(3, origin.clone())])).unwrap();
+        let decoded = decode_origins(1, &encode_origins(1, &[(3, origin.clone())])).unwrap();
         let source = ChangeSource::BackgroundTask(BackgroundTask::Unknown);
-        assert_eq!(back, [(3, RecordOrigin { host: "".into(), source, ..origin })]);
+        assert_eq!(decoded, [(3, RecordOrigin { host: "".into(), source, ..origin })]);
     }
 }

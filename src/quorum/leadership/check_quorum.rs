@@ -41,9 +41,9 @@ use crate::quorum::publisher::Publisher;
 use crate::time_and_random::{Clock, Ticks};
 
 /// How often the leader checks; a small part of any reasonable fetch timeout.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The positions are published once in this many checks, since every publication wakes the readers.
-const LOOKS_PER_SHOW: u32 = 10;
+const CHECKS_PER_PUBLISH: u32 = 10;
 
 /// Clones share one state.
 #[derive(Clone)]
@@ -52,7 +52,7 @@ pub(crate) struct QuorumCheck {
     pub(crate) publisher: Publisher,
     pub(crate) history: StoredLogHistory,
     pub(crate) leadership: Leadership,
-    pub(crate) handover: Arc<LeadershipTransfer>,
+    pub(crate) leadership_transfer: Arc<LeadershipTransfer>,
     pub(crate) identities: PeerIdentities,
     /// The longest election timeout.
     pub(crate) lease: Duration,
@@ -60,54 +60,55 @@ pub(crate) struct QuorumCheck {
     pub(crate) fetch_timeout_ms: i64,
     pub(crate) clock: Arc<dyn Clock>,
     /// When each member last had everything.
-    pub(crate) caught_up: Arc<Mutex<BTreeMap<u64, Millis>>>,
+    pub(crate) last_caught_up: Arc<Mutex<BTreeMap<u64, Millis>>>,
 }
 
 impl QuorumCheck {
     /// Checks until the node stops. A quorum of one node needs no answers. It waits for time only, since
     /// publications happen at every write.
     pub(crate) async fn run(self) {
-        let mut looks = 0;
-        let mut lost_in = None;
+        let mut checks = 0;
+        let mut lost_epoch = None;
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let now = self.publisher.current();
-            let announced = now.quorum.active;
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let state = self.publisher.current();
+            let is_active = state.quorum.active;
             // Before its first term a leader knows no voters.
-            if !now.quorum.leads() || announced && now.quorum.voters.len() <= 1 {
-                looks = 0;
+            if !state.quorum.leads() || is_active && state.quorum.voters.len() <= 1 {
+                checks = 0;
                 continue;
             }
-            let (epoch, contact) = (now.quorum.epoch, &now.contact);
+            let (epoch, contact) = (state.quorum.epoch, &state.contact);
             let acked = self.raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
             if let Some(acked) = acked {
-                let ago = acked.elapsed().as_micros() as i64;
-                contact.note_acknowledgement(Ticks(self.clock.ticks().0.saturating_sub(ago)));
+                let elapsed_us = acked.elapsed().as_micros() as i64;
+                contact
+                    .note_acknowledgement(Ticks(self.clock.ticks().0.saturating_sub(elapsed_us)));
             }
             if acked.is_none_or(|acked| acked.elapsed() > self.lease) {
                 join::announce(&self.identities).await;
             }
-            let lost = !contact.is_fresh(self.clock.ticks(), self.fetch_timeout_ms);
-            if !announced {
-                if lost {
-                    self.handover.resign().await;
+            let has_lost_quorum = !contact.is_fresh(self.clock.ticks(), self.fetch_timeout_ms);
+            if !is_active {
+                if has_lost_quorum {
+                    self.leadership_transfer.resign().await;
                 }
-                looks = 0;
+                checks = 0;
                 continue;
             }
-            if lost && lost_in != Some(epoch) {
-                self.leadership.out_of_contact(epoch);
+            if has_lost_quorum && lost_epoch != Some(epoch) {
+                self.leadership.report_out_of_contact(epoch);
             }
-            lost_in = lost.then_some(epoch);
+            lost_epoch = has_lost_quorum.then_some(epoch);
             let rows = self.replicas();
-            if looks % LOOKS_PER_SHOW == 0 {
+            if checks % CHECKS_PER_PUBLISH == 0 {
                 self.publisher.edit(|published| {
                     if published.quorum.active {
                         published.quorum.replicas = Arc::new(rows);
                     }
                 });
             }
-            looks = looks.wrapping_add(1);
+            checks = checks.wrapping_add(1);
         }
     }
 
@@ -119,23 +120,24 @@ impl QuorumCheck {
         };
         let now = self.clock.now();
         let committed = metrics.local_committed.map(|committed| committed.index);
-        let mut caught_up = lock(&self.caught_up);
+        let mut last_caught_up = lock(&self.last_caught_up);
         let row = |(id, member): (&u64, &super::super::openraft_types::Member)| {
-            let own = *id == metrics.id;
-            let reached = matched.get(id).and_then(Option::as_ref).map(|reached| reached.index);
+            let is_local = *id == metrics.id;
+            let match_index =
+                matched.get(id).and_then(Option::as_ref).map(|match_index| match_index.index);
             let acked = heartbeats.get(id).and_then(Option::as_ref);
             let acked = acked.map(|acked| now - acked.elapsed().as_millis() as Millis);
-            let last_fetch_ms = if own { now } else { acked.unwrap_or(-1) };
-            if own || reached >= committed {
-                caught_up.insert(*id, last_fetch_ms);
+            let last_fetch_ms = if is_local { now } else { acked.unwrap_or(-1) };
+            if is_local || match_index >= committed {
+                last_caught_up.insert(*id, last_fetch_ms);
             }
-            let end = reached.map(|reached| self.history.end_offset_at(reached));
+            let end = match_index.map(|match_index| self.history.end_offset_at(match_index));
             ReplicaState {
                 id: kafka_id(*id),
                 directory_id: member.directory_id,
-                end_offset: if own { self.history.end_offset() } else { end.unwrap_or(-1) },
+                end_offset: if is_local { self.history.end_offset() } else { end.unwrap_or(-1) },
                 last_fetch_ms,
-                last_caught_up_ms: caught_up.get(id).copied().unwrap_or(-1),
+                last_caught_up_ms: last_caught_up.get(id).copied().unwrap_or(-1),
             }
         };
         metrics.membership_config.nodes().map(row).collect()

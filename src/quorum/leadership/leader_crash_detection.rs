@@ -34,9 +34,9 @@ const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Voters ask for pre-votes in turns, because simultaneous candidates split the vote. So many turns fit into a
 /// heartbeat interval.
-const TURNS_PER_HEARTBEAT: u32 = 4;
+const SLOTS_PER_HEARTBEAT: u32 = 4;
 /// A voter takes so many turns. After them the election timeout applies.
-const OWN_TURNS_MAX: usize = 12;
+const ELECTION_ATTEMPTS_MAX: usize = 12;
 
 /// Watches the leader of each term.
 pub(crate) struct LeaderWatch {
@@ -58,8 +58,8 @@ impl LeaderWatch {
                 }
                 anyhow::Ok(())
             };
-            let watching = async {
-                if !vote.committed || vote.leader_id.voted_for == self.identities.me().node {
+            let watch_leader = async {
+                if !vote.committed || vote.leader_id.voted_for == self.identities.local().node {
                     return pending().await;
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
@@ -70,7 +70,7 @@ impl LeaderWatch {
             };
             let outcome = tokio::select! {
                 outcome = next_vote => outcome,
-                outcome = watching => outcome,
+                outcome = watch_leader => outcome,
             };
             if outcome.is_err() {
                 // `raft_role.rs` reports that raft has stopped.
@@ -86,9 +86,9 @@ impl LeaderWatch {
             match self.connect(leader).await {
                 Ok(mut connection) => {
                     has_accepted = true;
-                    let opened = Instant::now();
-                    connection.ended().await;
-                    if opened.elapsed() >= RECONNECT_PAUSE_MAX {
+                    let opened_at = Instant::now();
+                    connection.wait_closed().await;
+                    if opened_at.elapsed() >= RECONNECT_PAUSE_MAX {
                         pause = RECONNECT_PAUSE_MIN;
                     }
                 }
@@ -106,15 +106,15 @@ impl LeaderWatch {
         let member = identities.member(leader).filter(|_| identities.is_member());
         let member = member.context("the leader or this node is not a member")?;
         let mut connection =
-            connect::connect(identities, leader, member.clone(), hello::ANSWER_WITHIN).await?;
-        let (_, accepted) =
+            connect::connect(identities, leader, member.clone(), hello::RESPONSE_TIMEOUT).await?;
+        let (_, response) =
             hello::send_hello(identities, &mut connection, leader, &member, "").await?;
-        accepted.map(|_| connection).context("the leader does not accept this node")
+        response.map(|_| connection).context("the leader does not accept this node")
     }
 
     /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
     async fn replace_leader(&self, vote: Vote) -> Result<()> {
-        let (me, leader) = (self.identities.me().node, vote.leader_id.voted_for);
+        let (local_id, leader) = (self.identities.local().node, vote.leader_id.voted_for);
         tracing::info!(
             "the leader, node {leader}, has closed its connection and refuses new ones: the election \
              begins as soon as a majority has noticed that"
@@ -126,24 +126,24 @@ impl LeaderWatch {
             .ok();
         let mut others = self.identities.other_voters();
         others.retain(|voter| *voter != leader);
-        let mut turn = self.heartbeat / TURNS_PER_HEARTBEAT;
-        let earlier = others.iter().filter(|voter| **voter < me).count() as u32;
+        let mut slot = self.heartbeat / SLOTS_PER_HEARTBEAT;
+        let rank = others.iter().filter(|voter| **voter < local_id).count() as u32;
         // The first candidate waits for a part of a turn, until the others have ended the lease.
-        sleep(turn * earlier + turn / 4).await;
-        let mut last_seen = vote;
-        for _ in 0..OWN_TURNS_MAX {
+        sleep(slot * rank + slot / 4).await;
+        let mut previous_vote = vote;
+        for _ in 0..ELECTION_ATTEMPTS_MAX {
             // The metrics show a new vote only when it is on the disk.
             let current = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
-            let is_unchanged = std::mem::replace(&mut last_seen, current) == current;
+            let is_unchanged = std::mem::replace(&mut previous_vote, current) == current;
             if !is_unchanged {
                 // An election is under way. If it has no winner after a round, the turns were too short for the
                 // disks or the network, and the vote was split.
-                turn *= 2;
-                sleep(turn * earlier).await;
+                slot *= 2;
+                sleep(slot * rank).await;
             } else if is_still_watched(vote, current) && self.identities.may_become_candidate() {
                 self.raft.trigger().elect(true).await?;
             }
-            sleep(turn * (others.len() as u32 + 1)).await;
+            sleep(slot * (others.len() as u32 + 1)).await;
         }
         Ok(())
     }

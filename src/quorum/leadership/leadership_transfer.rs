@@ -17,11 +17,11 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::TypeConfig;
 
 /// How long a leader that shuts down waits for an up-to-date voter.
-const READY_WITHIN: Duration = Duration::from_millis(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long it waits for the new leader.
-const TAKEN_WITHIN: Duration = Duration::from_millis(500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often it checks.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// A voter that acknowledged within this many heartbeats is reachable.
 const FRESH_HEARTBEATS: u32 = 4;
 
@@ -29,14 +29,14 @@ const FRESH_HEARTBEATS: u32 = 4;
 pub(crate) struct LeadershipTransfer {
     raft: Raft<TypeConfig, StateMachine>,
     /// A voter that acknowledged within this time is reachable.
-    fresh: Duration,
-    last: Mutex<Attempt>,
+    ack_timeout: Duration,
+    last_attempt: Mutex<ResignAttempt>,
 }
 
 impl LeadershipTransfer {
     pub(crate) fn new(raft: Raft<TypeConfig, StateMachine>, heartbeat: Duration) -> Self {
-        let fresh = heartbeat * FRESH_HEARTBEATS;
-        Self { raft, fresh, last: Mutex::default() }
+        let ack_timeout = heartbeat * FRESH_HEARTBEATS;
+        Self { raft, ack_timeout, last_attempt: Mutex::default() }
     }
 
     /// Transfers leadership to a voter that can win, and waits for one if necessary. Returns whether it was
@@ -45,16 +45,16 @@ impl LeadershipTransfer {
         if self.raft.voter_ids().count() < 2 {
             return false;
         }
-        let ready = tokio::time::timeout(READY_WITHIN, async {
+        let find_target = tokio::time::timeout(CATCH_UP_TIMEOUT, async {
             loop {
                 let progress = self.quorum_progress()?;
-                if let Some(voter) = progress.ready() {
+                if let Some(voter) = progress.ready_voter() {
                     return Some(voter);
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         });
-        match ready.await {
+        match find_target.await {
             Ok(Some(voter)) => {
                 tracing::info!("leadership is transferred to node {voter}");
                 self.transfer(voter).await
@@ -69,34 +69,34 @@ impl LeadershipTransfer {
 
     /// Resigns if that helps the quorum. It is called repeatedly while this node leads and cannot continue.
     pub(crate) async fn resign(&self) {
-        let Some(now) = self.quorum_progress() else { return };
-        let (choice, first) = {
-            let mut last = lock(&self.last);
-            let first = last.term != now.term;
-            let choice = choose(&now, &last);
-            *last = Attempt {
-                term: now.term,
-                committed: now.committed,
-                given_up: !matches!(choice, Choice::Wait),
+        let Some(current) = self.quorum_progress() else { return };
+        let (action, is_first) = {
+            let mut last_attempt = lock(&self.last_attempt);
+            let is_first = last_attempt.term != current.term;
+            let action = choose_action(&current, &last_attempt);
+            *last_attempt = ResignAttempt {
+                term: current.term,
+                committed: current.committed,
+                has_resigned: !matches!(action, ResignAction::Wait),
             };
-            (choice, first)
+            (action, is_first)
         };
-        match choice {
-            Choice::Done => {}
-            Choice::Wait if first => tracing::warn!(
+        match action {
+            ResignAction::Done => {}
+            ResignAction::Wait if is_first => tracing::warn!(
                 "waiting to resign leadership of epoch {}: no follower is up to date",
-                now.term
+                current.term
             ),
-            Choice::Wait => {}
-            Choice::HandTo(voter) => {
+            ResignAction::Wait => {}
+            ResignAction::TransferTo(voter) => {
                 tracing::warn!(
                     "resigned leadership of epoch {} in favour of node {voter}",
-                    now.term
+                    current.term
                 );
                 self.transfer(voter).await;
             }
-            Choice::FallSilent(voter) => {
-                tracing::warn!("resigned leadership of epoch {}", now.term);
+            ResignAction::StepDown(voter) => {
+                tracing::warn!("resigned leadership of epoch {}", current.term);
                 self.transfer(voter).await;
             }
         }
@@ -110,20 +110,21 @@ impl LeadershipTransfer {
         let membership = metrics.membership_config.membership();
         let voter = |id: u64| {
             let acked = heartbeats.get(&id).and_then(Option::as_ref);
-            let reached = matched.get(&id).and_then(Option::as_ref);
+            let match_index = matched.get(&id).and_then(Option::as_ref);
             VoterProgress {
                 id,
-                answers: id == metrics.id || acked.is_some_and(|at| at.elapsed() <= self.fresh),
-                reached: reached.map(|reached| reached.index),
+                is_responsive: id == metrics.id
+                    || acked.is_some_and(|at| at.elapsed() <= self.ack_timeout),
+                match_index: match_index.map(|match_index| match_index.index),
             }
         };
-        let sets = membership.get_joint_config().iter();
+        let voter_sets = membership.get_joint_config().iter();
         Some(QuorumProgress {
-            me: metrics.id,
+            local_id: metrics.id,
             term: metrics.current_term,
-            last: metrics.last_log_index,
+            last_index: metrics.last_log_index,
             committed: metrics.local_committed.map(|committed| committed.index),
-            sets: sets.map(|set| set.iter().map(|id| voter(*id)).collect()).collect(),
+            voter_sets: voter_sets.map(|set| set.iter().map(|id| voter(*id)).collect()).collect(),
         })
     }
 
@@ -133,92 +134,98 @@ impl LeadershipTransfer {
         if self.raft.trigger().transfer_leader(voter).await.is_err() {
             return false;
         }
-        let taken = tokio::time::timeout(TAKEN_WITHIN, async {
+        let term_change = tokio::time::timeout(TRANSFER_TIMEOUT, async {
             while metrics.borrow_and_update().vote.leader_id.term == term {
                 if metrics.changed().await.is_err() {
                     return;
                 }
             }
         });
-        taken.await.is_ok()
+        term_change.await.is_ok()
     }
 }
 
 /// What a leader knows about the voters.
 #[derive(Debug)]
 struct QuorumProgress {
-    me: u64,
+    local_id: u64,
     term: u64,
     /// Index of the last entry of the leader's log.
-    last: Option<u64>,
+    last_index: Option<u64>,
     committed: Option<u64>,
     /// The voters; two sets during a change of the voters.
-    sets: Vec<Vec<VoterProgress>>,
+    voter_sets: Vec<Vec<VoterProgress>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct VoterProgress {
     id: u64,
-    answers: bool,
+    is_responsive: bool,
     /// Index up to which its log is known to match the leader's.
-    reached: Option<u64>,
+    match_index: Option<u64>,
 }
 
 impl QuorumProgress {
     /// A voter that would win an election now.
-    fn ready(&self) -> Option<u64> {
-        let has_all = |voter: &&VoterProgress| voter.answers && voter.reached >= self.last;
-        let ready = self.others().find(has_all)?;
-        self.sets.iter().all(|set| is_majority(set)).then_some(ready.id)
+    fn ready_voter(&self) -> Option<u64> {
+        let is_caught_up =
+            |voter: &&VoterProgress| voter.is_responsive && voter.match_index >= self.last_index;
+        let target = self.others().find(is_caught_up)?;
+        self.voter_sets.iter().all(|set| is_majority(set)).then_some(target.id)
     }
 
     /// The voter that needs the fewest entries to win an election.
-    fn best(&self) -> Option<u64> {
-        let best = self.others().max_by_key(|it| (it.answers, it.reached));
-        best.map(|voter| voter.id)
+    fn best_candidate(&self) -> Option<u64> {
+        let best_candidate =
+            self.others().max_by_key(|voter| (voter.is_responsive, voter.match_index));
+        best_candidate.map(|voter| voter.id)
     }
 
     fn others(&self) -> impl Iterator<Item = &VoterProgress> {
-        self.sets.iter().flatten().filter(|it| it.id != self.me)
+        self.voter_sets.iter().flatten().filter(|voter| voter.id != self.local_id)
     }
 }
 
 fn is_majority(set: &[VoterProgress]) -> bool {
-    2 * set.iter().filter(|voter| voter.answers).count() > set.len()
+    2 * set.iter().filter(|voter| voter.is_responsive).count() > set.len()
 }
 
 /// The last attempt of this node to resign.
 #[derive(Debug, Default)]
-struct Attempt {
+struct ResignAttempt {
     term: u64,
     committed: Option<u64>,
-    given_up: bool,
+    has_resigned: bool,
 }
 
 #[derive(Debug, PartialEq)]
-enum Choice {
-    HandTo(u64),
+enum ResignAction {
+    TransferTo(u64),
     /// The other voters are catching up.
     Wait,
     /// The leader stops sending, so that the others elect one; the number is the likeliest candidate.
-    FallSilent(u64),
+    StepDown(u64),
     /// The leader has resigned already, or is the only voter.
     Done,
 }
 
-fn choose(now: &QuorumProgress, before: &Attempt) -> Choice {
-    if before.term == now.term && before.given_up {
-        return Choice::Done;
+fn choose_action(current: &QuorumProgress, before: &ResignAttempt) -> ResignAction {
+    if before.term == current.term && before.has_resigned {
+        return ResignAction::Done;
     }
-    if let Some(voter) = now.ready() {
-        return Choice::HandTo(voter);
+    if let Some(voter) = current.ready_voter() {
+        return ResignAction::TransferTo(voter);
     }
-    let Some(best) = now.best() else {
-        return Choice::Done;
+    let Some(best_candidate) = current.best_candidate() else {
+        return ResignAction::Done;
     };
-    let heard = now.sets.iter().all(|set| is_majority(set));
-    let moves = before.term != now.term || before.committed < now.committed;
-    if heard && moves { Choice::Wait } else { Choice::FallSilent(best) }
+    let has_quorum = current.voter_sets.iter().all(|set| is_majority(set));
+    let is_progressing = before.term != current.term || before.committed < current.committed;
+    if has_quorum && is_progressing {
+        ResignAction::Wait
+    } else {
+        ResignAction::StepDown(best_candidate)
+    }
 }
 
 #[cfg(test)]
@@ -228,64 +235,64 @@ mod tests {
     /// Voter 1 leads with a log up to entry 9. `others`: how far each voter has replicated, and whether it
     /// answers.
     fn progress(others: &[(Option<u64>, bool)]) -> QuorumProgress {
-        let own = VoterProgress { id: 1, answers: true, reached: Some(9) };
-        let others = (2..).zip(others).map(|(id, (reached, answers))| VoterProgress {
+        let leader = VoterProgress { id: 1, is_responsive: true, match_index: Some(9) };
+        let others = (2..).zip(others).map(|(id, (match_index, is_responsive))| VoterProgress {
             id,
-            answers: *answers,
-            reached: *reached,
+            is_responsive: *is_responsive,
+            match_index: *match_index,
         });
         QuorumProgress {
-            me: 1,
+            local_id: 1,
             term: 4,
-            last: Some(9),
+            last_index: Some(9),
             committed: Some(5),
-            sets: vec![std::iter::once(own).chain(others).collect()],
+            voter_sets: vec![std::iter::once(leader).chain(others).collect()],
         }
     }
 
-    fn attempt(term: u64, committed: u64, given_up: bool) -> Attempt {
-        Attempt { term, committed: Some(committed), given_up }
+    fn attempt(term: u64, committed: u64, has_resigned: bool) -> ResignAttempt {
+        ResignAttempt { term, committed: Some(committed), has_resigned }
     }
 
     #[track_caller]
-    fn check(others: &[(Option<u64>, bool)], before: &Attempt, expected: Choice) {
-        assert_eq!(choose(&progress(others), before), expected);
+    fn check(others: &[(Option<u64>, bool)], before: &ResignAttempt, expected: ResignAction) {
+        assert_eq!(choose_action(&progress(others), before), expected);
     }
 
     #[test]
-    fn leadership_goes_to_who_can_win() {
-        let never = Attempt::default();
-        check(&[(Some(8), true), (Some(9), true)], &never, Choice::HandTo(3));
-        check(&[(Some(9), false), (Some(9), true)], &never, Choice::HandTo(3));
+    fn transfer_target_must_be_electable() {
+        let no_attempt = ResignAttempt::default();
+        check(&[(Some(8), true), (Some(9), true)], &no_attempt, ResignAction::TransferTo(3));
+        check(&[(Some(9), false), (Some(9), true)], &no_attempt, ResignAction::TransferTo(3));
         // It is up to date and answers, but no majority answers to elect it.
-        let few = [(Some(9), true), (None, false), (None, false), (None, false)];
-        assert_eq!(progress(&few).ready(), None);
-        check(&few, &never, Choice::FallSilent(2));
+        let minority = [(Some(9), true), (None, false), (None, false), (None, false)];
+        assert_eq!(progress(&minority).ready_voter(), None);
+        check(&minority, &no_attempt, ResignAction::StepDown(2));
     }
 
     #[test]
-    fn a_lagging_follower_is_waited_for_as_long_as_the_log_moves() {
-        let lag = [(Some(7), true), (Some(8), true)];
-        check(&lag, &Attempt::default(), Choice::Wait);
-        check(&lag, &attempt(3, 5, true), Choice::Wait);
-        check(&lag, &attempt(4, 4, false), Choice::Wait);
-        check(&lag, &attempt(4, 5, false), Choice::FallSilent(3));
+    fn leader_awaits_lagging_follower_while_commits_advance() {
+        let lagging = [(Some(7), true), (Some(8), true)];
+        check(&lagging, &ResignAttempt::default(), ResignAction::Wait);
+        check(&lagging, &attempt(3, 5, true), ResignAction::Wait);
+        check(&lagging, &attempt(4, 4, false), ResignAction::Wait);
+        check(&lagging, &attempt(4, 5, false), ResignAction::StepDown(3));
     }
 
     #[test]
-    fn a_leader_without_responsive_followers_resigns_once() {
-        let gone = [(Some(7), false), (Some(6), false)];
-        check(&gone, &Attempt::default(), Choice::FallSilent(2));
-        check(&gone, &attempt(4, 5, true), Choice::Done);
-        check(&[], &Attempt::default(), Choice::Done);
+    fn leader_without_responsive_followers_resigns_once() {
+        let unresponsive = [(Some(7), false), (Some(6), false)];
+        check(&unresponsive, &ResignAttempt::default(), ResignAction::StepDown(2));
+        check(&unresponsive, &attempt(4, 5, true), ResignAction::Done);
+        check(&[], &ResignAttempt::default(), ResignAction::Done);
     }
 
     #[test]
-    fn while_voters_change_both_sets_must_answer() {
-        let mut now = progress(&[(Some(9), true), (Some(9), true)]);
-        let mut old = now.sets[0].clone();
-        old.iter_mut().for_each(|voter| voter.answers &= voter.id == 1);
-        now.sets.push(old);
-        assert_eq!(now.ready(), None);
+    fn joint_config_needs_both_majorities() {
+        let mut current = progress(&[(Some(9), true), (Some(9), true)]);
+        let mut old = current.voter_sets[0].clone();
+        old.iter_mut().for_each(|voter| voter.is_responsive &= voter.id == 1);
+        current.voter_sets.push(old);
+        assert_eq!(current.ready_voter(), None);
     }
 }

@@ -16,7 +16,7 @@ use crate::quorum::openraft_types::{TypeConfig, kafka_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 
 /// How often the contact with the leader is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until openraft stops; a regular shutdown ends this task first.
 pub(crate) async fn watch(
@@ -27,59 +27,62 @@ pub(crate) async fn watch(
     silence_max: Duration,
 ) {
     let mut metrics = raft.server_metrics();
-    let mut outside = identities.watch_removed();
-    let mut told = false;
-    let mut silent = None;
-    let mut voters = leadership.voters_now();
+    let mut removed_watch = identities.watch_removed();
+    let mut is_logged = false;
+    let mut last_lost_leader = None;
+    let mut voters = leadership.current_voters();
     loop {
-        let before = std::mem::replace(&mut voters, leadership.voters_now());
-        voter_change_log_lines::of_voters(&before, &voters)
+        let before = std::mem::replace(&mut voters, leadership.current_voters());
+        voter_change_log_lines::describe_voter_changes(&before, &voters)
             .iter()
-            .for_each(|news| tracing::info!("{news}"));
-        let own = kafka_id(identities.me().node);
-        if let Some(advice) = voter_change_log_lines::advice_after_move(own, &before, &voters) {
+            .for_each(|line| tracing::info!("{line}"));
+        let local_id = kafka_id(identities.local().node);
+        if let Some(advice) = voter_change_log_lines::advice_after_move(local_id, &before, &voters)
+        {
             tracing::warn!("{advice}");
         }
         let (role, elected) = {
-            let seen = metrics.borrow_and_update();
-            identities.set_membership(seen.membership_config.membership());
-            let term = seen.vote.leader_id.term;
-            let elected = seen.vote.committed.then_some(seen.vote.leader_id.voted_for);
-            let leader = seen.current_leader.filter(|leader| Some(*leader) == elected);
+            let current = metrics.borrow_and_update();
+            identities.set_membership(current.membership_config.membership());
+            let term = current.vote.leader_id.term;
+            let elected = current.vote.committed.then_some(current.vote.leader_id.voted_for);
+            let leader = current.current_leader.filter(|leader| Some(*leader) == elected);
             // A leader that was removed from the quorum stops leading, and may never learn the next leader.
-            let leader = leader.filter(|it| *it != seen.id || seen.state == ServerState::Leader);
+            let leader =
+                leader.filter(|id| *id != current.id || current.state == ServerState::Leader);
             // A removed node has no leader. Otherwise it would show the last one for ever.
-            let is_out = *outside.borrow_and_update();
-            let elected = leader.filter(|_| !is_out);
-            let calls = |it: &u64| *it == seen.id || identities.has_leader_contact(silence_max);
-            (RaftRole { term, leader: elected.filter(calls), is_out }, elected)
+            let is_removed = *removed_watch.borrow_and_update();
+            let elected = leader.filter(|_| !is_removed);
+            let is_in_contact =
+                |id: &u64| *id == current.id || identities.has_leader_contact(silence_max);
+            (RaftRole { term, leader: elected.filter(is_in_contact), is_removed }, elected)
         };
-        let lost = elected.filter(|_| role.leader.is_none());
-        if let Some(leader) = lost.filter(|_| silent.is_none()) {
+        let lost_leader = elected.filter(|_| role.leader.is_none());
+        if let Some(leader) = lost_leader.filter(|_| last_lost_leader.is_none()) {
             tracing::warn!(
                 "lost the leader, node {leader}, and no majority elects another one \
                  ({silence_max:?}): metadata writes are unavailable"
             );
         }
-        silent = lost;
+        last_lost_leader = lost_leader;
         let may_campaign = identities.may_campaign();
-        if role.is_out && !told {
+        if role.is_removed && !is_logged {
             tracing::warn!("this node was removed from the quorum");
-        } else if !may_campaign && !told {
+        } else if !may_campaign && !is_logged {
             tracing::error!(
                 "the directory id differs from the one in the voter set: this node cannot vote or \
                  lead until the leader adds it again"
             );
         }
-        told = !may_campaign;
+        is_logged = !may_campaign;
         raft.runtime_config().elect(identities.may_become_candidate());
-        leadership.changed(role);
+        leadership.on_role_change(role);
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() {
                 break;
             },
-            _ = outside.changed() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            _ = removed_watch.changed() => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
     }
     fault.raise("raft has stopped".to_owned());

@@ -12,35 +12,35 @@ use super::store_layout::STORE_DIR;
 use crate::quorum::fault_handler::FaultHandler;
 
 /// How often the directory is checked. What is acknowledged in between is only as safe as on the other nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Checks until the node stops.
 pub(crate) async fn watch(directory: PathBuf, fault: FaultHandler) {
     let store = directory.join(STORE_DIR);
-    let look = |store: PathBuf| tokio::task::spawn_blocking(move || place(&store));
-    let Ok(Ok(before)) = look(store.clone()).await else { return };
+    let read_identity = |store: PathBuf| tokio::task::spawn_blocking(move || inode_of(&store));
+    let Ok(Ok(before)) = read_identity(store.clone()).await else { return };
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let is_gone = match look(store.clone()).await {
-            Ok(Ok(now)) => now != before,
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let is_deleted = match read_identity(store.clone()).await {
+            Ok(Ok(current)) => current != before,
             // Other errors say nothing about the open files.
             Ok(Err(error)) => error.kind() == io::ErrorKind::NotFound,
             Err(_) => return,
         };
-        if is_gone {
-            fault.raise(sentence(&directory));
+        if is_deleted {
+            fault.raise(fault_message(&directory));
             return;
         }
     }
 }
 
 /// Device and inode number, which identify a directory.
-fn place(directory: &Path) -> io::Result<(u64, u64)> {
+fn inode_of(directory: &Path) -> io::Result<(u64, u64)> {
     let metadata = std::fs::metadata(directory)?;
     Ok((metadata.dev(), metadata.ino()))
 }
 
-fn sentence(directory: &Path) -> String {
+fn fault_message(directory: &Path) -> String {
     format!(
         "the log in {} was deleted or replaced while this node was running. It stops, since it \
          could not read again what it writes. Restore the directory before the next start. \

@@ -9,26 +9,28 @@ use fjall::{Database, PersistMode};
 use crate::quorum::fault_handler::FaultHandler;
 
 /// How often they are checked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until the thread that writes the log reports its end. `path` is the path of the store.
 pub(crate) fn watch(database: Database, path: &str, done: &Receiver<()>, fault: &FaultHandler) {
-    let mut died = false;
+    let mut has_failed = false;
     loop {
-        match done.recv_timeout(LOOK_EVERY) {
+        match done.recv_timeout(CHECK_INTERVAL) {
             Ok(()) => return,
             Err(RecvTimeoutError::Disconnected) => {
                 return fault
                     .raise(format!("writing the log in {path} panicked; see the log above"));
             }
             // Not at once, because the writer may know more about the failure and report it first.
-            Err(RecvTimeoutError::Timeout) if died => {
+            Err(RecvTimeoutError::Timeout) if has_failed => {
                 return fault.raise(format!(
                     "cannot write the log in {path}: a thread of the store panicked; see the log above"
                 ));
             }
             // This writes nothing, because the writer syncs the journal, but it returns fjall's error.
-            Err(RecvTimeoutError::Timeout) => died = database.persist(PersistMode::Buffer).is_err(),
+            Err(RecvTimeoutError::Timeout) => {
+                has_failed = database.persist(PersistMode::Buffer).is_err()
+            }
         }
     }
 }

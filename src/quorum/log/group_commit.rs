@@ -50,7 +50,7 @@ pub(crate) struct WriteGroup {
     pub(crate) entries: BTreeMap<u64, Option<Vec<u8>>>,
     pub(crate) bytes: usize,
     pub(crate) stop: bool,
-    pub(crate) waiting: Vec<Callback>,
+    pub(crate) callbacks: Vec<Callback>,
     pub(crate) vote: Option<Vote>,
     pub(crate) purged: Option<LogId>,
     pub(crate) floor: Option<u64>,
@@ -63,14 +63,14 @@ impl WriteGroup {
     /// Adds waiting operations until the group is large enough.
     pub(crate) fn collect(
         first: Option<Box<StoreOperation>>,
-        more: &Receiver<Box<StoreOperation>>,
+        queue: &Receiver<Box<StoreOperation>>,
     ) -> Self {
         let mut group = Self::default();
         let mut next = first;
         while let Some(op) = next {
             group.add(*op);
-            let has_room = group.bytes < GROUP_BYTES_MAX && !group.stop;
-            next = if has_room { more.try_recv().ok() } else { None };
+            let has_capacity = group.bytes < GROUP_BYTES_MAX && !group.stop;
+            next = if has_capacity { queue.try_recv().ok() } else { None };
         }
         group
     }
@@ -80,11 +80,11 @@ impl WriteGroup {
             StoreOperation::Append { sequence, entries, committed, done } => {
                 self.bytes += entries.iter().map(|(_, entry)| entry.len()).sum::<usize>();
                 self.entries.extend(entries.into_iter().map(|(index, entry)| (index, Some(entry))));
-                self.waiting.push(Callback::Append(done));
+                self.callbacks.push(Callback::Append(done));
                 (self.sequence, self.committed) = (Some(sequence), committed);
             }
             StoreOperation::Vote { vote, done } => {
-                self.waiting.push(Callback::Other(done));
+                self.callbacks.push(Callback::Other(done));
                 self.vote = Some(vote);
             }
             StoreOperation::Truncate { first, last } => {
@@ -92,11 +92,11 @@ impl WriteGroup {
             }
             StoreOperation::Purge { upto } => self.purged = Some(upto),
             StoreOperation::HistoryFloor { floor, done } => {
-                self.waiting.push(Callback::Other(done));
+                self.callbacks.push(Callback::Other(done));
                 self.floor = Some(floor);
             }
             StoreOperation::Format { format } => self.format = Some(format),
-            StoreOperation::Sync { done } => self.waiting.push(Callback::Other(done)),
+            StoreOperation::Sync { done } => self.callbacks.push(Callback::Other(done)),
             StoreOperation::Stop => self.stop = true,
         }
     }
@@ -121,11 +121,13 @@ impl Callback {
 /// Reports to the sender of this operation that it was not written.
 pub(crate) fn fail(op: StoreOperation, fault: &FaultHandler) {
     match op {
-        StoreOperation::Append { done, .. } => Callback::Append(done).complete(Err(fault.as_io())),
+        StoreOperation::Append { done, .. } => {
+            Callback::Append(done).complete(Err(fault.to_io_error()))
+        }
         StoreOperation::Vote { done, .. }
         | StoreOperation::HistoryFloor { done, .. }
         | StoreOperation::Sync { done } => {
-            Callback::Other(done).complete(Err(fault.as_io()));
+            Callback::Other(done).complete(Err(fault.to_io_error()));
         }
         StoreOperation::Truncate { .. }
         | StoreOperation::Purge { .. }

@@ -32,20 +32,20 @@ const TRAILER: &[u8] = b"FJL\x03";
 
 /// Removes an incomplete batch from the end of the newest journal of a closed store. Returns whether there
 /// was one; `false` also if it cannot be the result of a power loss.
-pub(crate) fn cut_torn_tail(store: &Path) -> Result<bool> {
-    let Some(path) = newest(store)? else {
+pub(crate) fn truncate_torn_tail(store: &Path) -> Result<bool> {
+    let Some(path) = newest_journal(store)? else {
         return Ok(false);
     };
     let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let Some(end) = torn_at(&bytes) else {
+    let Some(end) = torn_tail_start(&bytes) else {
         return Ok(false);
     };
-    let cut = || -> std::io::Result<()> {
+    let truncate = || -> std::io::Result<()> {
         let file = File::options().write(true).open(&path)?;
         file.set_len(end as u64)?;
         file.sync_all()
     };
-    cut().with_context(|| format!("cannot cut {}", path.display()))?;
+    truncate().with_context(|| format!("cannot cut {}", path.display()))?;
     tracing::warn!(
         "{} ends with an incomplete batch after a power loss; truncated to {end} bytes",
         path.display()
@@ -53,14 +53,14 @@ pub(crate) fn cut_torn_tail(store: &Path) -> Result<bool> {
     Ok(true)
 }
 
-pub(crate) fn newest(store: &Path) -> Result<Option<PathBuf>> {
+pub(crate) fn newest_journal(store: &Path) -> Result<Option<PathBuf>> {
     let mut newest = None;
     let listing =
         fs::read_dir(store).with_context(|| format!("cannot list {}", store.display()))?;
     for entry in listing {
         let path = entry.context("cannot list the store")?.path();
-        let is_journal = path.extension().is_some_and(|it| it == "jnl");
-        let number = path.file_stem().and_then(|it| it.to_str()?.parse::<u64>().ok());
+        let is_journal = path.extension().is_some_and(|extension| extension == "jnl");
+        let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
         if let Some(number) = number.filter(|_| is_journal) {
             newest = newest.max(Some((number, path)));
         }
@@ -69,47 +69,47 @@ pub(crate) fn newest(store: &Path) -> Result<Option<PathBuf>> {
 }
 
 /// Where the complete batches of a journal end, if the rest is one incomplete batch.
-fn torn_at(journal: &[u8]) -> Option<usize> {
+fn torn_tail_start(journal: &[u8]) -> Option<usize> {
     let mut end = 0;
-    while let Some(length) = whole_batch(&journal[end..]) {
+    while let Some(length) = complete_batch_len(&journal[end..]) {
         end += length;
     }
     let tail = &journal[end..];
-    let torn = tail.iter().rposition(|byte| *byte != 0)? + 1;
-    let is_whole = |at: usize| whole_batch(&tail[at..]).is_some();
-    let is_torn = torn <= TORN_BYTES_MAX && !(1..torn).any(is_whole);
+    let torn_len = tail.iter().rposition(|byte| *byte != 0)? + 1;
+    let is_complete = |position: usize| complete_batch_len(&tail[position..]).is_some();
+    let is_torn = torn_len <= TORN_BYTES_MAX && !(1..torn_len).any(is_complete);
     is_torn.then_some(end)
 }
 
 /// Length of the batch at the beginning of `bytes`, if it is complete.
-fn whole_batch(bytes: &[u8]) -> Option<usize> {
-    let mut left = bytes;
-    if left.try_get_u8().ok()? != START {
+fn complete_batch_len(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    if rest.try_get_u8().ok()? != START {
         return None;
     }
-    let items = left.try_get_u32_le().ok()?;
-    left.try_get_u64_le().ok()?;
-    let begin = left;
+    let items = rest.try_get_u32_le().ok()?;
+    rest.try_get_u64_le().ok()?;
+    let begin = rest;
     for _ in 0..items {
-        left = skip_item(left)?;
+        rest = skip_item(rest)?;
     }
-    let items = &begin[..begin.len() - left.len()];
-    let is_end = left.try_get_u8().ok()? == END
-        && left.try_get_u64_le().ok()? == xxh3_64(items)
-        && left.starts_with(TRAILER);
-    is_end.then(|| bytes.len() - left.len() + TRAILER.len())
+    let items = &begin[..begin.len() - rest.len()];
+    let is_end = rest.try_get_u8().ok()? == END
+        && rest.try_get_u64_le().ok()? == xxh3_64(items)
+        && rest.starts_with(TRAILER);
+    is_end.then(|| bytes.len() - rest.len() + TRAILER.len())
 }
 
-fn skip_item(mut left: &[u8]) -> Option<&[u8]> {
-    match left.try_get_u8().ok()? {
+fn skip_item(mut rest: &[u8]) -> Option<&[u8]> {
+    match rest.try_get_u8().ok()? {
         ITEM => {
-            left = left.get(2 + 8..)?;
-            let key = usize::from(left.try_get_u16_le().ok()?);
-            left.try_get_u32_le().ok()?;
-            let value = left.try_get_u32_le().ok()? as usize;
-            left.get(key.checked_add(value)?..)
+            rest = rest.get(2 + 8..)?;
+            let key = usize::from(rest.try_get_u16_le().ok()?);
+            rest.try_get_u32_le().ok()?;
+            let value = rest.try_get_u32_le().ok()? as usize;
+            rest.get(key.checked_add(value)?..)
         }
-        CLEAR => left.get(8..),
+        CLEAR => rest.get(8..),
         _ => None,
     }
 }
@@ -131,47 +131,47 @@ mod tests {
             writes.commit().unwrap();
         }
         drop((keyspace, database));
-        fs::read(newest(directory.path()).unwrap().unwrap()).unwrap()
+        fs::read(newest_journal(directory.path()).unwrap().unwrap()).unwrap()
     }
 
-    fn ends(journal: &[u8]) -> Vec<usize> {
+    fn batch_ends(journal: &[u8]) -> Vec<usize> {
         let mut ends = vec![0];
-        while let Some(length) = whole_batch(&journal[ends[ends.len() - 1]..]) {
+        while let Some(length) = complete_batch_len(&journal[ends[ends.len() - 1]..]) {
             ends.push(ends[ends.len() - 1] + length);
         }
         ends
     }
 
     #[test]
-    fn only_a_torn_end_is_cut_off() {
+    fn only_torn_tail_is_truncated() {
         let journal = journal();
-        let ends = ends(&journal);
+        let ends = batch_ends(&journal);
         assert!(ends.len() >= 4, "fjall's format is another: {ends:?}");
-        assert_eq!(torn_at(&journal), None);
-        assert_eq!(torn_at(&journal[..ends[2]]), None);
+        assert_eq!(torn_tail_start(&journal), None);
+        assert_eq!(torn_tail_start(&journal[..ends[2]]), None);
         let [.., begin, end] = ends[..] else { unreachable!() };
         // Every sector of the last batch may be missing.
-        for at in (begin..end).step_by(512) {
+        for position in (begin..end).step_by(512) {
             let mut torn = journal.clone();
-            torn[at..end.min(at + 512)].fill(0);
-            assert_eq!(torn_at(&torn), Some(begin), "{at}");
-            let short = &journal[..at + 1];
-            assert_eq!(torn_at(short), Some(begin), "{at}");
+            torn[position..end.min(position + 512)].fill(0);
+            assert_eq!(torn_tail_start(&torn), Some(begin), "{position}");
+            let short = &journal[..position + 1];
+            assert_eq!(torn_tail_start(short), Some(begin), "{position}");
         }
         // An earlier batch must be complete, because it was synced before the last one was written.
         let mut damaged = journal.clone();
         damaged[begin - 600] ^= 1;
-        assert_eq!(torn_at(&damaged), None);
+        assert_eq!(torn_tail_start(&damaged), None);
         // Nor may it be longer than one sync can be.
         let mut damaged = journal;
         damaged.resize(end + TORN_BYTES_MAX, 1);
-        assert_eq!(torn_at(&damaged), None);
+        assert_eq!(torn_tail_start(&damaged), None);
     }
 
     #[test]
-    fn any_bytes_are_looked_at() {
+    fn arbitrary_bytes_are_not_a_batch() {
         for bytes in [&[][..], &[0; 100], &[1; 100], &[1, 255, 255, 255, 255, 2, 0, 0]] {
-            assert_eq!(whole_batch(bytes), None);
+            assert_eq!(complete_batch_len(bytes), None);
         }
     }
 }

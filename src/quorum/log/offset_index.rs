@@ -42,9 +42,9 @@ pub(crate) struct OffsetIndex {
 impl OffsetIndex {
     /// Adds an applied batch whose entry has this size.
     pub(crate) fn push(&mut self, indexed_batch: IndexedBatch, epoch: Epoch, bytes: usize) {
-        let passed = self.bytes_since_indexed / INDEX_INTERVAL_BYTES;
-        let due = if self.index_entries.is_empty() { 1 } else { passed as usize };
-        self.index_entries.extend(std::iter::repeat_n(indexed_batch, due));
+        let intervals = self.bytes_since_indexed / INDEX_INTERVAL_BYTES;
+        let count = if self.index_entries.is_empty() { 1 } else { intervals as usize };
+        self.index_entries.extend(std::iter::repeat_n(indexed_batch, count));
         self.bytes_since_indexed = self.bytes_since_indexed % INDEX_INTERVAL_BYTES + bytes as u64;
         if self.epochs.last().is_none_or(|last| last.epoch < epoch) {
             self.epochs.push_back(EpochStart { epoch, offset: indexed_batch.offset });
@@ -76,11 +76,11 @@ impl OffsetIndex {
     }
 
     /// The last position that is this number of bytes of entries before this offset, or the first one.
-    pub(crate) fn back(&self, offset: Offset, bytes: u64) -> Option<IndexedBatch> {
+    pub(crate) fn indexed_batch_before(&self, offset: Offset, bytes: u64) -> Option<IndexedBatch> {
         let before =
             partition_point(&self.index_entries, |indexed_batch| indexed_batch.offset < offset);
-        let back = usize::try_from(bytes / INDEX_INTERVAL_BYTES).unwrap_or(usize::MAX);
-        self.index_entries.get(before.saturating_sub(back.saturating_add(1))).copied()
+        let intervals = usize::try_from(bytes / INDEX_INTERVAL_BYTES).unwrap_or(usize::MAX);
+        self.index_entries.get(before.saturating_sub(intervals.saturating_add(1))).copied()
     }
 
     /// The first position, where history begins.
@@ -96,7 +96,7 @@ impl OffsetIndex {
     }
 
     /// Whether the log is complete from its first record on.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn starts_at_zero(&self) -> bool {
         self.first_indexed_batch().is_none_or(|indexed_batch| indexed_batch.offset == 0)
     }
 
@@ -126,7 +126,7 @@ impl OffsetIndex {
     }
 
     /// Removes positions below this entry; the epochs stay.
-    pub(crate) fn forget_below(&mut self, index: u64) {
+    pub(crate) fn remove_below(&mut self, index: u64) {
         // The last position before the new floor is removed as well, since a reader must not begin below the
         // floor.
         while self.index_entries.front().is_some_and(|indexed_batch| indexed_batch.index < index) {
@@ -192,12 +192,12 @@ impl OffsetIndex {
 
 fn partition_point(
     index_entries: &Vector<IndexedBatch>,
-    before: impl Fn(&IndexedBatch) -> bool,
+    is_before: impl Fn(&IndexedBatch) -> bool,
 ) -> usize {
-    let side = |indexed_batch: &IndexedBatch| {
-        if before(indexed_batch) { Ordering::Less } else { Ordering::Greater }
+    let compare = |indexed_batch: &IndexedBatch| {
+        if is_before(indexed_batch) { Ordering::Less } else { Ordering::Greater }
     };
-    index_entries.binary_search_by(side).unwrap_or_else(|behind| behind)
+    index_entries.binary_search_by(compare).unwrap_or_else(|position| position)
 }
 
 #[cfg(test)]
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spot_lies_at_or_before_what_is_looked_for() {
+    fn lookup_returns_position_at_or_before_target() {
         let index = sample();
         let offset = |offset| {
             index.indexed_batch_for_offset(offset).map(|indexed_batch| indexed_batch.offset)
@@ -235,15 +235,16 @@ mod tests {
             [time(0), time(100), time(101), time(103), time(999)],
             [Some(0), Some(0), Some(0), Some(12), Some(24)]
         );
-        let back =
-            |offset, bytes| index.back(offset, bytes).map(|indexed_batch| indexed_batch.offset);
+        let offset_before = |offset, bytes| {
+            index.indexed_batch_before(offset, bytes).map(|indexed_batch| indexed_batch.offset)
+        };
         assert_eq!(
             [
-                back(30, 0),
-                back(24, 0),
-                back(24, INDEX_INTERVAL_BYTES),
-                back(24, u64::MAX),
-                back(0, 0)
+                offset_before(30, 0),
+                offset_before(24, 0),
+                offset_before(24, INDEX_INTERVAL_BYTES),
+                offset_before(24, u64::MAX),
+                offset_before(0, 0)
             ],
             [Some(24), Some(18), Some(12), Some(0), Some(0)]
         );
@@ -253,31 +254,31 @@ mod tests {
     }
 
     #[test]
-    fn a_large_entry_counts_for_all_its_bytes() {
+    fn large_entry_adds_several_index_entries() {
         let mut index = OffsetIndex::default();
-        for (at, index_entries) in [(0, 5), (1, 0), (2, 2), (3, 0)] {
+        for (i, index_entries) in [(0, 5), (1, 0), (2, 2), (3, 0)] {
             let bytes =
                 index_entries * INDEX_INTERVAL_BYTES as usize + INDEX_INTERVAL_BYTES as usize / 2;
-            index.push(IndexedBatch { offset: at * 10, time: at, index: at as u64 }, 1, bytes);
+            index.push(IndexedBatch { offset: i * 10, time: i, index: i as u64 }, 1, bytes);
         }
         let indexes: Vec<_> =
             index.indexed_batches().map(|indexed_batch| indexed_batch.index).collect();
         assert_eq!(indexes, [0, 1, 1, 1, 1, 1, 2, 3, 3]);
         // Equal positions are found like any others.
-        let found = [
+        let results = [
             index.indexed_batch_for_offset(15),
             index.indexed_batch_for_time(2),
             index.indexed_batch_at_index(1),
         ];
-        assert_eq!(found.map(|indexed_batch| indexed_batch.unwrap().index), [1; 3]);
-        index.forget_below(2);
+        assert_eq!(results.map(|indexed_batch| indexed_batch.unwrap().index), [1; 3]);
+        index.remove_below(2);
         assert_eq!(index.first_indexed_batch().unwrap().index, 2);
     }
 
     #[test]
-    fn what_lies_below_the_floor_is_forgotten_but_not_the_epochs() {
+    fn removal_below_floor_keeps_epochs() {
         let mut index = sample();
-        index.forget_below(10);
+        index.remove_below(10);
         assert_eq!(
             index.indexed_batch_for_offset(999).map(|indexed_batch| indexed_batch.index),
             Some(13)
@@ -288,26 +289,25 @@ mod tests {
     }
 
     #[test]
-    fn one_can_go_on_behind_a_mark() {
+    fn forced_index_entry_allows_exact_floor() {
         let mut index = OffsetIndex::default();
-        let indexed_batch =
-            |at: i64| IndexedBatch { offset: at * 10, time: at, index: at as u64 * 2 };
-        (0..3).for_each(|at| index.push(indexed_batch(at), 1, 5));
+        let indexed_batch = |i: i64| IndexedBatch { offset: i * 10, time: i, index: i as u64 * 2 };
+        (0..3).for_each(|i| index.push(indexed_batch(i), 1, 5));
         assert_eq!(index.floor_at(5, 30), 0, "it is read from the spot before it");
         index.index_next_batch();
-        (3..5).for_each(|at| index.push(indexed_batch(at), 1, 5));
+        (3..5).for_each(|i| index.push(indexed_batch(i), 1, 5));
         assert_eq!((index.floor_at(5, 30), index.bytes_before(6)), (5, INDEX_INTERVAL_BYTES));
-        index.forget_below(5);
+        index.remove_below(5);
         assert_eq!(index.first_indexed_batch(), Some(indexed_batch(3)));
     }
 
     #[test]
-    fn it_is_kept_in_a_snapshot() {
+    fn offset_index_round_trips() {
         let index = sample();
         let mut bytes = Vec::new();
         index.encode(&mut bytes);
         let mut input = ByteReader(bytes.into());
         assert_eq!(OffsetIndex::decode(&mut input).unwrap(), index);
-        input.end().unwrap();
+        input.expect_end().unwrap();
     }
 }

@@ -18,7 +18,7 @@ use crate::quorum::encoding::log_format_version;
 use crate::quorum::encoding::log_format_version::{LogFormatVersion, NewerFormatError};
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
-use crate::quorum::fs_util::{rename, sync_directory, sync_tree, unfinished};
+use crate::quorum::fs_util::{rename, sync_directory, sync_tree, temp_path};
 use crate::quorum::openraft_types::{EntryPayload, LogId, Membership, Vote};
 
 /// Block cache of the database. It allocates memory only as needed.
@@ -34,7 +34,7 @@ pub(crate) struct LogStoreContents {
     pub(crate) database: Database,
     pub(crate) entries: Keyspace,
     pub(crate) meta: Keyspace,
-    pub(crate) found: StoredLogState,
+    pub(crate) log_state: StoredLogState,
     /// History begins at this entry, according to the store.
     history_floor: u64,
     /// The newest membership after the snapshot.
@@ -43,16 +43,20 @@ pub(crate) struct LogStoreContents {
 
 impl LogStoreContents {
     /// Opens or creates the store in `directory`. Entries after `snapshot` (the last entry in the newest
-    /// valid snapshot) are read and checked one by one. An entry of a format above `newest` is an error.
-    pub(crate) fn open(directory: &Path, snapshot: Option<LogId>, newest: u8) -> Result<Self> {
+    /// valid snapshot) are read and checked one by one. An entry of a format above `newest_format` is an error.
+    pub(crate) fn open(
+        directory: &Path,
+        snapshot: Option<LogId>,
+        newest_format: u8,
+    ) -> Result<Self> {
         let path = directory.join(store_layout::STORE_DIR);
-        let (database, entries, meta) = open_database(&path, newest)?;
+        let (database, entries, meta) = open_database(&path, newest_format)?;
         let history_floor = read_floor(&meta)?;
-        let mut found = read_state(&entries, &meta)?;
-        let membership = extend_log_into_history(&mut found, snapshot, history_floor)
-            .and_then(|()| verify(&entries, &found, snapshot))
+        let mut log_state = read_state(&entries, &meta)?;
+        let membership = extend_log_into_history(&mut log_state, snapshot, history_floor)
+            .and_then(|()| verify(&entries, &log_state, snapshot))
             .with_context(|| path.display().to_string())?;
-        Ok(Self { database, entries, meta, found, history_floor, membership })
+        Ok(Self { database, entries, meta, log_state, history_floor, membership })
     }
 
     /// Writes the vote of a node that is not running.
@@ -68,9 +72,9 @@ impl LogStoreContents {
         let Some(last) = snapshot.filter(|last| self.history_floor <= last.index) else {
             return Ok(self.history_floor);
         };
-        let is_there = self.entries.contains_key(store_layout::log_key(last.index));
-        let is_there = is_there.context("cannot read the log")?;
-        Ok(if is_there { self.history_floor } else { last.index + 1 })
+        let has_entry = self.entries.contains_key(store_layout::log_key(last.index));
+        let has_entry = has_entry.context("cannot read the log")?;
+        Ok(if has_entry { self.history_floor } else { last.index + 1 })
     }
 
     /// Stores where history begins, before newer entries can hide a gap. Durable when this returns.
@@ -103,7 +107,7 @@ impl LogStore {
     pub(crate) fn open(
         directory: &Path,
         snapshot: Option<LogId>,
-        newest: u8,
+        newest_format: u8,
         cache_bytes_max: usize,
         fault: FaultHandler,
     ) -> Result<Self> {
@@ -111,26 +115,26 @@ impl LogStore {
             .with_context(|| format!("cannot create {}", directory.display()))?;
         let path = directory.join(store_layout::STORE_DIR);
         let had_quorum_state = directory.join(quorum_state::FILE).exists();
-        let contents = LogStoreContents::open(directory, snapshot, newest)?;
-        let found = contents.found.clone();
+        let contents = LogStoreContents::open(directory, snapshot, newest_format)?;
+        let log_state = contents.log_state.clone();
         ensure!(
-            had_quorum_state || (found.vote.is_none() && found.last.is_none()),
+            had_quorum_state || (log_state.vote.is_none() && log_state.last.is_none()),
             "{} holds a log, but {} beside it, which holds the vote of this node, is missing. {}",
             path.display(),
             quorum_state::FILE,
-            quorum_state::REJOIN
+            quorum_state::REJOIN_ADVICE
         );
         // The file is created only now, so that a second start is refused like the first one.
         let state = QuorumState::open(directory)?;
-        quorum_state::check(&state.hard_state(), found.vote, found.last)
+        quorum_state::check(&state.hard_state(), log_state.vote, log_state.last)
             .with_context(|| path.display().to_string())?;
         let history_floor = contents.history_floor(snapshot)?;
         contents.raise_history_floor(history_floor)?;
         let LogStoreContents { database, entries, meta, .. } = contents;
         let (writer, thread) =
-            LogWriter::start(database, entries.clone(), meta, state, found.committed, fault)?;
-        let level = LogFormatVersion::new(newest, found.format);
-        let log = RaftLog::new(entries.clone(), writer, found, level, cache_bytes_max);
+            LogWriter::start(database, entries.clone(), meta, state, log_state.committed, fault)?;
+        let log_format = LogFormatVersion::new(newest_format, log_state.format);
+        let log = RaftLog::new(entries.clone(), writer, log_state, log_format, cache_bytes_max);
         Ok(Self { log, entries, history_floor, writer: thread })
     }
 
@@ -157,55 +161,65 @@ fn open_fjall(path: &Path) -> fjall::Result<(Database, Keyspace, Keyspace)> {
 /// Creates an empty store. fjall needs many steps for that and cannot open a store if it crashed between two
 /// of them. So the store gets its name when it is complete on the disk.
 fn create_database(path: &Path) -> Result<()> {
-    let unfinished = unfinished(path);
+    let temp = temp_path(path);
     let create = || -> Result<()> {
-        if unfinished.exists() {
-            fs::remove_dir_all(&unfinished)?;
+        if temp.exists() {
+            fs::remove_dir_all(&temp)?;
         }
-        let (database, _entries, meta) = open_fjall(&unfinished)?;
+        let (database, _entries, meta) = open_fjall(&temp)?;
         let mut batch = database.batch();
         batch.insert(&meta, store_layout::META_FORMAT, [log_format_version::OLDEST]);
         batch.commit()?;
         Ok(())
     };
-    create().with_context(|| format!("cannot create the store {}", unfinished.display()))?;
-    sync_tree(&unfinished)?;
-    rename(&unfinished, path)?;
+    create().with_context(|| format!("cannot create the store {}", temp.display()))?;
+    sync_tree(&temp)?;
+    rename(&temp, path)?;
     sync_directory(path.parent().unwrap_or(path))
 }
 
-fn open_database(path: &Path, newest: u8) -> Result<(Database, Keyspace, Keyspace)> {
+fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, Keyspace)> {
     if !path.exists() {
         create_database(path)?;
     }
     let open = || open_fjall(path);
-    let opened = match open() {
-        Err(fjall::Error::JournalRecovery(_)) if journal_repair::cut_torn_tail(path)? => open(),
-        opened => opened,
+    let result = match open() {
+        Err(fjall::Error::JournalRecovery(_)) if journal_repair::truncate_torn_tail(path)? => {
+            open()
+        }
+        result => result,
     };
-    let (database, entries, meta) = match opened {
-        Ok(opened) => opened,
+    let (database, entries, meta) = match result {
+        Ok(handles) => handles,
         Err(fjall::Error::Locked) => {
             bail!("the store {} is in use by another process", path.display())
         }
         Err(error) => bail!(
             "cannot open the store {}: {error}. If its disk lost or damaged data: {}",
             path.display(),
-            quorum_state::REJOIN
+            quorum_state::REJOIN_ADVICE
         ),
     };
     let format = meta.get(store_layout::META_FORMAT).context("cannot read the store")?;
     match format.as_deref() {
         Some([format @ log_format_version::OLDEST..=u8::MAX]) => {
-            NewerFormatError::check(format!("the store {}", path.display()), *format, newest)?;
+            NewerFormatError::check(
+                format!("the store {}", path.display()),
+                *format,
+                newest_format,
+            )?;
         }
         None => {
-            bail!("the store {} has no format version. {}", path.display(), quorum_state::REJOIN)
+            bail!(
+                "the store {} has no format version. {}",
+                path.display(),
+                quorum_state::REJOIN_ADVICE
+            )
         }
         Some(other) => bail!(
             "the store {} has an invalid format version, {other:?}. {}",
             path.display(),
-            quorum_state::REJOIN
+            quorum_state::REJOIN_ADVICE
         ),
     }
     Ok((database, entries, meta))
@@ -238,24 +252,24 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
 /// Raft's purge mark is below the newest snapshot. If that snapshot is damaged or missing, raft starts from
 /// an older one, or from the first entry, as long as the entries still exist as history.
 fn extend_log_into_history(
-    found: &mut StoredLogState,
+    log_state: &mut StoredLogState,
     snapshot: Option<LogId>,
     history_floor: u64,
 ) -> Result<()> {
-    if found.purged <= snapshot {
+    if log_state.purged <= snapshot {
         return Ok(());
     }
-    let needed = snapshot.map_or(0, |last| last.index + 1);
+    let first_needed = snapshot.map_or(0, |last| last.index + 1);
     ensure!(
-        history_floor <= needed,
-        "no valid snapshot is left that the log continues: entries from {needed} on are needed, \
+        history_floor <= first_needed,
+        "no valid snapshot is left that the log continues: entries from {first_needed} on are needed, \
          but the log begins at {history_floor}. {}",
-        quorum_state::REJOIN
+        quorum_state::REJOIN_ADVICE
     );
     tracing::warn!(
-        "applying the log again from entry {needed} on, because no newer snapshot is valid"
+        "applying the log again from entry {first_needed} on, because no newer snapshot is valid"
     );
-    found.purged = snapshot;
+    log_state.purged = snapshot;
     Ok(())
 }
 
@@ -271,28 +285,28 @@ fn read_floor(meta: &Keyspace) -> Result<u64> {
 /// in them.
 fn verify(
     entries: &Keyspace,
-    found: &StoredLogState,
+    log_state: &StoredLogState,
     snapshot: Option<LogId>,
 ) -> Result<Option<Membership>> {
-    let Some(last) = found.last else {
+    let Some(last) = log_state.last else {
         return Ok(None);
     };
     let mut membership = None;
-    let start = found.purged.max(snapshot).map_or(0, |id| id.index + 1);
+    let start = log_state.purged.max(snapshot).map_or(0, |id| id.index + 1);
     let mut next = start;
     let mut term = 0;
     for item in entries.range(store_layout::log_key(start)..) {
         let (key, value) = item
             .into_inner()
-            .with_context(|| format!("cannot read the log. {}", quorum_state::REJOIN))?;
+            .with_context(|| format!("cannot read the log. {}", quorum_state::REJOIN_ADVICE))?;
         let index = store_layout::log_index(&key).context("the log has an invalid key")?;
         ensure!(
             index == next,
             "entry {next} is missing before {index} in the log. {}",
-            quorum_state::REJOIN
+            quorum_state::REJOIN_ADVICE
         );
         let entry = raft_values::decode_entry(index, Bytes::copy_from_slice(&value))
-            .with_context(|| format!("the log is damaged. {}", quorum_state::REJOIN))?;
+            .with_context(|| format!("the log is damaged. {}", quorum_state::REJOIN_ADVICE))?;
         let entry_term = super::super::openraft_types::term_of(&entry.log_id);
         ensure!(entry_term >= term, "the log is damaged: the term decreases at entry {index}");
         (next, term) = (index + 1, entry_term);
@@ -304,7 +318,7 @@ fn verify(
         next > last.index,
         "entries {next} to {} are missing in the log. {}",
         last.index,
-        quorum_state::REJOIN
+        quorum_state::REJOIN_ADVICE
     );
     Ok(membership)
 }

@@ -26,7 +26,7 @@ use bytes::{BufMut, Bytes};
 
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::raft_values;
-use crate::quorum::fs_util::{rename, sync_directory, unfinished};
+use crate::quorum::fs_util::{rename, sync_directory, temp_path};
 use crate::quorum::openraft_types::{LogId, Vote};
 
 /// Name of the file within the metadata directory.
@@ -34,7 +34,7 @@ pub(crate) const FILE: &str = "quorum-state";
 
 const MAGIC: &[u8; 4] = b"YQS1";
 const SLOT_BYTES: usize = 64;
-const SLOT_AT: [u64; 2] = [0, 4096];
+const SLOT_POSITIONS: [u64; 2] = [0, 4096];
 
 /// A vote and the last durable, committed entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -96,7 +96,7 @@ impl QuorumState {
         let Some((sequence, hard_state)) = read_newest(&file) else {
             bail!(
                 "{} is damaged: neither of its two slots can be read. It holds the last vote of \
-                 this node, which must not vote without it. {REJOIN}",
+                 this node, which must not vote without it. {REJOIN_ADVICE}",
                 path.display()
             );
         };
@@ -107,22 +107,22 @@ impl QuorumState {
     /// a hard state.
     pub(crate) fn create(directory: &Path, hard_state: HardState) -> Result<Self> {
         let path = directory.join(FILE);
-        let unfinished = unfinished(&path);
+        let temp = temp_path(&path);
         let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&unfinished);
-        let file = file.with_context(|| format!("cannot create {}", unfinished.display()))?;
+            OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&temp);
+        let file = file.with_context(|| format!("cannot create {}", temp.display()))?;
         let mut state = Self { path, file, sequence: 0, hard_state: HardState::default() };
         state.write(hard_state)?;
         state.write(hard_state)?;
         state.sync()?;
-        rename(&unfinished, &state.path)?;
+        rename(&temp, &state.path)?;
         sync_directory(directory)?;
         Ok(state)
     }
 
     /// A file that can be read but not written.
     #[cfg(test)]
-    pub(crate) fn on_a_full_disk(directory: &Path) -> Self {
+    pub(crate) fn with_full_disk(directory: &Path) -> Self {
         let mut state = Self::open(directory).unwrap();
         state.file = OpenOptions::new().write(true).open("/dev/full").unwrap();
         state
@@ -142,7 +142,7 @@ impl QuorumState {
     /// Raises the watermark without waiting for the disk. The entries are durable already, so the watermark
     /// may be late but never early.
     pub(crate) fn raise_watermark(&mut self, to: LogId) -> Result<()> {
-        if self.hard_state.watermark.is_some_and(|now| now.index >= to.index) {
+        if self.hard_state.watermark.is_some_and(|current| current.index >= to.index) {
             return Ok(());
         }
         self.write(HardState { watermark: Some(to), ..self.hard_state })
@@ -156,9 +156,9 @@ impl QuorumState {
     fn write(&mut self, hard_state: HardState) -> Result<()> {
         let sequence = self.sequence + 1;
         let slot = encode_slot(sequence, &hard_state);
-        let at = SLOT_AT[(sequence % 2) as usize];
-        let written = self.file.write_all_at(&slot, at);
-        written.with_context(|| format!("cannot write {}", self.path.display()))?;
+        let position = SLOT_POSITIONS[(sequence % 2) as usize];
+        let result = self.file.write_all_at(&slot, position);
+        result.with_context(|| format!("cannot write {}", self.path.display()))?;
         (self.sequence, self.hard_state) = (sequence, hard_state);
         Ok(())
     }
@@ -166,7 +166,7 @@ impl QuorumState {
 
 /// The remedy for a node whose store lost data; it ends every such message. The other nodes may lack the data
 /// as well, so the directory must be kept.
-pub(crate) const REJOIN: &str = "Keep this directory, because it may hold the newest copy of the \
+pub(crate) const REJOIN_ADVICE: &str = "Keep this directory, because it may hold the newest copy of the \
  metadata log. To let this node rejoin while a majority of the others has a leader (yakt \
  status): stop it, rename its metadata directory, format a new one with the same cluster id and \
  --no-initial-controllers, and start it; the leader adds it as a learner and makes it a voter \
@@ -176,9 +176,11 @@ pub(crate) const REJOIN: &str = "Keep this directory, because it may hold the ne
 
 /// Compares the store with the hard state. The error says what is missing.
 pub(crate) fn check(hard_state: &HardState, vote: Option<Vote>, last: Option<LogId>) -> Result<()> {
-    if let Some(given) = hard_state.vote.filter(|given| is_behind(vote, given)) {
+    if let Some(cast_vote) = hard_state.vote.filter(|cast_vote| is_behind(vote, cast_vote)) {
         let stored = vote.map_or_else(|| "no vote".to_owned(), |vote| format!("vote {vote}"));
-        bail!("the store holds {stored}, but this node has given vote {given}. {REJOIN}");
+        bail!(
+            "the store holds {stored}, but this node has given vote {cast_vote}. {REJOIN_ADVICE}"
+        );
     }
     // Terms never decrease along a log, so a last entry with a lower term is an old tail, whatever its index.
     if let Some(watermark) = hard_state.watermark
@@ -187,7 +189,7 @@ pub(crate) fn check(hard_state: &HardState, vote: Option<Vote>, last: Option<Log
         let end = last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
         bail!(
             "the log {end}, but this disk had committed entries up to {watermark}: the store lost \
-             synced data. {REJOIN}"
+             synced data. {REJOIN_ADVICE}"
         );
     }
     Ok(())
@@ -211,7 +213,10 @@ pub(crate) fn latest_vote(directory: &Path, stored: Option<Vote>) -> Option<Vote
 }
 
 fn read_newest(file: &File) -> Option<(u64, HardState)> {
-    SLOT_AT.iter().filter_map(|at| read_slot(file, *at)).max_by_key(|slot| slot.0)
+    SLOT_POSITIONS
+        .iter()
+        .filter_map(|position| read_slot(file, *position))
+        .max_by_key(|slot| slot.0)
 }
 
 fn encode_slot(sequence: u64, hard_state: &HardState) -> [u8; SLOT_BYTES] {
@@ -225,9 +230,9 @@ fn encode_slot(sequence: u64, hard_state: &HardState) -> [u8; SLOT_BYTES] {
     out.try_into().expect("filled to exactly this length above")
 }
 
-fn read_slot(file: &File, at: u64) -> Option<(u64, HardState)> {
+fn read_slot(file: &File, position: u64) -> Option<(u64, HardState)> {
     let mut slot = [0; SLOT_BYTES];
-    file.read_exact_at(&mut slot, at).ok()?;
+    file.read_exact_at(&mut slot, position).ok()?;
     let (body, crc) = slot.split_at(SLOT_BYTES - 4);
     if crc32c::crc32c(body).to_be_bytes() != crc {
         return None;
@@ -246,7 +251,7 @@ mod tests {
     use crate::quorum::openraft_types::log_id;
 
     #[test]
-    fn what_was_promised_is_read_back() {
+    fn hard_state_survives_reopen() {
         let directory = tempfile::tempdir().unwrap();
         let mut state = QuorumState::open(directory.path()).unwrap();
         assert_eq!(state.hard_state(), HardState::default());
@@ -260,38 +265,38 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_slot_leaves_the_other_one() {
+    fn torn_slot_falls_back_to_other_slot() {
         let directory = tempfile::tempdir().unwrap();
         let mut state = QuorumState::open(directory.path()).unwrap();
         state.raise_watermark(log_id(1, 1)).unwrap();
         state.raise_watermark(log_id(1, 2)).unwrap();
-        let newest = SLOT_AT[(state.sequence % 2) as usize];
+        let newest = SLOT_POSITIONS[(state.sequence % 2) as usize];
         state.file.write_all_at(&[0xff; 30], newest).unwrap();
         drop(state);
         let state = QuorumState::open(directory.path()).unwrap();
         assert_eq!(state.hard_state().watermark, Some(log_id(1, 1)));
-        state.file.write_all_at(&[0xff; 30], SLOT_AT[0]).unwrap();
-        state.file.write_all_at(&[0xff; 30], SLOT_AT[1]).unwrap();
+        state.file.write_all_at(&[0xff; 30], SLOT_POSITIONS[0]).unwrap();
+        state.file.write_all_at(&[0xff; 30], SLOT_POSITIONS[1]).unwrap();
         let error = QuorumState::open(directory.path()).unwrap_err().to_string();
         assert!(error.contains("is damaged"), "{error}");
     }
 
     #[test]
-    fn a_store_that_fell_behind_is_refused() {
+    fn store_behind_hard_state_is_rejected() {
         let hard_state = HardState { vote: Some(Vote::new(4, 2)), watermark: Some(log_id(3, 100)) };
-        let fine = [(4, 100), (5, 100), (4, 101)];
-        for (term, index) in fine {
+        let valid_states = [(4, 100), (5, 100), (4, 101)];
+        for (term, index) in valid_states {
             check(&hard_state, Some(Vote::new(term, 2)), Some(log_id(3, index))).unwrap();
         }
         check(&hard_state, Some(Vote::new_committed(4, 2)), Some(log_id(3, 100))).unwrap();
-        let refused = |vote, last| check(&hard_state, vote, last).unwrap_err().to_string();
-        assert!(refused(None, Some(log_id(3, 100))).contains("has given vote"));
-        assert!(refused(Some(Vote::new(3, 9)), Some(log_id(3, 100))).contains("has given vote"));
-        assert!(refused(Some(Vote::new(4, 2)), Some(log_id(3, 99))).contains("lost synced data"));
-        assert!(refused(Some(Vote::new(4, 2)), None).contains("lost synced data"));
+        let error_for = |vote, last| check(&hard_state, vote, last).unwrap_err().to_string();
+        assert!(error_for(None, Some(log_id(3, 100))).contains("has given vote"));
+        assert!(error_for(Some(Vote::new(3, 9)), Some(log_id(3, 100))).contains("has given vote"));
+        assert!(error_for(Some(Vote::new(4, 2)), Some(log_id(3, 99))).contains("lost synced data"));
+        assert!(error_for(Some(Vote::new(4, 2)), None).contains("lost synced data"));
         // A tail of an older leader that is long enough, but that the lost entries had replaced.
         let older = Some(log_id(2, 120));
-        assert!(refused(Some(Vote::new(4, 2)), older).contains("lost synced data"));
+        assert!(error_for(Some(Vote::new(4, 2)), older).contains("lost synced data"));
         check(&HardState::default(), None, None).unwrap();
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct RaftLog(Arc<RaftLogInner>);
 struct RaftLogInner {
     keyspace: Keyspace,
     writer: LogWriter,
-    level: LogFormatVersion,
+    log_format: LogFormatVersion,
     cache_bytes_max: usize,
     memory: Mutex<RaftLogCache>,
     slow_votes: OnceLock<SlowVotes>,
@@ -69,16 +69,16 @@ pub(crate) struct StoredLogState {
 }
 
 struct RaftLogCache {
-    found: StoredLogState,
+    log_state: StoredLogState,
     /// Index of the first entry; 0 unless the log begins later on purpose.
     first: u64,
     sequence: u64,
     truncations: u64,
-    cache: VecDeque<Cached>,
+    cache: VecDeque<CachedEntry>,
     bytes: usize,
 }
 
-struct Cached {
+struct CachedEntry {
     entry: LogEntry,
     sequence: u64,
     size: usize,
@@ -88,12 +88,12 @@ impl RaftLog {
     pub(crate) fn new(
         keyspace: Keyspace,
         writer: LogWriter,
-        found: StoredLogState,
-        level: LogFormatVersion,
+        log_state: StoredLogState,
+        log_format: LogFormatVersion,
         cache_bytes_max: usize,
     ) -> Self {
         let memory = RaftLogCache {
-            found,
+            log_state,
             first: 0,
             sequence: 0,
             truncations: 0,
@@ -103,7 +103,7 @@ impl RaftLog {
         Self(Arc::new(RaftLogInner {
             keyspace,
             writer,
-            level,
+            log_format,
             cache_bytes_max,
             memory: Mutex::new(memory),
             slow_votes: OnceLock::new(),
@@ -121,33 +121,33 @@ impl RaftLog {
     }
 
     /// The formats of this node.
-    pub(crate) fn level(&self) -> &LogFormatVersion {
-        &self.0.level
+    pub(crate) fn log_format(&self) -> &LogFormatVersion {
+        &self.0.log_format
     }
 
     /// The hard state on this node's disk.
     pub(crate) fn hard_state(&self) -> HardState {
-        self.0.writer.with_progress(|marks| marks.hard_state)
+        self.0.writer.with_progress(|progress| progress.hard_state)
     }
 
     /// The newest vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
-        self.lock_cache().found.vote
+        self.lock_cache().log_state.vote
     }
 
     /// The last entry, committed or not.
     pub(crate) fn last(&self) -> Option<LogId> {
-        self.lock_cache().found.last
+        self.lock_cache().log_state.last
     }
 
     /// The last entry that raft no longer needs.
     pub(crate) fn purged(&self) -> Option<LogId> {
-        self.lock_cache().found.purged
+        self.lock_cache().log_state.purged
     }
 
     /// Whether this entry is committed and on the disk. `None`: unknown, since it is after these entries, or
     /// before all that raft still has.
-    pub(crate) fn holds(&self, id: &LogId) -> Option<bool> {
+    pub(crate) fn contains_committed(&self, id: &LogId) -> Option<bool> {
         let watermark =
             self.hard_state().watermark.filter(|watermark| id.index <= watermark.index)?;
         if id.index == watermark.index {
@@ -163,12 +163,15 @@ impl RaftLog {
     fn term_at(&self, index: u64) -> Option<u64> {
         {
             let memory = self.lock_cache();
-            if let Some(purged) = memory.found.purged.filter(|purged| index <= purged.index) {
+            if let Some(purged) = memory.log_state.purged.filter(|purged| index <= purged.index) {
                 return (index == purged.index).then(|| term_of(&purged));
             }
             let first = memory.cache.front().map(|cached| cached.entry.log_id.index);
-            if let Some(at) = first.and_then(|first| index.checked_sub(first)) {
-                return memory.cache.get(at as usize).map(|cached| term_of(&cached.entry.log_id));
+            if let Some(position) = first.and_then(|first| index.checked_sub(first)) {
+                return memory
+                    .cache
+                    .get(position as usize)
+                    .map(|cached| term_of(&cached.entry.log_id));
             }
         }
         let entry = self.0.keyspace.get(store_layout::log_key(index)).ok()??;
@@ -180,15 +183,20 @@ impl RaftLog {
     /// An earlier leader is refused by its vote.
     pub(crate) fn contradicts(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let Some(watermark) = self.hard_state().watermark else { return false };
-        let is_late = |own: Vote| request.vote.partial_cmp(&own).is_none_or(Ordering::is_lt);
+        let is_stale =
+            |local_vote: Vote| request.vote.partial_cmp(&local_vote).is_none_or(Ordering::is_lt);
         // The first entry of a request is enough, because it implies all before it.
-        let sent = request.entries.first().and_then(|first| {
-            let at = watermark.index.checked_sub(first.log_id.index)? as usize;
-            request.entries.get(at).or_else(|| request.entries.last()).map(|entry| entry.log_id)
+        let sent_id = request.entries.first().and_then(|first| {
+            let position = watermark.index.checked_sub(first.log_id.index)? as usize;
+            request
+                .entries
+                .get(position)
+                .or_else(|| request.entries.last())
+                .map(|entry| entry.log_id)
         });
-        let known = [sent.or(request.prev_log_id), request.leader_commit];
-        known.iter().flatten().any(|id| self.holds(id) == Some(false))
-            && !self.vote().is_some_and(is_late)
+        let log_ids = [sent_id.or(request.prev_log_id), request.leader_commit];
+        log_ids.iter().flatten().any(|id| self.contains_committed(id) == Some(false))
+            && !self.vote().is_some_and(is_stale)
     }
 
     fn lock_cache(&self) -> MutexGuard<'_, RaftLogCache> {
@@ -210,27 +218,27 @@ impl RaftLog {
     fn read_once(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
         let (start, end, mut cached) = {
             let memory = self.lock_cache();
-            let start = start.max(memory.found.purged.map_or(memory.first, |id| id.index + 1));
-            let end = end.min(memory.found.last.map_or(0, |id| id.index + 1));
+            let start = start.max(memory.log_state.purged.map_or(memory.first, |id| id.index + 1));
+            let end = end.min(memory.log_state.last.map_or(0, |id| id.index + 1));
             (start, end, memory.cached(start, end, bytes_max))
         };
         if start >= end {
             return Ok(Vec::new());
         }
-        let cold_end = cached.first().map_or(end, |entry| entry.log_id.index);
-        if start == cold_end {
+        let uncached_end = cached.first().map_or(end, |entry| entry.log_id.index);
+        if start == uncached_end {
             return Ok(cached);
         }
         let mut entries = Vec::new();
-        let more = self.read_cold(start, cold_end, bytes_max, &mut entries)?;
-        if more {
+        let reached_end = self.read_from_disk(start, uncached_end, bytes_max, &mut entries)?;
+        if reached_end {
             entries.append(&mut cached);
         }
         Ok(entries)
     }
 
     /// Reads `start..end` from fjall. Returns whether it reached the end within `bytes_max`.
-    fn read_cold(
+    fn read_from_disk(
         &self,
         start: u64,
         end: u64,
@@ -337,18 +345,18 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     ) -> impl Stream<Item = io::Result<LogEntry>> + OptionalSend {
         let (start, end) = bounds(&range);
         let log = self.clone();
-        let pieces = futures::stream::try_unfold(start, move |next| {
-            let piece = log.read(next, end, READ_BYTES_MAX).map_err(io_error);
-            futures::future::ready(piece.map(|piece| {
-                let last = piece.last()?.log_id.index;
-                Some((futures::stream::iter(piece.into_iter().map(Ok)), last + 1))
+        let chunks = futures::stream::try_unfold(start, move |next| {
+            let chunk = log.read(next, end, READ_BYTES_MAX).map_err(io_error);
+            futures::future::ready(chunk.map(|chunk| {
+                let last = chunk.last()?.log_id.index;
+                Some((futures::stream::iter(chunk.into_iter().map(Ok)), last + 1))
             }))
         });
-        futures::TryStreamExt::try_flatten(pieces)
+        futures::TryStreamExt::try_flatten(chunks)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.lock_cache().found.vote)
+        Ok(self.lock_cache().log_state.vote)
     }
 }
 
@@ -357,7 +365,10 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let memory = self.lock_cache();
-        Ok(LogState { last_purged_log_id: memory.found.purged, last_log_id: memory.found.last })
+        Ok(LogState {
+            last_purged_log_id: memory.log_state.purged,
+            last_log_id: memory.log_state.last,
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -365,13 +376,13 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.lock_cache().found.vote = Some(*vote);
+        self.lock_cache().log_state.vote = Some(*vote);
         let slow_votes = self.0.slow_votes.get();
-        let begun = slow_votes.map(|slow| slow.clock.ticks());
-        self.0.writer.durable(|done| StoreOperation::Vote { vote: *vote, done }).await?;
-        if let (Some(slow), Some(begun)) = (slow_votes, begun) {
-            let took_ms = slow.clock.ticks().ms_since(begun);
-            if took_ms > slow.limit_ms {
+        let started_at = slow_votes.map(|slow_vote_check| slow_vote_check.clock.ticks());
+        self.0.writer.send_and_sync(|done| StoreOperation::Vote { vote: *vote, done }).await?;
+        if let (Some(slow_vote_check), Some(started_at)) = (slow_votes, started_at) {
+            let took_ms = slow_vote_check.clock.ticks().ms_since(started_at);
+            if took_ms > slow_vote_check.limit_ms {
                 tracing::warn!(
                     "writing a vote to this disk took {took_ms} ms, so elections may fail. Raise \
                      controller.quorum.election.timeout.ms or use a faster disk"
@@ -383,46 +394,46 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let mut memory = self.lock_cache();
-        memory.found.committed = committed;
+        memory.log_state.committed = committed;
         let after = memory.sequence;
         drop(memory);
-        self.0
-            .writer
-            .with_progress(|marks| (marks.committed, marks.committed_after) = (committed, after));
+        self.0.writer.with_progress(|progress| {
+            (progress.committed, progress.committed_after) = (committed, after)
+        });
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.lock_cache().found.committed)
+        Ok(self.lock_cache().log_state.committed)
     }
 
-    async fn append<I>(&mut self, new: I, done: IOFlushed<TypeConfig>) -> io::Result<()>
+    async fn append<I>(&mut self, new_entries: I, done: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let written = self.0.writer.with_progress(|marks| marks.written);
+        let written = self.0.writer.with_progress(|progress| progress.written);
         let mut memory = self.lock_cache();
         let sequence = memory.sequence + 1;
         let mut entries = Vec::new();
-        for entry in new {
+        for entry in new_entries {
             memory.sequence = sequence;
             let format = raft_values::format_of(&entry);
-            if self.0.level.appended(format) {
+            if self.0.log_format.note_appended(format) {
                 tracing::info!("entry {} is the first with log format {format}", entry.index());
                 self.0.writer.send(StoreOperation::Format { format });
             }
             entries.push((entry.index(), raft_values::encode_entry(&entry)));
             let size = size(&entry);
-            if memory.found.last.is_none() {
+            if memory.log_state.last.is_none() {
                 memory.first = entry.log_id.index;
             }
-            memory.found.last = Some(entry.log_id);
+            memory.log_state.last = Some(entry.log_id);
             memory.bytes += size;
-            memory.cache.push_back(Cached { entry, sequence, size });
+            memory.cache.push_back(CachedEntry { entry, sequence, size });
         }
         memory.shrink(self.0.cache_bytes_max, written);
-        let committed = memory.found.committed;
+        let committed = memory.log_state.committed;
         drop(memory);
         if entries.is_empty() {
             done.io_completed(Ok(()));
@@ -435,7 +446,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn truncate_after(&mut self, after: Option<LogId>) -> io::Result<()> {
         let mut memory = self.lock_cache();
         let first = after.map_or(0, |id| id.index + 1);
-        let Some(last) = memory.found.last.filter(|last| last.index >= first) else {
+        let Some(last) = memory.log_state.last.filter(|last| last.index >= first) else {
             return Ok(());
         };
         while memory.cache.back().is_some_and(|cached| cached.entry.log_id.index >= first) {
@@ -443,7 +454,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 memory.bytes -= cached.size;
             }
         }
-        memory.found.last = after;
+        memory.log_state.last = after;
         memory.truncations += 1;
         drop(memory);
         self.0.writer.send(StoreOperation::Truncate { first, last: last.index });
@@ -455,8 +466,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         while memory.cache.front().is_some_and(|cached| cached.entry.log_id.index <= upto.index) {
             memory.pop_front();
         }
-        memory.found.purged = memory.found.purged.max(Some(upto));
-        memory.found.last = memory.found.last.max(Some(upto));
+        memory.log_state.purged = memory.log_state.purged.max(Some(upto));
+        memory.log_state.last = memory.log_state.last.max(Some(upto));
         drop(memory);
         self.0.writer.send(StoreOperation::Purge { upto });
         Ok(())

@@ -42,13 +42,13 @@ use crate::quorum::openraft_types::LogId;
 const QUEUE_MAX: usize = 8_192;
 /// After this time without an operation, marks that were not part of a group are written. A leader normally
 /// writes more often (`metadata.max.idle.interval.ms`), so its next entry saves this sync.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without an operation, entries in memory and in the journal are moved to a table, if there
 /// are many. Writers wait while a table is written, so a pause is better for that than the load after a
 /// broker failure.
-const PAUSE: Duration = Duration::from_millis(100);
+const FLUSH_DELAY: Duration = Duration::from_millis(100);
 /// The minimum for that, in bytes: an eighth of what fjall holds before it writes a table itself.
-const PAUSE_BYTES_MIN: u64 = 1024 * 1024;
+const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 
 /// What the thread and the log share beside the queue.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ pub(crate) struct WriterProgress {
 pub(crate) struct LogWriter {
     /// Boxed, because the channel allocates its full capacity at the start.
     queue: SyncSender<Box<StoreOperation>>,
-    marks: Arc<Mutex<WriterProgress>>,
+    progress: Arc<Mutex<WriterProgress>>,
     fault: FaultHandler,
 }
 
@@ -86,26 +86,28 @@ impl LogWriter {
     ) -> Result<(Self, JoinHandle<()>)> {
         let (queue, operations) = sync_channel(QUEUE_MAX);
         let hard_state = state.hard_state();
-        let marks = Arc::new(Mutex::new(WriterProgress {
+        let progress = Arc::new(Mutex::new(WriterProgress {
             committed,
             hard_state,
             ..WriterProgress::default()
         }));
-        let thread = Thread {
+        let thread = WriterThread {
             database,
             log,
             meta,
             state,
             committed_on_disk: committed,
-            marks: Arc::clone(&marks),
+            progress: Arc::clone(&progress),
             fault: fault.clone(),
         };
-        let (done, is_done) = channel();
-        let (watched, told) = (thread.database.clone(), fault.clone());
+        let (done, done_receiver) = channel();
+        let (watched_db, watchdog_fault) = (thread.database.clone(), fault.clone());
         let path = thread.database_path().display().to_string();
-        let watching = std::thread::Builder::new()
+        let watchdog = std::thread::Builder::new()
             .name("raft-log-watch".to_owned())
-            .spawn(move || fjall_watchdog::watch(watched, &path, &is_done, &told))
+            .spawn(move || {
+                fjall_watchdog::watch(watched_db, &path, &done_receiver, &watchdog_fault)
+            })
             .context("cannot start the thread that watches the store")?;
         let handle = std::thread::Builder::new()
             .name("raft-log".to_owned())
@@ -113,36 +115,36 @@ impl LogWriter {
                 thread.run(&operations);
                 // The thread may have ended already after a fault.
                 done.send(()).ok();
-                watching.join().ok();
+                watchdog.join().ok();
             })
             .context("cannot start the thread that writes the log")?;
-        Ok((Self { queue, marks, fault }, handle))
+        Ok((Self { queue, progress, fault }, handle))
     }
 
     /// Queues an operation. If the thread has ended, the operation's callback gets the error.
     pub(crate) fn send(&self, op: StoreOperation) {
-        let refused = match self.queue.try_send(Box::new(op)) {
+        let rejected_op = match self.queue.try_send(Box::new(op)) {
             Ok(()) => return,
             // Waiting here stops the raft task, which is right if the disk has stopped.
             Err(TrySendError::Full(op)) => match self.queue.send(op) {
                 Ok(()) => return,
-                Err(refused) => refused.0,
+                Err(error) => error.0,
             },
             Err(TrySendError::Disconnected(op)) => op,
         };
-        fail(*refused, &self.fault);
+        fail(*rejected_op, &self.fault);
     }
 
     /// Queues an operation and waits until it is durable. An error means that the thread has ended; if the
     /// disk failed, the thread has raised the fault.
-    pub(crate) async fn durable(
+    pub(crate) async fn send_and_sync(
         &self,
         op: impl FnOnce(oneshot::Sender<io::Result<()>>) -> StoreOperation,
     ) -> io::Result<()> {
-        let (done, told) = oneshot::channel();
+        let (done, receiver) = oneshot::channel();
         self.send(op(done));
-        let ended = |_| io::Error::other("the thread that writes the log has ended");
-        told.await.map_err(ended)?
+        let stopped_error = |_| io::Error::other("the thread that writes the log has ended");
+        receiver.await.map_err(stopped_error)?
     }
 
     /// The fault handler of this node.
@@ -151,50 +153,51 @@ impl LogWriter {
     }
 
     /// Gives access to the shared progress.
-    pub(crate) fn with_progress<T>(&self, look: impl FnOnce(&mut WriterProgress) -> T) -> T {
-        look(&mut lock(&self.marks))
+    pub(crate) fn with_progress<T>(&self, access: impl FnOnce(&mut WriterProgress) -> T) -> T {
+        access(&mut lock(&self.progress))
     }
 }
 
-struct Thread {
+struct WriterThread {
     database: Database,
     log: Keyspace,
     meta: Keyspace,
     state: QuorumState,
     committed_on_disk: Option<LogId>,
-    marks: Arc<Mutex<WriterProgress>>,
+    progress: Arc<Mutex<WriterProgress>>,
     fault: FaultHandler,
 }
 
-impl Thread {
+impl WriterThread {
     fn run(mut self, operations: &Receiver<Box<StoreOperation>>) {
         loop {
-            let is_full = self.log.tree.active_memtable().size() >= PAUSE_BYTES_MIN
+            let is_full = self.log.tree.active_memtable().size() >= FLUSH_BYTES_MIN
                 && self.log.sealed_memtable_count() == 0;
-            let first = match operations.recv_timeout(if is_full { PAUSE } else { IDLE }) {
-                Ok(op) => Some(op),
-                Err(RecvTimeoutError::Timeout) if is_full => {
-                    if let Err(error) = self.log.rotate_memtable() {
-                        return self.fail_all(&error.into(), Vec::new(), Some(operations));
+            let first =
+                match operations.recv_timeout(if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT }) {
+                    Ok(op) => Some(op),
+                    Err(RecvTimeoutError::Timeout) if is_full => {
+                        if let Err(error) = self.log.rotate_memtable() {
+                            return self.fail_all(&error.into(), Vec::new(), Some(operations));
+                        }
+                        continue;
                     }
-                    continue;
-                }
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => break,
-            };
+                    Err(RecvTimeoutError::Timeout) => None,
+                    Err(RecvTimeoutError::Disconnected) => break,
+                };
             let mut group = WriteGroup::collect(first, operations);
-            let waiting = std::mem::take(&mut group.waiting);
+            let callbacks = std::mem::take(&mut group.callbacks);
             let stop = group.stop;
             match self.write(group) {
                 Ok(()) => {
-                    waiting.into_iter().for_each(|waiting| waiting.complete(Ok(())));
+                    callbacks.into_iter().for_each(|callback| callback.complete(Ok(())));
                     // The watermark may be late, so nothing waits for it.
                     if let Err(error) = self.raise_watermark() {
                         return self.fail_all(&error, Vec::new(), (!stop).then_some(operations));
                     }
                 }
                 Err(error) => {
-                    return self.fail_all(&error, waiting, (!stop).then_some(operations));
+                    return self.fail_all(&error, callbacks, (!stop).then_some(operations));
                 }
             }
             if stop {
@@ -202,15 +205,15 @@ impl Thread {
             }
         }
         // A regular end: the marks that the last group left out are written, too.
-        let closed = self.write(WriteGroup::default()).and_then(|()| self.raise_watermark());
-        if let Err(error) = closed.and_then(|()| self.state.sync()) {
+        let result = self.write(WriteGroup::default()).and_then(|()| self.raise_watermark());
+        if let Err(error) = result.and_then(|()| self.state.sync()) {
             self.fail_all(&error, Vec::new(), None);
         }
         tracing::debug!("the log is closed");
     }
 
     fn write(&mut self, group: WriteGroup) -> Result<()> {
-        let committed = self.committed_with(&group);
+        let committed = self.committed_after_group(&group);
         let mut batch = self.database.batch();
         for (index, entry) in group.entries {
             match entry {
@@ -239,7 +242,7 @@ impl Thread {
         commit(batch)?;
         self.committed_on_disk = committed;
         if let Some(sequence) = group.sequence {
-            lock(&self.marks).written = sequence;
+            lock(&self.progress).written = sequence;
         }
         let Some(vote) = group.vote else {
             return Ok(());
@@ -250,10 +253,10 @@ impl Thread {
     }
 
     /// The newest committed log id whose entry is on the disk after this group.
-    fn committed_with(&self, group: &WriteGroup) -> Option<LogId> {
-        let marks = lock(&self.marks);
-        if marks.committed_after <= group.sequence.unwrap_or(marks.written) {
-            marks.committed
+    fn committed_after_group(&self, group: &WriteGroup) -> Option<LogId> {
+        let progress = lock(&self.progress);
+        if progress.committed_after <= group.sequence.unwrap_or(progress.written) {
+            progress.committed
         } else {
             group.committed.or(self.committed_on_disk)
         }
@@ -261,29 +264,29 @@ impl Thread {
 
     /// Writes the last durable and committed entry to `quorum-state`, too.
     fn raise_watermark(&mut self) -> Result<()> {
-        if let Some(reached) = self.committed_on_disk {
-            self.state.raise_watermark(reached)?;
+        if let Some(committed) = self.committed_on_disk {
+            self.state.raise_watermark(committed)?;
         }
-        lock(&self.marks).hard_state = self.state.hard_state();
+        lock(&self.progress).hard_state = self.state.hard_state();
         Ok(())
     }
 
-    /// Fails all waiting operations and all later ones, until the stop. `later` is `None` if the stop came
+    /// Fails all waiting operations and all later ones, until the stop. `remaining` is `None` if the stop came
     /// already.
     fn fail_all(
         &self,
         error: &anyhow::Error,
-        waiting: Vec<Callback>,
-        later: Option<&Receiver<Box<StoreOperation>>>,
+        callbacks: Vec<Callback>,
+        remaining: Option<&Receiver<Box<StoreOperation>>>,
     ) {
         self.fault.raise(format!(
             "cannot write the log in {}: {error:#}",
             self.database_path().display()
         ));
-        for waiting in waiting {
-            waiting.complete(Err(self.fault.as_io()));
+        for callback in callbacks {
+            callback.complete(Err(self.fault.to_io_error()));
         }
-        for op in later.into_iter().flatten() {
+        for op in remaining.into_iter().flatten() {
             if matches!(*op, StoreOperation::Stop) {
                 return;
             }
@@ -317,41 +320,41 @@ mod tests {
 
     /// A writer whose `quorum-state` is on a full disk. The log holds a sender as long as it lives.
     #[track_caller]
-    fn ends(committed: Option<LogId>, before: impl FnOnce(&LogWriter)) {
+    fn assert_stops_after_fault(committed: Option<LogId>, before: impl FnOnce(&LogWriter)) {
         let directory = tempfile::tempdir().unwrap();
         let database =
             Database::builder(directory.path().join(store_layout::STORE_DIR)).open().unwrap();
         let log = database.keyspace(store_layout::LOG, store_layout::log_options).unwrap();
         let meta = database.keyspace(store_layout::META, store_layout::meta_options).unwrap();
-        let state = QuorumState::on_a_full_disk(directory.path());
+        let state = QuorumState::with_full_disk(directory.path());
         let fault = FaultHandler::new();
         let (writer, thread) =
             LogWriter::start(database, log, meta, state, committed, fault.clone()).unwrap();
         before(&writer);
         writer.send(StoreOperation::Stop);
-        let (ended, end) = sync_channel(1);
-        std::thread::spawn(move || ended.send(thread.join().is_ok()));
-        assert_eq!(end.recv_timeout(WAIT_TIMEOUT), Ok(true), "it does not end");
+        let (sender, receiver) = sync_channel(1);
+        std::thread::spawn(move || sender.send(thread.join().is_ok()));
+        assert_eq!(receiver.recv_timeout(WAIT_TIMEOUT), Ok(true), "it does not end");
         assert!(fault.sentence().unwrap().contains("cannot write the log"));
     }
 
     /// The state of the thread, for tests.
-    fn thread(directory: &Path) -> Thread {
+    fn thread(directory: &Path) -> WriterThread {
         let database = Database::builder(directory.join(store_layout::STORE_DIR)).open().unwrap();
-        Thread {
+        WriterThread {
             log: database.keyspace(store_layout::LOG, store_layout::log_options).unwrap(),
             meta: database.keyspace(store_layout::META, store_layout::meta_options).unwrap(),
             database,
             state: QuorumState::open(directory).unwrap(),
             committed_on_disk: None,
-            marks: Arc::default(),
+            progress: Arc::default(),
             fault: FaultHandler::new(),
         }
     }
 
     /// A new leader makes a follower truncate what the old leader sent last, all in one moment.
     #[test]
-    fn a_group_with_a_truncation_is_torn_as_a_whole() {
+    fn group_with_truncation_is_one_journal_batch() {
         let directory = tempfile::tempdir().unwrap();
         let mut thread = thread(directory.path());
         let append = |entries: &[(u64, u8)]| {
@@ -370,21 +373,21 @@ mod tests {
         drop(thread);
 
         let store = directory.path().join(store_layout::STORE_DIR);
-        let path = journal_repair::newest(&store).unwrap().unwrap();
+        let path = journal_repair::newest_journal(&store).unwrap().unwrap();
         let mut bytes = std::fs::read(&path).unwrap();
-        let hole = bytes.windows(2_000).position(|it| it == [0xa1; 2_000]).unwrap() + 700;
+        let hole = bytes.windows(2_000).position(|window| window == [0xa1; 2_000]).unwrap() + 700;
         bytes[hole..hole + 512].fill(0);
         std::fs::write(&path, bytes).unwrap();
-        assert!(journal_repair::cut_torn_tail(&store).unwrap(), "it is taken for damage");
+        assert!(journal_repair::truncate_torn_tail(&store).unwrap(), "it is taken for damage");
     }
 
     /// A follower that catches up learns that everything is committed long before it is on the disk.
     #[test]
-    fn what_is_committed_is_on_the_disk_no_sooner_than_its_entry() {
+    fn commit_index_is_not_persisted_before_entry() {
         let directory = tempfile::tempdir().unwrap();
         let mut thread = thread(directory.path());
         let meta = thread.meta.clone();
-        let marks = Arc::clone(&thread.marks);
+        let progress = Arc::clone(&thread.progress);
         let mut on_disk_after = |appended: Option<(u64, u64, Option<u64>)>| {
             let mut group = WriteGroup::default();
             if let Some((sequence, last, committed)) = appended {
@@ -399,8 +402,8 @@ mod tests {
             raft_values::decode_log_id(&stored).unwrap().map(|committed| committed.index)
         };
         let commit = |index, after| {
-            let mut marks = lock(&marks);
-            (marks.committed, marks.committed_after) = (Some(log_id(1, index)), after);
+            let mut progress = lock(&progress);
+            (progress.committed, progress.committed_after) = (Some(log_id(1, index)), after);
         };
         commit(3, 3);
         assert_eq!(on_disk_after(Some((1, 1, None))), None);
@@ -413,28 +416,28 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "fjall says nothing of its tables")]
-    fn many_entries_become_a_table_in_the_next_pause() {
-        const LOOK_AGAIN: Duration = Duration::from_millis(10);
+    fn large_memtable_is_flushed_when_idle() {
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let directory = tempfile::tempdir().unwrap();
         let thread = thread(directory.path());
         let log = thread.log.clone();
         let (operations, queue) = sync_channel(QUEUE_MAX);
-        let ended = std::thread::spawn(move || thread.run(&queue));
+        let handle = std::thread::spawn(move || thread.run(&queue));
         let append = |index, bytes| {
             let (entries, done) = (vec![(index, vec![0; bytes])], IOFlushed::noop());
             let op = StoreOperation::Append { sequence: index, entries, committed: None, done };
             operations.send(Box::new(op)).unwrap();
         };
-        append(1, PAUSE_BYTES_MIN as usize);
-        let mut looks = 0;
+        append(1, FLUSH_BYTES_MIN as usize);
+        let mut polls = 0;
         while log.tree.table_count() == 0 {
-            assert!(LOOK_AGAIN * looks < WAIT_TIMEOUT, "they stay in memory");
-            std::thread::sleep(LOOK_AGAIN);
-            looks += 1;
+            assert!(POLL_INTERVAL * polls < WAIT_TIMEOUT, "they stay in memory");
+            std::thread::sleep(POLL_INTERVAL);
+            polls += 1;
         }
         append(2, 1);
         operations.send(Box::new(StoreOperation::Stop)).unwrap();
-        ended.join().unwrap();
+        handle.join().unwrap();
         assert!(
             [1, 2].iter().all(|index| log.contains_key(store_layout::log_key(*index)).unwrap())
         );
@@ -443,40 +446,40 @@ mod tests {
 
     /// There is no further write that would report the fault.
     #[tokio::test]
-    async fn a_store_whose_own_thread_died_is_a_fault() {
+    async fn store_worker_panic_raises_fault() {
         let directory = tempfile::tempdir().unwrap();
-        let Thread { database, log, meta, state, .. } = thread(directory.path());
+        let WriterThread { database, log, meta, state, .. } = thread(directory.path());
         // The directory for new tables is replaced by a file.
         let tables = log.path().join("tables");
         std::fs::remove_dir(&tables).unwrap();
         std::fs::write(&tables, "").unwrap();
         let fault = FaultHandler::new();
-        let (writer, ended) =
+        let (writer, handle) =
             LogWriter::start(database, log, meta, state, None, fault.clone()).unwrap();
-        let entries = vec![(1, vec![0; PAUSE_BYTES_MIN as usize])];
+        let entries = vec![(1, vec![0; FLUSH_BYTES_MIN as usize])];
         writer.send(StoreOperation::Append {
             sequence: 1,
             entries,
             committed: None,
             done: IOFlushed::noop(),
         });
-        let sentence =
+        let message =
             tokio::time::timeout(WAIT_TIMEOUT, fault.raised()).await.expect("nobody notices");
-        assert!(sentence.contains("a thread of the store panicked"), "{sentence}");
+        assert!(message.contains("a thread of the store panicked"), "{message}");
         writer.send(StoreOperation::Stop);
-        ended.join().unwrap();
+        handle.join().unwrap();
     }
 
     #[test]
-    fn a_thread_whose_disk_fails_ends_with_the_stop() {
-        ends(None, |writer| {
+    fn writer_stops_after_disk_failure() {
+        assert_stops_after_fault(None, |writer| {
             for _ in 0..2 {
-                let (done, told) = oneshot::channel();
+                let (done, receiver) = oneshot::channel();
                 writer.send(StoreOperation::Vote { vote: Vote::new(1, 1), done });
-                told.blocking_recv().unwrap().unwrap_err();
+                receiver.blocking_recv().unwrap().unwrap_err();
             }
         });
         // The first failure is in its last operation.
-        ends(Some(log_id(1, 1)), |_| {});
+        assert_stops_after_fault(Some(log_id(1, 1)), |_| {});
     }
 }

@@ -17,7 +17,7 @@ use kafka_protocol::error::ResponseError;
 use openraft::Raft;
 use tokio::time;
 
-use super::membership_change::{MembershipChanges, votes};
+use super::membership_change::{MembershipChanges, has_voter};
 use super::peer_status_exchange;
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::locks::lock;
@@ -25,7 +25,7 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_id};
-use crate::quorum::peers::configured_addresses::own_member;
+use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
 use crate::quorum::peers::identity_check::PeerIdentities;
@@ -34,9 +34,9 @@ use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
 
 /// How often the leader checks the membership.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Another node can replace a member that is silent for this long.
-const GONE_AFTER: Duration = Duration::from_secs(10);
+const REPLACE_DELAY: Duration = Duration::from_secs(10);
 
 /// Clones share one state.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ pub(crate) struct VoterManager {
     settings: Arc<Settings>,
     /// Silent members whose place another node requested: since when they are silent, and when the last
     /// request came.
-    missed: Arc<std::sync::Mutex<BTreeMap<u64, (time::Instant, time::Instant)>>>,
+    unresponsive: Arc<std::sync::Mutex<BTreeMap<u64, (time::Instant, time::Instant)>>>,
 }
 
 impl VoterManager {
@@ -58,91 +58,100 @@ impl VoterManager {
         settings: Arc<Settings>,
     ) -> Self {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
-        let changes =
-            MembershipChanges::new(raft, identities.me().node, Duration::from_millis(time_limit));
-        Self { changes, identities, log, settings, missed: Arc::default() }
+        let changes = MembershipChanges::new(
+            raft,
+            identities.local().node,
+            Duration::from_millis(time_limit),
+        );
+        Self { changes, identities, log, settings, unresponsive: Arc::default() }
     }
 
     /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes longer
     /// than `controller.quorum.request.timeout.ms` continues, but the request fails with REQUEST_TIMED_OUT.
     pub(crate) async fn add(&self, voter: Voter) -> Result<(), Refusal> {
-        let changing = self.changes.begin().await?;
+        let guard = self.changes.begin().await?;
         let id = raft_id(voter.id);
         let effective = self.changes.effective();
         let membership = effective.membership();
-        let is_voter = votes(membership, id);
-        let is_another = membership.get_node(&id).is_some_and(|it| !it.is(voter.directory_id));
+        let is_voter = has_voter(membership, id);
+        let has_other_directory = membership
+            .get_node(&id)
+            .is_some_and(|node| !node.matches_directory(voter.directory_id));
         // Its old entry is removed first, with raft's state of its log.
-        let takes_over = is_another && (!is_voter || may_lose_one(membership)) && self.is_gone(id);
-        if is_voter && !takes_over {
+        let replaces_member = has_other_directory
+            && (!is_voter || tolerates_one_failure(membership))
+            && self.is_replaceable(id);
+        if is_voter && !replaces_member {
             return Err(duplicate_voter(voter.id));
         }
-        if is_another && !takes_over {
+        if has_other_directory && !replaces_member {
             return Err(refusal::voters_not_ready());
         }
         let member = Member::from(&voter);
-        let members = self.clone();
-        let adding = async move {
-            let opening = PeerConnection::open(
-                members.identities.security(),
+        let manager = self.clone();
+        let change = async move {
+            let connect_attempt = PeerConnection::open(
+                manager.identities.security(),
                 &member,
-                members.changes.time_limit,
+                manager.changes.time_limit,
             );
-            let met = members.check_identity(id, &member, opening).await;
-            met.with_context(|| format!("node {id} cannot become a voter"))?;
-            members.changes.make_voter(id, member).await
+            let checked = manager.check_identity(id, &member, connect_attempt).await;
+            checked.with_context(|| format!("node {id} cannot become a voter"))?;
+            manager.changes.make_voter(id, member).await
         };
-        self.changes.within_limit(changing, adding).await
+        self.changes.run_with_timeout(guard, change).await
     }
 
     /// Whether a member has been silent for so long that another node may replace it: it lost its directory
     /// and now runs elsewhere. Kafka's controllers replace a voter with the same id at once if nodes join
     /// automatically.
-    fn is_gone(&self, id: u64) -> bool {
-        let mut missed = lock(&self.missed);
+    fn is_replaceable(&self, id: u64) -> bool {
+        let mut unresponsive = lock(&self.unresponsive);
         // This node is running, whatever raft records about its own heartbeats.
-        if id == self.identities.me().node || self.changes.answers(id) {
-            missed.remove(&id);
+        if id == self.identities.local().node || self.changes.is_responsive(id) {
+            unresponsive.remove(&id);
             return false;
         }
         let now = time::Instant::now();
-        let (since, asked) = missed.entry(id).or_insert((now, now));
+        let (since, last_request) = unresponsive.entry(id).or_insert((now, now));
         // A node that needs the place repeats its request.
-        if now - *asked > GONE_AFTER {
+        if now - *last_request > REPLACE_DELAY {
             *since = now;
         }
-        *asked = now;
-        now - *since >= GONE_AFTER
+        *last_request = now;
+        now - *since >= REPLACE_DELAY
     }
 
     /// RemoveRaftVoter. A leader that removes itself transfers leadership after the change is committed. A
     /// learner can be removed as well, since it would otherwise become a voter as soon as it answers.
     pub(crate) async fn remove(&self, id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
-        let changing = self.changes.begin().await?;
+        let guard = self.changes.begin().await?;
         let (effective, node) = (self.changes.effective(), raft_id(id));
         let membership = effective.membership();
-        let member = membership.get_node(&node).filter(|it| it.is(directory_id));
-        let is_voter = votes(membership, node);
+        let member =
+            membership.get_node(&node).filter(|member| member.matches_directory(directory_id));
+        let is_voter = has_voter(membership, node);
         if member.is_none() || (is_voter && membership.voter_ids().count() == 1) {
             return Err(refusal::voter_not_found(id));
         }
         let changes = self.changes.clone();
-        let removing = async move { changes.take_out(node).await };
-        self.changes.within_limit(changing, removing).await
+        let change = async move { changes.remove_member(node).await };
+        self.changes.run_with_timeout(guard, change).await
     }
 
     /// UpdateRaftVoter: new endpoints for the same node id and directory id.
     pub(crate) async fn update(&self, voter: Voter) -> Result<(), Refusal> {
-        let changing = self.changes.begin().await?;
+        let guard = self.changes.begin().await?;
         let (effective, id) = (self.changes.effective(), raft_id(voter.id));
         let membership = effective.membership();
-        let known = membership.get_node(&id).filter(|it| it.is(voter.directory_id));
-        if known.is_none() || !votes(membership, id) {
+        let existing =
+            membership.get_node(&id).filter(|member| member.matches_directory(voter.directory_id));
+        if existing.is_none() || !has_voter(membership, id) {
             return Err(refusal::voter_not_found(voter.id));
         }
         let changes = self.changes.clone();
-        let moving = async move { changes.make_voter(id, Member::from(&voter)).await };
-        self.changes.within_limit(changing, moving).await
+        let change = async move { changes.make_voter(id, Member::from(&voter)).await };
+        self.changes.run_with_timeout(guard, change).await
     }
 
     /// Checks that the node answers, has this identity, and belongs to this cluster. Two kinds of nodes must
@@ -152,7 +161,7 @@ impl VoterManager {
         &self,
         id: u64,
         member: &Member,
-        opening: impl Future<Output = Result<PeerConnection>>,
+        connect_attempt: impl Future<Output = Result<PeerConnection>>,
     ) -> Result<()> {
         let identity = ReplicaKey { node: id, directory: member.directory_id };
         if let Some(owner) =
@@ -161,69 +170,79 @@ impl VoterManager {
             bail!("its directory is a copy of node {owner}'s; each node needs its own");
         }
         ensure!(
-            !self.identities.is_left_behind(identity),
+            !self.identities.is_directory_excluded(identity),
             "it runs on the directory that yakt recover excluded, whose log is not that of this \
              quorum. Move that directory away, and start the node with an empty one"
         );
-        let mut connection = opening.await?;
+        let mut connection = connect_attempt.await?;
         connection.time_limit = self.changes.time_limit;
-        let (heard, hello) =
+        let (reply, hello) =
             hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
-        ensure!(heard.status == PeerStatus::Fine, "its status is {:?}", heard.status);
-        ensure!(heard.identity.directory == member.directory_id, "it has a different directory id");
+        ensure!(reply.status == PeerStatus::Accepted, "its status is {:?}", reply.status);
+        ensure!(reply.identity.directory == member.directory_id, "it has a different directory id");
         ensure!(
-            !hello.is_some_and(|hello| hello.alone),
+            !hello.is_some_and(|hello| hello.is_only_voter),
             "it has a quorum of its own: format it with --no-initial-controllers to join this one"
         );
-        peer_status_exchange::check(&self.identities, &self.log, &mut connection, id, member).await
+        peer_status_exchange::check_can_follow(
+            &self.identities,
+            &self.log,
+            &mut connection,
+            id,
+            member,
+        )
+        .await
     }
 
     /// Repairs the membership as long as this node leads: unknown directory ids, changes that a failed leader
     /// did not finish, and voters that lost their directory.
-    pub(crate) async fn keep_in_order(self) {
-        let mut told = BTreeSet::new();
+    pub(crate) async fn run_repair_loop(self) {
+        let mut logged_nodes = BTreeSet::new();
         loop {
-            time::sleep(LOOK_EVERY).await;
+            time::sleep(CHECK_INTERVAL).await;
             if self.changes.may_change()
-                && let Err(error) = self.repair_membership(&mut told).await
+                && let Err(error) = self.repair_membership(&mut logged_nodes).await
             {
                 tracing::warn!("cannot repair the voter set yet: {error:#}");
             }
         }
     }
 
-    async fn repair_membership(&self, told: &mut BTreeSet<u64>) -> Result<()> {
+    async fn repair_membership(&self, logged_nodes: &mut BTreeSet<u64>) -> Result<()> {
         // Before the lock is taken: a member that does not answer must not delay other changes.
-        let returning = self.replaced_directories(told).await;
-        let Some((_changing, settled)) = self.changes.begin_if_idle() else {
+        let rejoining = self.replaced_directories(logged_nodes).await;
+        let Some((_guard, committed)) = self.changes.begin_if_idle() else {
             return Ok(());
         };
-        if self.changes.finish().await? {
+        if self.changes.finish_joint_change().await? {
             return Ok(());
         }
-        let membership = settled.membership();
-        let is_first = settled.log_id().is_some_and(|written| written.index == 0);
-        if is_first && self.settings.is_formatted_by_administrator && may_differ(membership) {
+        let membership = committed.membership();
+        let is_first = committed.log_id().is_some_and(|log_id| log_id.index == 0);
+        if is_first
+            && self.settings.is_formatted_by_administrator
+            && first_entry_may_differ(membership)
+        {
             // Another voter may have begun the log as well, with other known directory ids
             // (`quorum_bootstrap.rs`).
-            let nodes = membership.nodes().map(|(id, known)| (*id, known.clone())).collect();
-            return self.changes.write_again(nodes).await;
+            let nodes = membership.nodes().map(|(id, existing)| (*id, existing.clone())).collect();
+            return self.changes.rewrite_nodes(nodes).await;
         }
-        let as_it_is = |(id, known): (&u64, &Member)| {
-            let (now, status) = self.member_as_reported(*id, known)?;
+        let needed_update = |(id, existing): (&u64, &Member)| {
+            let (current, status) = self.member_as_reported(*id, existing)?;
             let is_due = match status {
-                PeerStatus::OtherIdentity => returning.contains(&now.directory_id),
-                _ => now != *known,
+                PeerStatus::OtherIdentity => rejoining.contains(&current.directory_id),
+                _ => current != *existing,
             };
-            is_due.then_some((*id, now))
+            is_due.then_some((*id, current))
         };
-        let mut due: Vec<_> = membership.nodes().filter_map(as_it_is).collect();
+        let mut updates: Vec<_> = membership.nodes().filter_map(needed_update).collect();
         // Learners are future voters. The leader that added them may have failed.
-        let learner = membership.learner_ids().find(|id| self.changes.answers(*id));
+        let learner = membership.learner_ids().find(|id| self.changes.is_responsive(*id));
         let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.clone())));
-        due.extend(learner.filter(|(id, _)| due.iter().all(|(other, _)| other != id)));
-        for (id, now) in due {
-            self.changes.make_voter(id, now).await?;
+        updates.extend(learner.filter(|(id, _)| updates.iter().all(|(other, _)| other != id)));
+        for (id, current) in updates {
+            self.changes.make_voter(id, current).await?;
         }
         Ok(())
     }
@@ -231,58 +250,58 @@ impl VoterManager {
     /// The member with the identity of its last answer; `None` if it did not answer, or another node answers
     /// there.
     fn member_as_reported(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
-        if id == self.identities.me().node {
-            return Some((own_member(&self.settings, Some(member))?, PeerStatus::Fine));
+        if id == self.identities.local().node {
+            return Some((local_member(&self.settings, Some(member))?, PeerStatus::Accepted));
         }
-        let heard = self.identities.last_answer(id).filter(|heard| heard.identity.node == id)?;
-        let directory_id = heard.identity.directory;
+        let reply = self.identities.last_reply(id).filter(|reply| reply.identity.node == id)?;
+        let directory_id = reply.identity.directory;
         let is_new = !directory_id.is_nil() && directory_id != member.directory_id;
-        let now = Member { directory_id, endpoints: member.endpoints.clone() };
-        match heard.status {
-            PeerStatus::Fine if member.directory_id.is_nil() && is_new => {
-                Some((now, PeerStatus::Fine))
+        let current = Member { directory_id, endpoints: member.endpoints.clone() };
+        match reply.status {
+            PeerStatus::Accepted if member.directory_id.is_nil() && is_new => {
+                Some((current, PeerStatus::Accepted))
             }
-            PeerStatus::OtherIdentity if is_new => Some((now, PeerStatus::OtherIdentity)),
+            PeerStatus::OtherIdentity if is_new => Some((current, PeerStatus::OtherIdentity)),
             _ => None,
         }
     }
 
     /// The new directories of members that lost theirs and can rejoin. The reason why a member cannot rejoin
     /// is logged once.
-    async fn replaced_directories(&self, told: &mut BTreeSet<u64>) -> BTreeSet<Uuid> {
+    async fn replaced_directories(&self, logged_nodes: &mut BTreeSet<u64>) -> BTreeSet<Uuid> {
         let effective = self.changes.effective();
         let membership = effective.membership();
-        let mut returning = BTreeSet::new();
+        let mut rejoining = BTreeSet::new();
         for (id, member) in membership.nodes() {
-            let Some((now, PeerStatus::OtherIdentity)) = self.member_as_reported(*id, member)
+            let Some((current, PeerStatus::OtherIdentity)) = self.member_as_reported(*id, member)
             else {
                 continue;
             };
-            let may_return = if votes(membership, *id) && !may_lose_one(membership) {
+            let rejoin_check = if has_voter(membership, *id) && !tolerates_one_failure(membership) {
                 Err(anyhow!(
                     "one of two voters cannot be added again, because the change needs its vote. \
                      Restore its directory from a backup"
                 ))
             } else {
-                let opening = connect::connect(
+                let connect_attempt = connect::connect(
                     &self.identities,
                     *id,
                     member.clone(),
                     self.changes.time_limit,
                 );
-                self.check_identity(*id, &now, opening).await
+                self.check_identity(*id, &current, connect_attempt).await
             };
-            match may_return {
+            match rejoin_check {
                 Ok(()) => {
-                    returning.insert(now.directory_id);
+                    rejoining.insert(current.directory_id);
                 }
-                Err(why) if told.insert(*id) => {
-                    tracing::warn!("node {id} has a new directory and cannot rejoin: {why:#}");
+                Err(reason) if logged_nodes.insert(*id) => {
+                    tracing::warn!("node {id} has a new directory and cannot rejoin: {reason:#}");
                 }
                 Err(_) => {}
             }
         }
-        returning
+        rejoining
     }
 
     /// The leader's response to a node that reports its address. Only a leader with a majority may answer
@@ -292,41 +311,43 @@ impl VoterManager {
         from: ReplicaKey,
         endpoints: Vec<Endpoint>,
     ) -> PeerStatus {
-        let Ok(changing) = self.changes.begin().await else {
+        let Ok(guard) = self.changes.begin().await else {
             return PeerStatus::Refused;
         };
         let effective = self.changes.effective();
         let membership = effective.membership();
-        let known = membership.get_node(&from.node).filter(|it| it.is(from.directory));
-        let done = match known {
-            Some(known) if known.endpoints == endpoints => true,
+        let existing = membership
+            .get_node(&from.node)
+            .filter(|member| member.matches_directory(from.directory));
+        let is_updated = match existing {
+            Some(existing) if existing.endpoints == endpoints => true,
             Some(_) => {
                 let member = Member { directory_id: from.directory, endpoints };
                 let changes = self.changes.clone();
-                let moving = async move { changes.make_voter(from.node, member).await };
-                self.changes.within_limit(changing, moving).await.is_ok()
+                let change = async move { changes.make_voter(from.node, member).await };
+                self.changes.run_with_timeout(guard, change).await.is_ok()
             }
             None => {
-                let settled = self.changes.committed_membership();
-                if settled.is_some_and(|it| it == effective)
-                    && self.changes.leads_for_certain().await
+                let committed = self.changes.committed_membership();
+                if committed.is_some_and(|committed| committed == effective)
+                    && self.changes.confirm_leadership().await
                 {
                     return PeerStatus::UnknownSender;
                 }
                 false
             }
         };
-        if done { PeerStatus::Fine } else { PeerStatus::Refused }
+        if is_updated { PeerStatus::Accepted } else { PeerStatus::Refused }
     }
 }
 
 /// Whether the first entry may differ on another node. A single voter is the only one to write it.
-fn may_differ(membership: &Membership) -> bool {
+fn first_entry_may_differ(membership: &Membership) -> bool {
     membership.voter_ids().count() > 1
 }
 
 /// Whether the remaining voters can decide to remove one that does not answer.
-fn may_lose_one(membership: &Membership) -> bool {
+fn tolerates_one_failure(membership: &Membership) -> bool {
     membership.voter_ids().count() > 2
 }
 

@@ -22,9 +22,9 @@ use crate::quorum::peers::connect;
 use crate::quorum::peers::identity_check::PeerIdentities;
 
 /// A voter that does not answer within this time is not reachable.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A shutdown that was reported longer ago does not count.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Which members are shutting down. Clones share one state.
 #[derive(Clone, Debug, Default)]
@@ -33,95 +33,100 @@ pub(crate) struct QuorumShutdown(Arc<QuorumShutdownInner>);
 #[derive(Debug, Default)]
 struct QuorumShutdownInner {
     /// This node is shutting down.
-    own: AtomicBool,
+    is_local_stopping: AtomicBool,
     /// Members that reported their shutdown, and when.
-    others: Mutex<BTreeMap<u64, Instant>>,
+    stopping_peers: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl QuorumShutdown {
     /// Notes that a member is shutting down. Returns whether this node is, too.
     pub(crate) fn on_shutdown_of(&self, node: u64) -> bool {
-        lock(&self.0.others).insert(node, Instant::now());
-        self.0.own.load(Ordering::SeqCst)
+        lock(&self.0.stopping_peers).insert(node, Instant::now());
+        self.0.is_local_stopping.load(Ordering::SeqCst)
     }
 
     /// Reports the shutdown of this node to the other voters. Returns whether so many of them are shutting
     /// down that no quorum remains.
-    pub(crate) async fn is_of_all(&self, identities: &PeerIdentities) -> bool {
+    pub(crate) async fn is_quorum_stopping(&self, identities: &PeerIdentities) -> bool {
         // Before the others are asked: if two nodes ask each other at once, at least one of them learns about
         // the other.
-        self.0.own.store(true, Ordering::SeqCst);
+        self.0.is_local_stopping.store(true, Ordering::SeqCst);
         let others = identities.other_voters();
-        let asked = others.iter().map(|id| async {
-            match timeout(ANSWER_WITHIN, announce_shutdown(identities, *id)).await {
-                Ok(Ok(true)) => Other::Leaves,
-                Ok(Ok(false)) => Other::Stays,
-                _ if self.is_stopping(*id) => Other::Leaves,
-                _ => Other::Unknown,
+        let requests = others.iter().map(|id| async {
+            match timeout(RESPONSE_TIMEOUT, announce_shutdown(identities, *id)).await {
+                Ok(Ok(true)) => PeerState::Stopping,
+                Ok(Ok(false)) => PeerState::Running,
+                _ if self.is_stopping(*id) => PeerState::Stopping,
+                _ => PeerState::Unknown,
             }
         });
-        no_majority_remains(&join_all(asked).await)
+        no_majority_remains(&join_all(requests).await)
     }
 
     fn is_stopping(&self, node: u64) -> bool {
-        let told = lock(&self.0.others).get(&node).copied();
-        told.is_some_and(|at| at.elapsed() <= REMEMBERED_FOR)
+        let notice_time = lock(&self.0.stopping_peers).get(&node).copied();
+        notice_time.is_some_and(|time| time.elapsed() <= NOTICE_TIMEOUT)
     }
 }
 
 /// The state of another voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Other {
-    Stays,
-    Leaves,
+enum PeerState {
+    Running,
+    Stopping,
     /// It does not answer, or does not know this request.
     Unknown,
 }
 
-fn no_majority_remains(others: &[Other]) -> bool {
+fn no_majority_remains(others: &[PeerState]) -> bool {
     let voters = others.len() + 1;
-    let staying = others.iter().filter(|it| **it == Other::Stays).count();
-    2 * staying <= voters && others.contains(&Other::Leaves)
+    let running = others.iter().filter(|state| **state == PeerState::Running).count();
+    2 * running <= voters && others.contains(&PeerState::Stopping)
 }
 
 /// Reports the shutdown of this node to another one. Returns whether that one is shutting down, too.
 async fn announce_shutdown(identities: &PeerIdentities, id: u64) -> Result<bool> {
-    let asked =
-        connect::request_once(identities, id, ANSWER_WITHIN, peer_messages::LEAVING, |_| {});
-    let (status, mut answer) = asked.await?;
-    ensure!(status == PeerStatus::Fine, "its status is {status:?}");
-    peer_messages::take_leaving(&mut answer)
+    let request = connect::request_once(
+        identities,
+        id,
+        RESPONSE_TIMEOUT,
+        peer_messages::SHUTDOWN_NOTICE,
+        |_| {},
+    );
+    let (status, mut response) = request.await?;
+    ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
+    peer_messages::take_shutting_down(&mut response)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Other::{Leaves, Stays, Unknown};
+    use super::PeerState::{Running, Stopping, Unknown};
     use super::*;
 
     #[test]
-    fn a_quorum_stops_as_a_whole_when_too_few_stay_because_others_leave() {
+    fn quorum_shutdown_needs_lost_majority_and_stopping_peer() {
         for (others, expected) in [
             (&[][..], false),
-            (&[Stays, Stays], false),
-            (&[Stays, Leaves], true),
-            (&[Leaves, Leaves], true),
-            (&[Leaves, Unknown], true),
+            (&[Running, Running], false),
+            (&[Running, Stopping], true),
+            (&[Stopping, Stopping], true),
+            (&[Stopping, Unknown], true),
             // It stopped for another reason, and this is a rolling restart.
-            (&[Stays, Unknown], false),
-            (&[Leaves], true),
-            (&[Stays], false),
-            (&[Stays, Stays, Stays, Leaves], false),
-            (&[Stays, Stays, Leaves, Leaves], true),
+            (&[Running, Unknown], false),
+            (&[Stopping], true),
+            (&[Running], false),
+            (&[Running, Running, Running, Stopping], false),
+            (&[Running, Running, Stopping, Stopping], true),
         ] {
             assert_eq!(no_majority_remains(others), expected, "{others:?}");
         }
     }
 
     #[test]
-    fn a_shutdown_notice_is_recorded_and_answered_with_the_own_state() {
-        let leaving = QuorumShutdown::default();
-        assert!(!leaving.is_stopping(2) && !leaving.on_shutdown_of(2) && leaving.is_stopping(2));
-        leaving.0.own.store(true, Ordering::SeqCst);
-        assert!(leaving.on_shutdown_of(2));
+    fn shutdown_notice_is_recorded_and_returns_local_state() {
+        let shutdown = QuorumShutdown::default();
+        assert!(!shutdown.is_stopping(2) && !shutdown.on_shutdown_of(2) && shutdown.is_stopping(2));
+        shutdown.0.is_local_stopping.store(true, Ordering::SeqCst);
+        assert!(shutdown.on_shutdown_of(2));
     }
 }

@@ -33,9 +33,9 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::openraft_types::{Member, TypeConfig};
-use crate::quorum::peers::configured_addresses::own_member;
+use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
-use crate::quorum::peers::connect::CONNECT_WITHIN;
+use crate::quorum::peers::connect::CONNECT_TIMEOUT;
 use crate::quorum::peers::hello;
 use crate::quorum::peers::hello::probe_bootstrap_servers;
 use crate::quorum::peers::identity_check::PeerIdentities;
@@ -43,9 +43,9 @@ use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::settings::Settings;
 
 /// How often a node checks whether it must report something.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a server to accept a connection, and for a member to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The version of AddRaftVoter that is used. Its headers are flexible, with tagged fields at the end.
 const VERSION: i16 = 0;
 
@@ -59,111 +59,116 @@ pub(crate) async fn run(
 ) {
     let may_join = settings.controller_quorum_auto_join_enable;
     // A node that has a log but is no member was removed on purpose.
-    let mut is_missed = is_empty && (is_initial || settings.log_was_lost);
-    let mut waits = is_empty && !is_initial;
-    let mut told = WaitReason::nothing();
+    let mut is_expected = is_empty && (is_initial || settings.log_was_lost);
+    let mut is_waiting = is_empty && !is_initial;
+    let mut wait_reason = WaitReason::new();
     loop {
-        time::sleep(LOOK_EVERY).await;
-        is_missed &= !identities.is_voter() && !identities.is_removed();
-        waits &= !identities.is_member();
+        time::sleep(CHECK_INTERVAL).await;
+        is_expected &= !identities.is_voter() && !identities.is_removed();
+        is_waiting &= !identities.is_member();
         if raft.is_leader() {
             continue;
         }
         if identities.is_member() {
             announce_address(&raft, &identities, &settings).await;
-        } else if may_join || is_missed {
-            let refused = ask_to_join(&identities, &settings).await;
+        } else if may_join || is_expected {
+            let failure = request_join(&identities, &settings).await;
             // At the very first start there is no quorum that could add it.
-            if let Some(why) = refused.filter(|_| may_join || settings.log_was_lost) {
-                let text = format!("this node has not joined the quorum yet: {}", why.text);
-                told.log_reason(WaitMessage { text, ..why });
+            if let Some(reason) = failure.filter(|_| may_join || settings.log_was_lost) {
+                let text = format!("this node has not joined the quorum yet: {}", reason.text);
+                wait_reason.log_reason(WaitMessage { text, ..reason });
             }
-        } else if waits {
-            told.log_reason(describe_wait(&identities, &settings).await);
+        } else if is_waiting {
+            wait_reason.log_reason(describe_wait(&identities, &settings).await);
         }
     }
 }
 
 /// Asks one server after another until one accepts; otherwise returns their errors.
-async fn ask_to_join(identities: &PeerIdentities, settings: &Settings) -> Option<WaitMessage> {
+async fn request_join(identities: &PeerIdentities, settings: &Settings) -> Option<WaitMessage> {
     let voters = settings.controller_quorum_voters.iter();
     let others = voters.filter(|(id, ..)| *id != settings.node_id);
     let others = others.map(|(_, host, port)| (host, *port));
     let servers = settings.controller_quorum_bootstrap_servers.iter();
-    let mut refused: Option<WaitMessage> = None;
+    let mut failure: Option<WaitMessage> = None;
     for (host, port) in servers.map(|(host, port)| (host, *port)).chain(others) {
-        let Err(why) = ask_at_each_address(identities, settings, Member::at(host, port)).await
+        let Err(reason) =
+            request_join_at_host(identities, settings, Member::from_address(host, port)).await
         else {
             return None;
         };
-        let refused = refused.get_or_insert_default();
+        let failure = failure.get_or_insert_default();
         // The server's error code identifies the reason, not the text of a connection error.
-        let code = why.downcast_ref::<Refused>().map_or(0, |refused| refused.code);
-        refused.what += &format!("{host}:{port} {code}; ");
-        let separator = if refused.text.is_empty() { "" } else { "; " };
-        refused.text += &format!("{separator}{host}:{port}: {why:#}");
+        let code = reason.downcast_ref::<JoinRefused>().map_or(0, |refusal| refusal.code);
+        failure.key += &format!("{host}:{port} {code}; ");
+        let separator = if failure.text.is_empty() { "" } else { "; " };
+        failure.text += &format!("{separator}{host}:{port}: {reason:#}");
     }
-    refused
+    failure
 }
 
 /// Asks the nodes at all addresses of this name until one accepts.
-async fn ask_at_each_address(
+async fn request_join_at_host(
     identities: &PeerIdentities,
     settings: &Settings,
     server: Member,
 ) -> Result<()> {
-    let mut failed = anyhow!("no other node answers");
-    for address in PeerConnection::addresses(identities.security(), &server, ANSWER_WITHIN).await? {
-        match ask_server(identities, settings, &server, address).await {
+    let mut last_error = anyhow!("no other node answers");
+    for address in
+        PeerConnection::addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?
+    {
+        match send_add_voter(identities, settings, &server, address).await {
             Ok(true) => return Ok(()),
             Ok(false) => {}
             // A server's refusal is more useful than the silence of another one.
-            Err(error) if failed.is::<Refused>() && !error.is::<Refused>() => {}
-            Err(error) => failed = error,
+            Err(error) if last_error.is::<JoinRefused>() && !error.is::<JoinRefused>() => {}
+            Err(error) => last_error = error,
         }
     }
-    Err(failed)
+    Err(last_error)
 }
 
 /// AddRaftVoter was refused.
 #[derive(Debug, thiserror::Error)]
 #[error("error {code}, {text}")]
-struct Refused {
+struct JoinRefused {
     code: i16,
     text: String,
 }
 
 /// Whether the server adds this node; `false`: the server is this node itself.
-async fn ask_server(
+async fn send_add_voter(
     identities: &PeerIdentities,
     settings: &Settings,
     server: &Member,
     address: SocketAddr,
 ) -> Result<bool> {
-    let opening = PeerConnection::open_at(identities.security(), server, address, ANSWER_WITHIN);
-    let mut connection = opening.await?;
-    let (who, _) = hello::introduce(identities, &mut connection, server).await?;
-    if who.identity == identities.me() {
+    let connect_attempt =
+        PeerConnection::open_at(identities.security(), server, address, RESPONSE_TIMEOUT);
+    let mut connection = connect_attempt.await?;
+    let (reply, _) = hello::identify_peer(identities, &mut connection, server).await?;
+    if reply.identity == identities.local() {
         return Ok(false);
     }
-    let own = own_member(settings, None).context("this node has no advertised address")?;
+    let local = local_member(settings, None).context("this node has no advertised address")?;
     let mut body = BytesMut::new();
-    add_raft_voter(settings, &own).encode(&mut body, VERSION)?;
-    let answer = connection.request(ApiKey::AddRaftVoter as i16, |out| {
+    add_raft_voter(settings, &local).encode(&mut body, VERSION)?;
+    let response = connection.request(ApiKey::AddRaftVoter as i16, |out| {
         out.push(0); // no tagged fields in the header
         out.extend_from_slice(&body);
     });
-    let mut answer: Bytes = answer.await?;
-    ensure!(!answer.is_empty(), "the response is empty");
-    let _no_tagged_fields = answer.split_to(1);
-    let answer = AddRaftVoterResponse::decode(&mut answer, VERSION)?;
-    let (code, text) = (answer.error_code, answer.error_message.unwrap_or_default().to_string());
-    ensure!(code == 0, Refused { code, text });
+    let mut response: Bytes = response.await?;
+    ensure!(!response.is_empty(), "the response is empty");
+    let _no_tagged_fields = response.split_to(1);
+    let response = AddRaftVoterResponse::decode(&mut response, VERSION)?;
+    let (code, text) =
+        (response.error_code, response.error_message.unwrap_or_default().to_string());
+    ensure!(code == 0, JoinRefused { code, text });
     Ok(true)
 }
 
-fn add_raft_voter(settings: &Settings, own: &Member) -> AddRaftVoterRequest {
-    let listeners = own.endpoints.iter().map(|endpoint| {
+fn add_raft_voter(settings: &Settings, local: &Member) -> AddRaftVoterRequest {
+    let listeners = local.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
             .with_host(endpoint.host.clone().into())
@@ -171,16 +176,16 @@ fn add_raft_voter(settings: &Settings, own: &Member) -> AddRaftVoterRequest {
     });
     AddRaftVoterRequest::default()
         .with_cluster_id(Some(settings.cluster_id.clone().into()))
-        .with_timeout_ms(ANSWER_WITHIN.as_millis() as i32)
+        .with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32)
         .with_voter_id(settings.node_id.0)
-        .with_voter_directory_id(own.directory_id)
+        .with_voter_directory_id(local.directory_id)
         .with_listeners(listeners.collect())
 }
 
 /// What a node waits for that is no voter and does not join automatically.
 async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> WaitMessage {
-    let found = probe_bootstrap_servers(identities, settings).await;
-    let failure_text = match found.iter().find_map(|it| it.as_ref().err()) {
+    let probes = probe_bootstrap_servers(identities, settings).await;
+    let failure_text = match probes.iter().find_map(|probe| probe.as_ref().err()) {
         Some(failure_text) => format!(". The configuration may prevent that: {failure_text}"),
         None if identities.is_excluded() => String::new(),
         None => {
@@ -193,9 +198,9 @@ async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> Wait
         "this node is not a member of a quorum yet. Add it with kafka-metadata-quorum.sh \
          add-controller{failure_text}"
     );
-    let answers = found.iter().map(|it| if it.is_ok() { 'y' } else { 'n' });
+    let outcomes = probes.iter().map(|probe| if probe.is_ok() { 'y' } else { 'n' });
     WaitMessage {
-        what: format!("{} {}", identities.is_excluded(), answers.collect::<String>()),
+        key: format!("{} {}", identities.is_excluded(), outcomes.collect::<String>()),
         text,
     }
 }
@@ -207,25 +212,32 @@ async fn announce_address(
     identities: &PeerIdentities,
     settings: &Settings,
 ) {
-    let Some(known) = identities.member(identities.me().node) else {
+    let Some(registered) = identities.member(identities.local().node) else {
         return;
     };
-    let own = own_member(settings, Some(&known)).unwrap_or_else(|| known.clone());
-    let silence = settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
-    let is_called = identities.has_leader_contact(Duration::from_millis(silence));
-    if is_called && known.endpoints == own.endpoints {
+    let local = local_member(settings, Some(&registered)).unwrap_or_else(|| registered.clone());
+    let timeout_ms = settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
+    let has_contact = identities.has_leader_contact(Duration::from_millis(timeout_ms));
+    if has_contact && registered.endpoints == local.endpoints {
         return;
     }
-    if !is_called {
+    if !has_contact {
         // If all nodes have moved at once, none is at the address in the membership.
         probe_bootstrap_servers(identities, settings).await;
     }
-    let leader = raft.current_leader().await.filter(|_| is_called);
-    for id in leader.map_or_else(|| identities.others(), |leader| vec![leader]) {
-        let put = |out: &mut Vec<u8>| raft_values::put_member(out, &own);
-        match connect::request_once(identities, id, ANSWER_WITHIN, peer_messages::MOVED, put).await
+    let leader = raft.current_leader().await.filter(|_| has_contact);
+    for id in leader.map_or_else(|| identities.other_members(), |leader| vec![leader]) {
+        let put = |out: &mut Vec<u8>| raft_values::put_member(out, &local);
+        match connect::request_once(
+            identities,
+            id,
+            RESPONSE_TIMEOUT,
+            peer_messages::UPDATE_ENDPOINTS,
+            put,
+        )
+        .await
         {
-            Ok((PeerStatus::Fine, _)) => break,
+            Ok((PeerStatus::Accepted, _)) => break,
             Ok((PeerStatus::UnknownSender, _)) => {
                 identities.set_removed();
                 break;
@@ -241,10 +253,10 @@ async fn announce_address(
 /// Sends Hello to all members and waits for each only as long as a connection takes. A node that learns that
 /// it is known under another directory id does not create a quorum.
 pub(crate) async fn announce(identities: &PeerIdentities) {
-    let announcements = identities.others().into_iter().map(|id| async move {
-        let known = identities.member(id).context("it is no longer a member")?;
-        let opening = connect::connect(identities, id, known.clone(), CONNECT_WITHIN);
-        hello::send_hello(identities, &mut opening.await?, id, &known, "").await
+    let announcements = identities.other_members().into_iter().map(|id| async move {
+        let registered = identities.member(id).context("it is no longer a member")?;
+        let connect_attempt = connect::connect(identities, id, registered.clone(), CONNECT_TIMEOUT);
+        hello::send_hello(identities, &mut connect_attempt.await?, id, &registered, "").await
     });
-    time::timeout(CONNECT_WITHIN, join_all(announcements)).await.ok();
+    time::timeout(CONNECT_TIMEOUT, join_all(announcements)).await.ok();
 }

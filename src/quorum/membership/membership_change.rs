@@ -19,17 +19,17 @@ use crate::quorum::openraft_types::{Member, Membership, StoredMembership, TypeCo
 use crate::refusal::{self, Refusal};
 
 /// A learner that has not caught up after this time is removed.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 /// A learner that is at most this many entries behind has caught up.
 const LAG_MAX: u64 = 64;
 /// How often the progress of a learner is checked.
-const PROGRESS_EVERY: Duration = Duration::from_millis(20);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 /// A learner that acknowledges no heartbeat for this long is not waited for.
-const LEARNER_SILENT_MAX: Duration = Duration::from_secs(5);
+const LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader with a majority gets its confirmation within this time.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Periodic checks hold the lock no longer than this.
-const FREE_WITHIN: Duration = Duration::from_millis(100);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Only the holder may change the membership.
 pub(crate) type MembershipChangeLock = OwnedMutexGuard<()>;
@@ -39,35 +39,39 @@ pub(crate) type MembershipChangeLock = OwnedMutexGuard<()>;
 pub(crate) struct MembershipChanges {
     raft: Raft<TypeConfig, StateMachine>,
     /// This node.
-    me: u64,
+    local_id: u64,
     /// How long Kafka waits for a change of the voters.
     pub(crate) time_limit: Duration,
-    under_way: Arc<Mutex<()>>,
+    change_lock: Arc<Mutex<()>>,
 }
 
 impl MembershipChanges {
-    pub(crate) fn new(raft: Raft<TypeConfig, StateMachine>, me: u64, time_limit: Duration) -> Self {
-        Self { raft, me, time_limit, under_way: Arc::default() }
+    pub(crate) fn new(
+        raft: Raft<TypeConfig, StateMachine>,
+        local_id: u64,
+        time_limit: Duration,
+    ) -> Self {
+        Self { raft, local_id, time_limit, change_lock: Arc::default() }
     }
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
     /// are short.
     pub(crate) async fn begin(&self) -> Result<MembershipChangeLock, Refusal> {
-        let free = Arc::clone(&self.under_way).lock_owned();
-        let free = time::timeout(FREE_WITHIN, free).await;
+        let guard = Arc::clone(&self.change_lock).lock_owned();
+        let guard = time::timeout(LOCK_TIMEOUT, guard).await;
         // Checked last, because the previous change may have removed this leader.
         if !self.may_change() {
             return Err(refusal::not_leader(None));
         }
-        free.map_err(|_| refusal::voters_not_ready())
+        guard.map_err(|_| refusal::voters_not_ready())
     }
 
     /// The same for periodic checks, which can wait; `None` also if the newest membership is not committed.
     pub(crate) fn begin_if_idle(&self) -> Option<(MembershipChangeLock, Arc<StoredMembership>)> {
-        let free = Arc::clone(&self.under_way).try_lock_owned().ok()?;
+        let guard = Arc::clone(&self.change_lock).try_lock_owned().ok()?;
         self.committed_membership()
             .filter(|_| self.may_change())
-            .map(|membership| (free, membership))
+            .map(|membership| (guard, membership))
     }
 
     /// The newest membership, committed or not.
@@ -85,79 +89,84 @@ impl MembershipChanges {
     /// Whether this node leads and is a member itself. A leader that removed itself continues for a moment,
     /// in which openraft panics at a further change.
     pub(crate) fn may_change(&self) -> bool {
-        self.raft.is_leader() && self.effective().membership().get_node(&self.me).is_some()
+        self.raft.is_leader() && self.effective().membership().get_node(&self.local_id).is_some()
     }
 
     /// Runs a change to its end, but waits only as long as Kafka does.
-    pub(crate) async fn within_limit<F: Future<Output = Result<()>> + Send + 'static>(
+    pub(crate) async fn run_with_timeout<F: Future<Output = Result<()>> + Send + 'static>(
         &self,
-        changing: MembershipChangeLock,
+        guard: MembershipChangeLock,
         change: F,
     ) -> Result<(), Refusal> {
         let (changes, before) = (self.clone(), self.effective());
-        let running = tokio::spawn(async move {
-            let changed = match change.await {
+        let task = tokio::spawn(async move {
+            let result = match change.await {
                 Ok(()) => Ok(()),
-                Err(error) => Err(changes.failed(before.membership(), &error).await),
+                Err(error) => Err(changes.refusal_for_failure(before.membership(), &error).await),
             };
-            drop(changing);
-            changed
+            drop(guard);
+            result
         });
-        match time::timeout(self.time_limit, running).await {
-            Ok(Ok(changed)) => changed,
-            Ok(Err(_)) => Err(unknown("the change was aborted")),
+        match time::timeout(self.time_limit, task).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(unknown_outcome("the change was aborted")),
             Err(_) => Err(timed_out("The change of the voters is still in progress.")),
         }
     }
 
     /// The outcome of a change that ended with an error. It may be half complete, or the next leader may
     /// complete it. Only a leader with a majority can be certain that the voters are as `before`.
-    async fn failed(&self, before: &Membership, error: &anyhow::Error) -> Refusal {
-        let why = format!("{error:#}");
-        let leads = self.leads_for_certain().await;
-        let now = self.committed_membership().filter(|_| leads);
-        if now.is_some_and(|now| has_same_voters(before, now.membership())) {
-            timed_out(format!("The voters were not changed: {why}."))
+    async fn refusal_for_failure(&self, before: &Membership, error: &anyhow::Error) -> Refusal {
+        let reason = format!("{error:#}");
+        let is_leader = self.confirm_leadership().await;
+        let current = self.committed_membership().filter(|_| is_leader);
+        if current.is_some_and(|current| has_same_voters(before, current.membership())) {
+            timed_out(format!("The voters were not changed: {reason}."))
         } else {
-            unknown(&why)
+            unknown_outcome(&reason)
         }
     }
 
     /// Whether a majority confirms now that this node leads.
-    pub(crate) async fn leads_for_certain(&self) -> bool {
-        let leading = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        time::timeout(ANSWER_WITHIN, leading).await.is_ok_and(|leads| leads.is_ok())
+    pub(crate) async fn confirm_leadership(&self) -> bool {
+        let read_barrier = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        time::timeout(CONFIRM_TIMEOUT, read_barrier).await.is_ok_and(|result| result.is_ok())
     }
 
     /// Makes the node a voter with its current directory id and endpoints, whatever the membership contains.
     /// If it lost its directory, its old entry is removed first, with raft's state of its log.
-    pub(crate) async fn make_voter(&self, id: u64, now: Member) -> Result<()> {
+    pub(crate) async fn make_voter(&self, id: u64, member: Member) -> Result<()> {
         let effective = self.effective();
         let membership = effective.membership();
-        let known = membership.get_node(&id);
-        let is_another = known.is_some_and(|known| !known.is(now.directory_id));
-        if is_another {
+        let existing = membership.get_node(&id);
+        let has_other_directory =
+            existing.is_some_and(|existing| !existing.matches_directory(member.directory_id));
+        if has_other_directory {
             tracing::warn!(
                 "node {id} has lost its directory: it is removed and added again with its new one"
             );
-            self.take_out(id).await?;
+            self.remove_member(id).await?;
         }
-        if is_another || known != Some(&now) {
-            let change = ChangeMembers::SetNodes(BTreeMap::from([(id, now)]));
+        if has_other_directory || existing != Some(&member) {
+            let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member)]));
             self.change(change, true).await.with_context(|| format!("node {id} is not changed"))?;
         }
-        if is_another || !votes(membership, id) { self.promote(id).await } else { Ok(()) }
+        if has_other_directory || !has_voter(membership, id) {
+            self.promote(id).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes the members as this leader knows them, so that all nodes know the same.
-    pub(crate) async fn write_again(&self, nodes: BTreeMap<u64, Member>) -> Result<()> {
+    pub(crate) async fn rewrite_nodes(&self, nodes: BTreeMap<u64, Member>) -> Result<()> {
         self.change(ChangeMembers::SetNodes(nodes), true).await
     }
 
     /// Removes a voter or a learner.
-    pub(crate) async fn take_out(&self, id: u64) -> Result<()> {
+    pub(crate) async fn remove_member(&self, id: u64) -> Result<()> {
         let ids = BTreeSet::from([id]);
-        let change = match votes(self.effective().membership(), id) {
+        let change = match has_voter(self.effective().membership(), id) {
             true => ChangeMembers::RemoveVoters(ids),
             false => ChangeMembers::RemoveNodes(ids),
         };
@@ -165,24 +174,24 @@ impl MembershipChanges {
     }
 
     /// Completes a change of the voters that a failed leader did not finish. Returns whether there was one.
-    pub(crate) async fn finish(&self) -> Result<bool> {
+    pub(crate) async fn finish_joint_change(&self) -> Result<bool> {
         let effective = self.effective();
-        let [_, goal] = effective.membership().get_joint_config().as_slice() else {
+        let [_, target_voters] = effective.membership().get_joint_config().as_slice() else {
             return Ok(false);
         };
         tracing::info!("completed an unfinished change of the voters");
-        self.change(ChangeMembers::ReplaceAllVoters(goal.clone()), false).await?;
+        self.change(ChangeMembers::ReplaceAllVoters(target_voters.clone()), false).await?;
         Ok(true)
     }
 
     /// Makes a learner a voter when it has caught up, or removes it after a time limit. A silent learner
     /// stays, and becomes a voter when it answers again, since it cannot know that it would have to ask.
     async fn promote(&self, id: u64) -> Result<()> {
-        let caught_up = time::timeout(CAUGHT_UP_WITHIN, self.caught_up(id)).await;
-        match caught_up {
-            Ok(caught_up) => caught_up?,
+        let result = time::timeout(CATCH_UP_TIMEOUT, self.wait_for_catch_up(id)).await;
+        match result {
+            Ok(result) => result?,
             Err(_) => {
-                self.take_out(id).await?;
+                self.remove_member(id).await?;
                 bail!("node {id} does not catch up and is removed");
             }
         }
@@ -190,33 +199,33 @@ impl MembershipChanges {
     }
 
     /// Whether a learner has acknowledged a heartbeat recently.
-    pub(crate) fn answers(&self, id: u64) -> bool {
+    pub(crate) fn is_responsive(&self, id: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let acked = metrics.heartbeat.as_ref().and_then(|acked| acked.get(&id)?.as_ref());
-        acked.is_some_and(|acked| acked.elapsed() <= LEARNER_SILENT_MAX)
+        acked.is_some_and(|acked| acked.elapsed() <= LEARNER_TIMEOUT)
     }
 
     /// Waits until a learner's log is close to the leader's end.
-    async fn caught_up(&self, id: u64) -> Result<()> {
-        let begun = time::Instant::now();
+    async fn wait_for_catch_up(&self, id: u64) -> Result<()> {
+        let started_at = time::Instant::now();
         loop {
             ensure!(
-                begun.elapsed() <= LEARNER_SILENT_MAX || self.answers(id),
+                started_at.elapsed() <= LEARNER_TIMEOUT || self.is_responsive(id),
                 "node {id} does not answer; it becomes a voter when it does"
             );
             {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 let matched = metrics.replication.as_ref().context("this node no longer leads")?;
-                let reached =
-                    matched.get(&id).and_then(Option::as_ref).map(|reached| reached.index);
+                let match_index =
+                    matched.get(&id).and_then(Option::as_ref).map(|match_index| match_index.index);
                 let last = metrics.last_log_index.unwrap_or_default();
-                if reached.is_some_and(|reached| reached + LAG_MAX >= last) {
+                if match_index.is_some_and(|match_index| match_index + LAG_MAX >= last) {
                     return Ok(());
                 }
             }
-            time::sleep(PROGRESS_EVERY).await;
+            time::sleep(PROGRESS_INTERVAL).await;
         }
     }
 
@@ -227,22 +236,22 @@ impl MembershipChanges {
 }
 
 /// Whether this member is a voter.
-pub(crate) fn votes(membership: &Membership, id: u64) -> bool {
+pub(crate) fn has_voter(membership: &Membership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
 }
 
 /// Whether both have the same voters with the same endpoints.
-fn has_same_voters(before: &Membership, now: &Membership) -> bool {
-    let is_same = |id| before.get_node(&id) == now.get_node(&id);
-    before.get_joint_config() == now.get_joint_config() && before.voter_ids().all(is_same)
+fn has_same_voters(before: &Membership, current: &Membership) -> bool {
+    let is_same = |id| before.get_node(&id) == current.get_node(&id);
+    before.get_joint_config() == current.get_joint_config() && before.voter_ids().all(is_same)
 }
 
 /// The error for a change that took too long.
-fn timed_out(why: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ResponseError::RequestTimedOut, why)
+fn timed_out(reason: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ResponseError::RequestTimedOut, reason)
 }
 
 /// The error for a change whose outcome is unknown here.
-fn unknown(why: &str) -> Refusal {
-    timed_out(format!("It is not known whether the voters were changed: {why}."))
+fn unknown_outcome(reason: &str) -> Refusal {
+    timed_out(format!("It is not known whether the voters were changed: {reason}."))
 }

@@ -35,11 +35,11 @@ use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::settings::Settings;
 
 /// How often the voters are asked until the quorum exists.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The minimum time for which a node waits for a leader before it creates a quorum alone: a leader without
 /// followers sends twice in that time.
-const LISTEN_MIN: Duration = Duration::from_millis(600);
+const LEADER_WAIT_MIN: Duration = Duration::from_millis(600);
 
 /// The initial voters: those that the directory was formatted with, otherwise those of
 /// `controller.quorum.voters`, whose directory ids are unknown. Empty: the node joins an existing quorum.
@@ -53,13 +53,13 @@ pub(crate) fn initial_members(settings: &Settings, formatted: &[Voter]) -> BTree
     if members.is_empty() {
         members = configured_members(settings);
     }
-    if let Some(own) = members.get_mut(&raft_id(settings.node_id))
-        && own.directory_id.is_nil()
+    if let Some(local) = members.get_mut(&raft_id(settings.node_id))
+        && local.directory_id.is_nil()
     {
-        own.directory_id = settings.directory_id;
+        local.directory_id = settings.directory_id;
     }
-    let own = members.get(&raft_id(settings.node_id));
-    if members.len() > 1 && own.is_some_and(|own| own.directory_id != settings.directory_id) {
+    let local = members.get(&raft_id(settings.node_id));
+    if members.len() > 1 && local.is_some_and(|local| local.directory_id != settings.directory_id) {
         // This directory is not the voter's, so it must not begin the log. A leader adds it.
         return BTreeMap::new();
     }
@@ -78,16 +78,16 @@ pub(crate) fn voters_text(members: &BTreeMap<u64, Member>) -> String {
 
 /// How long this node waits for a leader before it creates a quorum alone: until the others have elected one,
 /// and it has sent some heartbeats.
-fn listens_for(settings: &Settings) -> Duration {
+fn leader_wait_time(settings: &Settings) -> Duration {
     if settings.cluster_is_new || settings.listeners.iter().all(Endpoint::is_loopback) {
         return Duration::ZERO;
     }
-    let called_after = settings.raft_election_max_ms + 3 * settings.raft_heartbeat_ms;
-    LISTEN_MIN.max(Duration::from_millis(called_after))
+    let wait_ms = settings.raft_election_max_ms + 3 * settings.raft_heartbeat_ms;
+    LEADER_WAIT_MIN.max(Duration::from_millis(wait_ms))
 }
 
 /// Creates the quorum if that is this node's task, and returns when any node has created it.
-pub(crate) async fn form(
+pub(crate) async fn bootstrap(
     raft: Raft<TypeConfig, StateMachine>,
     identities: PeerIdentities,
     mut members: BTreeMap<u64, Member>,
@@ -95,56 +95,57 @@ pub(crate) async fn form(
     log: RaftLog,
     now: impl Fn() -> Millis,
 ) -> Result<()> {
-    let (me, begun) = (identities.me().node, Instant::now());
+    let (local_id, started_at) = (identities.local().node, Instant::now());
     let text = voters_text(&members);
     let is_formatted = settings.is_formatted_by_administrator;
-    let mut told = WaitReason::nothing();
+    let mut wait_reason = WaitReason::new();
     loop {
         if raft.is_initialized().await.context("raft has stopped")? {
             return Ok(());
         }
-        let heard = bootstrap_check::ask_all(
+        let responses = bootstrap_check::query_voters(
             &identities,
             &members,
             &text,
             Some(&log).filter(|_| is_formatted),
         )
         .await;
-        let judged = match members.len() {
+        let decision = match members.len() {
             1 => {
-                let may = may_bootstrap_alone(&identities, &settings, begun).await;
-                may.map(|()| true).map_err(WaitMessage::from)
+                let check = may_bootstrap_alone(&identities, &settings, started_at).await;
+                check.map(|()| true).map_err(WaitMessage::from)
             }
-            _ => bootstrap_check::may_bootstrap(me, is_formatted, &heard),
+            _ => bootstrap_check::may_bootstrap(local_id, is_formatted, &responses),
         };
-        match judged {
+        match decision {
             Ok(true) => {
-                for (id, heard) in &heard {
-                    if let (Some(member), Ok(answer)) = (members.get_mut(id), heard)
-                        && answer.heard.status == PeerStatus::Fine
+                for (id, result) in &responses {
+                    if let (Some(member), Ok(response)) = (members.get_mut(id), result)
+                        && response.reply.status == PeerStatus::Accepted
                     {
-                        member.directory_id = answer.heard.identity.directory;
+                        member.directory_id = response.reply.identity.directory;
                     }
                 }
                 // A node that was initialized meanwhile refuses a second time. Both calls are made at once,
                 // so that there is no leader in between.
-                let begun = skip_used_terms::skip_past(
+                let term_skip = skip_used_terms::skip_past(
                     &raft,
                     skip_used_terms::term_from_clock(now()),
                     log_id(0, 0),
                 );
-                let (formed, begun) = tokio::join!(raft.initialize(members.clone()), begun);
-                formed.context("cannot create the quorum")?;
-                return begun;
+                let (initialized, term_skip) =
+                    tokio::join!(raft.initialize(members.clone()), term_skip);
+                initialized.context("cannot create the quorum")?;
+                return term_skip;
             }
             // Another voter is about to begin the log.
             Ok(false) => {}
-            Err(why) => {
-                let text = format!("waiting to create the quorum: {}", why.text);
-                told.log_reason(WaitMessage { text, ..why });
+            Err(reason) => {
+                let text = format!("waiting to create the quorum: {}", reason.text);
+                wait_reason.log_reason(WaitMessage { text, ..reason });
             }
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -152,12 +153,12 @@ pub(crate) async fn form(
 async fn may_bootstrap_alone(
     identities: &PeerIdentities,
     settings: &Settings,
-    begun: Instant,
+    started_at: Instant,
 ) -> Result<(), String> {
     probe_bootstrap_servers(identities, settings).await;
     if identities.is_excluded() {
         Err("other nodes have a quorum without this one, and their leader may add it".to_owned())
-    } else if begun.elapsed() < listens_for(settings) {
+    } else if started_at.elapsed() < leader_wait_time(settings) {
         Err("this node first waits for a leader of an existing quorum".to_owned())
     } else {
         Ok(())
@@ -169,15 +170,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_may_be_missed_listens_before_it_founds() {
-        let listens = |host: &str, cluster_is_new| {
+    fn only_reachable_node_of_existing_cluster_awaits_leader() {
+        let waits = |host: &str, cluster_is_new| {
             let listener =
                 Endpoint { name: "CONTROLLER".to_owned(), host: host.to_owned(), port: 9093 };
             let listeners = vec![listener];
-            !listens_for(&Settings { cluster_is_new, listeners, ..Settings::default() }).is_zero()
+            !leader_wait_time(&Settings { cluster_is_new, listeners, ..Settings::default() })
+                .is_zero()
         };
-        assert!(listens("", false));
-        assert!(!listens("", true));
-        assert!(!listens("127.0.0.1", false));
+        assert!(waits("", false));
+        assert!(!waits("", true));
+        assert!(!waits("127.0.0.1", false));
     }
 }

@@ -20,11 +20,11 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::openraft_types::{LogId, TypeConfig, Vote, log_id};
 use crate::quorum::peers::connect;
-use crate::quorum::peers::connect::CONNECT_WITHIN;
+use crate::quorum::peers::connect::CONNECT_TIMEOUT;
 use crate::quorum::peers::identity_check::{CLOCK_TERM_MAX, PeerIdentities};
 
 /// The start of 2026.
-const CLOCK_BEGINS: Millis = 1_767_225_600_000;
+const CLOCK_START_MS: Millis = 1_767_225_600_000;
 /// A node of the first release accepts terms that are at most this far above its own.
 const STEP_OF_FIRST_RELEASE: u64 = 1_000_000;
 /// No node has this id, so a vote for it only ends the term.
@@ -32,7 +32,7 @@ const UNUSED_NODE_ID: u64 = u64::MAX;
 
 /// The last term before those of a quorum that begins now.
 pub(crate) fn term_from_clock(now: Millis) -> u64 {
-    let seconds = (now - CLOCK_BEGINS) / 1_000;
+    let seconds = (now - CLOCK_START_MS) / 1_000;
     u64::try_from(seconds).map_or(0, |seconds| seconds.min(CLOCK_TERM_MAX))
 }
 
@@ -51,34 +51,35 @@ pub(crate) async fn skip_past(
 /// Raises the term of a quorum of one to the clock, since its disk may be an older copy.
 pub(crate) async fn raise_term_of_single_voter(
     raft: &Raft<TypeConfig, StateMachine>,
-    me: u64,
+    local_id: u64,
     now: Millis,
 ) -> Result<()> {
     // The metrics may not contain any voters yet.
-    let alone = raft
-        .with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me]))
+    let is_only_voter = raft
+        .with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([local_id]))
         .await;
-    if alone.context("raft has stopped")? {
-        skip_past(raft, term_from_clock(now), end_of_all()).await?;
+    if is_only_voter.context("raft has stopped")? {
+        skip_past(raft, term_from_clock(now), max_log_id()).await?;
     }
     Ok(())
 }
 
-/// Raises the term above an epoch that brokers have seen, and that the leader of the term `own` never had.
+/// Raises the term above an epoch that brokers have seen, and that the leader of the term `current_term` never had.
 /// Only a leader with a majority, or a follower in contact with it, knows that no other node has that epoch;
-/// `leads` says which this node is.
+/// `is_leader` says which this node is.
 pub(crate) async fn exceed_seen_epoch(
     raft: &Raft<TypeConfig, StateMachine>,
-    (own, leads): (u64, bool),
+    (current_term, is_leader): (u64, bool),
     epoch: Epoch,
 ) -> Result<()> {
     let term = u64::try_from(epoch).context("a negative epoch")?;
-    let is_late = term > own && PeerIdentities::is_plausible(&Vote::new(term, UNUSED_NODE_ID), own);
-    if is_late && (!leads || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
+    let is_higher = term > current_term
+        && PeerIdentities::is_plausible(&Vote::new(term, UNUSED_NODE_ID), current_term);
+    if is_higher && (!is_leader || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
         tracing::warn!(
             "brokers have seen epoch {epoch} from other controllers: raising this quorum's epoch above it"
         );
-        skip_past(raft, term, end_of_all()).await?;
+        skip_past(raft, term, max_log_id()).await?;
     }
     Ok(())
 }
@@ -86,24 +87,24 @@ pub(crate) async fn exceed_seen_epoch(
 /// Raises the term of a node of the first release in steps until it accepts this one. These terms have no
 /// leader.
 pub(crate) async fn raise_terms(identities: &PeerIdentities, id: u64, term: u64) -> Result<()> {
-    let known = identities.member(id).context("it is no longer a member")?;
-    let address = identities.address(id, known.directory_id);
-    let mut connection = connect::connect(identities, id, known, CONNECT_WITHIN).await?;
+    let member = identities.member(id).context("it is no longer a member")?;
+    let header = identities.request_header(id, member.directory_id);
+    let mut connection = connect::connect(identities, id, member, CONNECT_TIMEOUT).await?;
     for step in (STEP_OF_FIRST_RELEASE..term).step_by(STEP_OF_FIRST_RELEASE as usize) {
-        let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(end_of_all()));
+        let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(max_log_id()));
         request.leadership_transfer = true;
-        let answer = connection.request(peer_messages::VOTE, |out| {
-            peer_messages::put_address(out, &address);
+        let response = connection.request(peer_messages::VOTE, |out| {
+            peer_messages::put_header(out, &header);
             peer_messages::put_vote_request(out, &request);
         });
-        let (status, _) = peer_messages::take_answer(&mut ByteReader(answer.await?))?;
-        ensure!(status == PeerStatus::Fine, "its status is {status:?} for term {step}");
+        let (status, _) = peer_messages::take_response_header(&mut ByteReader(response.await?))?;
+        ensure!(status == PeerStatus::Accepted, "its status is {status:?} for term {step}");
     }
     Ok(())
 }
 
 /// A log id that is later than the end of any log.
-fn end_of_all() -> LogId {
+fn max_log_id() -> LogId {
     log_id(u64::MAX, u64::MAX)
 }
 
@@ -121,51 +122,55 @@ mod tests {
     use crate::security::ConnectionSecurity;
 
     /// A node that accepts terms as the first release does, from 0 on. Returns its last term.
-    async fn first_release(listener: TcpListener, until: u64) -> u64 {
-        let me = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
+    async fn run_first_release_node(listener: TcpListener, target_term: u64) -> u64 {
+        let local_id = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
         let (mut stream, _) = listener.accept().await.unwrap();
-        let mut own = 0;
-        while own < until {
+        let mut current_term = 0;
+        while current_term < target_term {
             let length = stream.read_i32().await.unwrap();
             let mut frame = vec![0; length as usize];
             stream.read_exact(&mut frame).await.unwrap();
             // After the header: key, version, correlation id, no client id.
             let mut body = ByteReader(frame[10..].to_vec().into());
-            peer_messages::take_address(&mut body).unwrap();
+            peer_messages::take_header(&mut body).unwrap();
             let vote = peer_messages::take_vote_request(&mut body).unwrap().vote;
-            let believes = vote.leader_id.term <= own + 1_000_000;
-            own = if believes { vote.leader_id.term } else { own };
-            let status = if believes { PeerStatus::Fine } else { PeerStatus::Refused };
-            let answer = peer_messages::answer(status, me, |_| {});
-            let length = (answer.len() as i32 + 4).to_be_bytes();
-            stream.write_all(&[&length[..], &frame[4..8], &answer[..]].concat()).await.unwrap();
+            let accepts = vote.leader_id.term <= current_term + 1_000_000;
+            current_term = if accepts { vote.leader_id.term } else { current_term };
+            let status = if accepts { PeerStatus::Accepted } else { PeerStatus::Refused };
+            let response = peer_messages::encode_response(status, local_id, |_| {});
+            let length = (response.len() as i32 + 4).to_be_bytes();
+            stream.write_all(&[&length[..], &frame[4..8], &response[..]].concat()).await.unwrap();
         }
-        own
+        current_term
     }
 
     #[tokio::test]
-    async fn an_empty_node_of_the_first_release_comes_to_believe_todays_terms() {
+    async fn first_release_node_term_is_raised_in_steps() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: Uuid::from_u128(2), endpoints: vec![endpoint] };
-        let me = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
-        let identities =
-            PeerIdentities::new("c".to_owned(), me, ConnectionSecurity::none(), BTreeMap::new());
+        let local_id = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+        let identities = PeerIdentities::new(
+            "c".to_owned(),
+            local_id,
+            ConnectionSecurity::none(),
+            BTreeMap::new(),
+        );
         let nodes = BTreeMap::from([(1, Member::default()), (2, member)]);
         identities.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap());
         let term = 30_550_520;
-        let (led, own) = tokio::join!(
+        let (result, current_term) = tokio::join!(
             raise_terms(&identities, 2, term),
-            first_release(listener, term - 1_000_000)
+            run_first_release_node(listener, term - 1_000_000)
         );
-        led.unwrap();
-        assert!(own < term && term <= own + 1_000_000, "{own}");
+        result.unwrap();
+        assert!(current_term < term && term <= current_term + 1_000_000, "{current_term}");
     }
 
     #[test]
-    fn terms_follow_the_clock_within_reason() {
-        assert_eq!(term_from_clock(CLOCK_BEGINS + 86_400_999), 86_400);
+    fn clock_term_is_clamped() {
+        assert_eq!(term_from_clock(CLOCK_START_MS + 86_400_999), 86_400);
         assert_eq!(term_from_clock(0), 0);
         assert_eq!(term_from_clock(Millis::MAX), CLOCK_TERM_MAX);
     }

@@ -6,45 +6,56 @@ use crate::ids::{BrokerId, Voter};
 use crate::settings::listeners::join;
 
 /// One sentence for each change of the voters; the voters themselves if there were none before.
-pub(crate) fn of_voters(before: &[Voter], now: &[Voter]) -> Vec<String> {
-    let ids: Vec<_> = now.iter().map(|voter| voter.id.0.to_string()).collect();
+pub(crate) fn describe_voter_changes(before: &[Voter], after: &[Voter]) -> Vec<String> {
+    let ids: Vec<_> = after.iter().map(|voter| voter.id.0.to_string()).collect();
     let ids = ids.join(", ");
     if before.is_empty() {
-        let first = (!now.is_empty()).then(|| format!("the voters of the quorum are {ids}"));
-        return first.into_iter().collect();
+        let initial_line =
+            (!after.is_empty()).then(|| format!("the voters of the quorum are {ids}"));
+        return initial_line.into_iter().collect();
     }
-    let came = now.iter().filter_map(|voter| {
-        let place = voter.endpoints.first().map(|it| join(&it.host, it.port)).unwrap_or_default();
+    let added_or_changed = after.iter().filter_map(|voter| {
+        let address = voter
+            .endpoints
+            .first()
+            .map(|endpoint| join(&endpoint.host, endpoint.port))
+            .unwrap_or_default();
         let id = voter.id.0;
         match before.iter().find(|old| old.id == voter.id) {
-            None => Some(format!("node {id} at {place} is now a voter")),
+            None => Some(format!("node {id} at {address} is now a voter")),
             // At the first start few directory ids are known.
             Some(old) if !old.directory_id.is_nil() && old.directory_id != voter.directory_id => {
                 Some(format!("voter {id} now has a new directory"))
             }
             Some(old) if old.endpoints != voter.endpoints => {
-                Some(format!("voter {id} is now at {place}"))
+                Some(format!("voter {id} is now at {address}"))
             }
             Some(_) => None,
         }
     });
-    let is_gone = |old: &&Voter| !now.iter().any(|voter| voter.id == old.id);
-    let went = before.iter().filter(is_gone);
-    let went = went.map(|voter| format!("node {} is no longer a voter", voter.id.0));
-    let mut news: Vec<String> = came.chain(went).collect();
-    if let Some(last) = news.last_mut() {
+    let is_removed = |old: &&Voter| !after.iter().any(|voter| voter.id == old.id);
+    let removed = before.iter().filter(is_removed);
+    let removed = removed.map(|voter| format!("node {} is no longer a voter", voter.id.0));
+    let mut lines: Vec<String> = added_or_changed.chain(removed).collect();
+    if let Some(last) = lines.last_mut() {
         write!(last, "; the voters are {ids}").expect("a String takes everything");
     }
-    news
+    lines
 }
 
 /// What brokers need if this voter has moved. A broker prefers the voters in its own copy of the metadata log to
 /// `controller.quorum.voters`.
-pub(crate) fn advice_after_move(own: BrokerId, before: &[Voter], now: &[Voter]) -> Option<String> {
-    let address = |voter: &Voter| voter.endpoints.first().map(|it| join(&it.host, it.port));
-    let own_address = |voters: &[Voter]| voters.iter().find(|it| it.id == own).and_then(address);
-    let (previous, current) = (own_address(before)?, own_address(now)?);
-    let servers: Vec<_> = now.iter().filter_map(address).collect();
+pub(crate) fn advice_after_move(
+    local_id: BrokerId,
+    before: &[Voter],
+    after: &[Voter],
+) -> Option<String> {
+    let address =
+        |voter: &Voter| voter.endpoints.first().map(|endpoint| join(&endpoint.host, endpoint.port));
+    let local_address =
+        |voters: &[Voter]| voters.iter().find(|voter| voter.id == local_id).and_then(address);
+    let (previous, current) = (local_address(before)?, local_address(after)?);
+    let servers: Vec<_> = after.iter().filter_map(address).collect();
     (previous != current).then(|| {
         format!(
             "this controller has moved from {previous} to {current}. Brokers that reach no controller at an old \
@@ -60,7 +71,7 @@ mod tests {
     use crate::ids::{Endpoint, Uuid};
 
     /// Voters by id, directory and port.
-    fn voters(all: &[(i32, u128, u16)]) -> Vec<Voter> {
+    fn voters(specs: &[(i32, u128, u16)]) -> Vec<Voter> {
         let voter = |(id, directory, port): &(i32, u128, u16)| Voter {
             id: BrokerId(*id),
             directory_id: Uuid::from_u128(*directory),
@@ -70,23 +81,24 @@ mod tests {
                 port: *port,
             }],
         };
-        all.iter().map(voter).collect()
+        specs.iter().map(voter).collect()
     }
 
     #[test]
-    fn moved_controller_names_the_key_for_brokers() {
-        let (before, now) = (voters(&[(1, 10, 1), (2, 20, 2)]), voters(&[(1, 10, 5), (2, 20, 2)]));
-        let advice = advice_after_move(BrokerId(1), &before, &now).unwrap();
+    fn moved_controller_advises_broker_config() {
+        let (before, after) =
+            (voters(&[(1, 10, 1), (2, 20, 2)]), voters(&[(1, 10, 5), (2, 20, 2)]));
+        let advice = advice_after_move(BrokerId(1), &before, &after).unwrap();
         assert!(advice.contains("need controller.quorum.bootstrap.servers=c:5,c:2:"), "{advice}");
-        assert_eq!(advice_after_move(BrokerId(2), &before, &now), None);
-        assert_eq!(advice_after_move(BrokerId(1), &[], &now), None);
+        assert_eq!(advice_after_move(BrokerId(2), &before, &after), None);
+        assert_eq!(advice_after_move(BrokerId(1), &[], &after), None);
     }
 
     #[test]
-    fn voters_that_come_go_and_move_are_reported() {
+    fn added_removed_and_moved_voters_are_logged() {
         let before = [(1, 10, 1), (2, 20, 2)];
-        let check = |now: &[(i32, u128, u16)], expected: &[&str]| {
-            assert_eq!(of_voters(&voters(&before), &voters(now)), expected);
+        let check = |after: &[(i32, u128, u16)], expected: &[&str]| {
+            assert_eq!(describe_voter_changes(&voters(&before), &voters(after)), expected);
         };
         check(&before, &[]);
         check(
@@ -98,7 +110,10 @@ mod tests {
             &[(1, 10, 5), (2, 21, 2)],
             &["voter 1 is now at c:5", "voter 2 now has a new directory; the voters are 1, 2"],
         );
-        assert!(of_voters(&[], &[]).is_empty());
-        assert_eq!(of_voters(&[], &voters(&before)), ["the voters of the quorum are 1, 2"]);
+        assert!(describe_voter_changes(&[], &[]).is_empty());
+        assert_eq!(
+            describe_voter_changes(&[], &voters(&before)),
+            ["the voters of the quorum are 1, 2"]
+        );
     }
 }

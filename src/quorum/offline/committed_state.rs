@@ -28,14 +28,14 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
 /// Maximum number of elections that a copy is assumed to lack.
-const TERMS_LEFT_OUT: u64 = 1_000;
+const TERMS_TO_SKIP: u64 = 1_000;
 /// Number of entries that are applied at once.
 const ENTRIES_MAX: u64 = 4_096;
 
 /// An open store. No other process can open it until [`OfflineStore::close`].
 pub struct OfflineStore {
     published: Arc<PublishedState>,
-    machine: StateMachine,
+    state_machine: StateMachine,
     store: LogStore,
 }
 
@@ -51,23 +51,29 @@ impl OfflineStore {
         let (store, snapshots) = open_store(settings, &clock, &publisher, &fault).await?;
         let newest = snapshots.current()?;
         let history = StoredLogHistory::new(store.entries.clone(), snapshots.states());
-        let pending = ProposedImages::default();
-        let mut machine =
-            StateMachine::new(pending, publisher.clone(), leadership, snapshots, history, fault);
+        let proposed_images = ProposedImages::default();
+        let mut state_machine = StateMachine::new(
+            proposed_images,
+            publisher.clone(),
+            leadership,
+            snapshots,
+            history,
+            fault,
+        );
         let mut next = 0;
         if let Some(newest) = newest {
             next = newest.meta.last_log_id.map_or(0, |last| last.index + 1);
-            machine.install_snapshot(&newest.meta, newest.snapshot).await?;
+            state_machine.install_snapshot(&newest.meta, newest.snapshot).await?;
         }
         let committed = store.log.clone().read_committed().await?;
-        apply_until(&mut machine, &store, next, committed).await?;
-        Ok(Self { published: publisher.current(), machine, store })
+        apply_until(&mut state_machine, &store, next, committed).await?;
+        Ok(Self { published: publisher.current(), state_machine, store })
     }
 
     /// Takes a snapshot, so that the next start has no entries to apply; not while a metadata transaction is
     /// open.
     pub async fn take_snapshot(&mut self) -> Result<()> {
-        if let Some(mut builder) = self.machine.try_create_snapshot_builder(true).await {
+        if let Some(mut builder) = self.state_machine.try_create_snapshot_builder(true).await {
             builder.build_snapshot().await?;
         }
         Ok(())
@@ -80,7 +86,7 @@ impl OfflineStore {
 
     /// Closes the store, so that others can open it. Blocks.
     pub fn close(self) {
-        drop((self.published, self.machine));
+        drop((self.published, self.state_machine));
         self.store.close();
     }
 }
@@ -91,24 +97,24 @@ impl OfflineStore {
 pub fn accept_loss(settings: &Settings) -> Result<String> {
     let (directory, node) = (&settings.metadata_log_dir, settings.node_id.0);
     let (contents, membership) = read_store(settings)?;
-    let own = membership.get_node(&raft_id(settings.node_id));
-    let is_alone = membership.nodes().count() == 1;
+    let local = membership.get_node(&raft_id(settings.node_id));
+    let is_only_member = membership.nodes().count() == 1;
     ensure!(
-        is_alone && own.is_some_and(|own| own.is(settings.directory_id)),
+        is_only_member && local.is_some_and(|local| local.matches_directory(settings.directory_id)),
         "{} does not show that node {node} is the only controller, so it must not continue without \
          its votes and entries. {}",
         directory.display(),
-        quorum_state::REJOIN
+        quorum_state::REJOIN_ADVICE
     );
     // No term may be used twice, since brokers identify records by it. A copy may lack some terms.
-    let vote = quorum_state::latest_vote(directory, contents.found.vote);
+    let vote = quorum_state::latest_vote(directory, contents.log_state.vote);
     let vote =
-        vote.map(|vote| Vote::new(vote.leader_id.term + TERMS_LEFT_OUT, vote.leader_id.voted_for));
+        vote.map(|vote| Vote::new(vote.leader_id.term + TERMS_TO_SKIP, vote.leader_id.voted_for));
     if let Some(vote) = vote {
         contents.save_vote(vote)?;
     }
     QuorumState::create(directory, HardState { vote, watermark: None })?;
-    let end = contents.found.last.map_or(0, |last| last.index);
+    let end = contents.log_state.last.map_or(0, |last| last.index);
     Ok(format!(
         "Node {node} continues with its log, which ends at entry {end}. Start the node. Brokers \
          with later records cannot register, and keep their data: stop each and run `yakt \
@@ -119,15 +125,15 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
 /// Whether this node has neither voted nor received an entry. Blocks.
 pub fn is_empty(settings: &Settings) -> Result<bool> {
     let (contents, _) = read_store(settings)?;
-    let hard_state = quorum_state::latest_vote(&settings.metadata_log_dir, contents.found.vote);
-    Ok(hard_state.is_none_or(|vote| vote.leader_id.term == 0) && contents.found.last.is_none())
+    let hard_state = quorum_state::latest_vote(&settings.metadata_log_dir, contents.log_state.vote);
+    Ok(hard_state.is_none_or(|vote| vote.leader_id.term == 0) && contents.log_state.last.is_none())
 }
 
 /// The directory id of this node in the membership, if its log can be read and contains it. Blocks.
 pub fn known_directory(settings: &Settings) -> Option<Uuid> {
     let (_, membership) = read_store(settings).ok()?;
-    let own = membership.get_node(&raft_id(settings.node_id))?;
-    Some(own.directory_id).filter(|id| !id.is_nil())
+    let local = membership.get_node(&raft_id(settings.node_id))?;
+    Some(local.directory_id).filter(|id| !id.is_nil())
 }
 
 /// The store and its newest membership.
@@ -135,14 +141,14 @@ fn read_store(settings: &Settings) -> Result<(LogStoreContents, Membership)> {
     let directory = &settings.metadata_log_dir;
     let snapshot = snapshot::newest_in(directory)?.unwrap_or_default();
     let contents = LogStoreContents::open(directory, snapshot.last_log_id, settings.log_format)?;
-    let older = snapshot.last_membership.membership();
-    let membership = contents.membership.clone().unwrap_or_else(|| older.clone());
+    let snapshot_membership = snapshot.last_membership.membership();
+    let membership = contents.membership.clone().unwrap_or_else(|| snapshot_membership.clone());
     Ok((contents, membership))
 }
 
 /// Applies the entries from this one up to `last`.
 async fn apply_until(
-    machine: &mut StateMachine,
+    state_machine: &mut StateMachine,
     store: &LogStore,
     mut next: u64,
     last: Option<LogId>,
@@ -150,11 +156,11 @@ async fn apply_until(
     let mut log = store.log.clone();
     let end = last.map_or(0, |last| last.index + 1);
     while next < end {
-        let until = end.min(next + ENTRIES_MAX);
-        let entries = log.try_get_log_entries(next..until).await?;
+        let chunk_end = end.min(next + ENTRIES_MAX);
+        let entries = log.try_get_log_entries(next..chunk_end).await?;
         let last = entries.last().context("a committed entry is missing")?.log_id.index;
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
-        machine.apply(stream::iter(entries)).await?;
+        state_machine.apply(stream::iter(entries)).await?;
         next = last + 1;
     }
     Ok(())

@@ -26,7 +26,7 @@ use crate::quorum::log::writer::commit;
 use crate::quorum::openraft_types::{
     BatchEntry, EntryPayload, LogEntry, LogId, Member, Membership, Vote, log_id, raft_id, term_of,
 };
-use crate::quorum::peers::configured_addresses::own_member;
+use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::snapshot;
 use crate::settings::Settings;
 
@@ -41,38 +41,39 @@ const INDEX_BITS: u32 = 32;
 /// in a later epoch than `epoch`. Blocks.
 pub fn import_log<L: Into<LoggedBatch>>(
     settings: &Settings,
-    beginning: Option<&Image>,
+    initial_image: Option<&Image>,
     batches: impl IntoIterator<Item = Result<L>>,
     epoch: Epoch,
 ) -> Result<()> {
     let directory = &settings.metadata_log_dir;
     let term = u64::try_from(epoch).context("a negative epoch")?;
     // If it listens at any free port, no other node has to find it.
-    let own = own_member(settings, None).unwrap_or_else(|| Member {
+    let local = local_member(settings, None).unwrap_or_else(|| Member {
         directory_id: settings.directory_id,
         endpoints: vec![settings.controller_endpoint().clone()],
     });
-    let me = raft_id(settings.node_id);
-    let membership = Membership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, own)]))?;
-    let snapshot = beginning
+    let local_id = raft_id(settings.node_id);
+    let membership =
+        Membership::new(vec![BTreeSet::from([local_id])], BTreeMap::from([(local_id, local)]))?;
+    let snapshot = initial_image
         .map(|image| write_first_snapshot(directory, image, term << INDEX_BITS))
         .transpose()?;
     let contents = LogStoreContents::open(directory, snapshot, settings.log_format)?;
-    ensure!(contents.found.last.is_none(), "{} already contains a log", directory.display());
+    ensure!(contents.log_state.last.is_none(), "{} already contains a log", directory.display());
 
     let first = match &snapshot {
         Some(last) => log_id(term_of(last), last.index + 1),
         None => log_id(0, 0),
     };
     let membership = LogEntry { log_id: first, payload: EntryPayload::Membership(membership) };
-    let mut newest = log_format_version::OLDEST;
+    let mut newest_format = log_format_version::OLDEST;
     let entries = batches.into_iter().zip(first.index + 1..).map(|(logged, index)| {
         let LoggedBatch { batch, sessionless, origins } = logged?.into();
         let term = u64::try_from(batch.epoch()).context("a batch of a negative epoch")?;
         // The node writes its newest format as soon as it leads, since no other node reads its log.
         let format =
             if origins.is_empty() { log_format_version::OLDEST } else { settings.log_format };
-        newest = newest.max(format);
+        newest_format = newest_format.max(format);
         let change = BatchEntry {
             format,
             run: RUN,
@@ -84,9 +85,9 @@ pub fn import_log<L: Into<LoggedBatch>>(
     });
     let last = write_entries(&contents, std::iter::once(Ok(membership)).chain(entries))?;
 
-    let vote = Vote::new(term, me);
+    let vote = Vote::new(term, local_id);
     let mut batch = contents.database.batch();
-    batch.insert(&contents.meta, store_layout::META_FORMAT, [newest]);
+    batch.insert(&contents.meta, store_layout::META_FORMAT, [newest_format]);
     batch.insert(&contents.meta, store_layout::META_VOTE, raft_values::encode_vote(&vote));
     batch.insert(
         &contents.meta,
@@ -113,7 +114,8 @@ pub fn import_log<L: Into<LoggedBatch>>(
 fn write_first_snapshot(directory: &Path, image: &Image, index: u64) -> Result<LogId> {
     let epoch = image.last_epoch();
     let last = log_id(u64::try_from(epoch).context("a snapshot of a negative epoch")?, index);
-    let state = AppliedState { last: Some(last), image: image.clone(), ..AppliedState::default() };
+    let state =
+        AppliedState { last_applied: Some(last), image: image.clone(), ..AppliedState::default() };
     snapshot::write_first_snapshot(directory, &state)?;
     Ok(last)
 }

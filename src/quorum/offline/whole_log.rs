@@ -23,7 +23,7 @@ use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::open_store::LogStoreContents;
 use crate::quorum::log::quorum_state;
-use crate::quorum::log::quorum_state::REJOIN;
+use crate::quorum::log::quorum_state::REJOIN_ADVICE;
 use crate::quorum::log::store_layout;
 use crate::quorum::openraft_types::{epoch_of, term_of};
 use crate::quorum::publisher::Publisher;
@@ -50,12 +50,12 @@ pub struct OfflineLog {
 }
 
 impl OfflineLog {
-    /// Reads the metadata directory of a node that is not running, with entries of formats up to `newest`.
+    /// Reads the metadata directory of a node that is not running, with entries of formats up to `newest_format`.
     /// The error says what is damaged.
-    pub async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Self> {
-        let read = read(directory, newest, clock).await;
+    pub async fn read(directory: &Path, newest_format: u8, clock: Arc<dyn Clock>) -> Result<Self> {
+        let result = read(directory, newest_format, clock).await;
         // The caller decides what to do with the node.
-        read.map_err(|error| anyhow::anyhow!("{}", without_advice(&error)))
+        result.map_err(|error| anyhow::anyhow!("{}", without_advice(&error)))
     }
 
     /// The state after all records, including an open metadata transaction.
@@ -75,38 +75,38 @@ impl OfflineLog {
 
     /// The batches from this offset on, with their origins. Blocks.
     pub fn log(&self, mut next: Offset) -> impl Iterator<Item = Result<LoggedBatch>> + '_ {
-        let tail = &self.published.log;
-        let read = move || {
-            let history = tail.history().filter(|_| next < tail.end())?;
-            let read = history.logged(next, READ_BYTES_MAX);
-            next = match read.as_deref().map(<[LoggedBatch]>::last) {
+        let log = &self.published.log;
+        let read_next = move || {
+            let history = log.history().filter(|_| next < log.end())?;
+            let result = history.logged(next, READ_BYTES_MAX);
+            next = match result.as_deref().map(<[LoggedBatch]>::last) {
                 Ok(Some(last)) => last.batch.next_offset(),
                 _ => Offset::MAX,
             };
-            Some(read)
+            Some(result)
         };
-        std::iter::from_fn(read).flat_map(|read| match read {
-            Ok(read) => read.into_iter().map(Ok).collect::<Vec<_>>(),
+        std::iter::from_fn(read_next).flat_map(|result| match result {
+            Ok(batches) => batches.into_iter().map(Ok).collect::<Vec<_>>(),
             Err(error) => vec![Err(error)],
         })
     }
 }
 
 fn without_advice(error: &anyhow::Error) -> String {
-    format!("{error:#}").replace(REJOIN, "").trim_end_matches(['.', ' ']).to_owned()
+    format!("{error:#}").replace(REJOIN_ADVICE, "").trim_end_matches(['.', ' ']).to_owned()
 }
 
-async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<OfflineLog> {
+async fn read(directory: &Path, newest_format: u8, clock: Arc<dyn Clock>) -> Result<OfflineLog> {
     let fault = FaultHandler::new();
     let snapshots = SnapshotStore::open(directory, Arc::clone(&clock), fault.clone())?;
-    let contents = LogStoreContents::open(directory, snapshots.last(), newest)?;
-    snapshots.begin_history(contents.history_floor(snapshots.last())?);
+    let contents = LogStoreContents::open(directory, snapshots.last(), newest_format)?;
+    snapshots.set_history_floor(contents.history_floor(snapshots.last())?);
 
     let publisher = Publisher::new(PublishedState::default());
     let (events, _receiver) = mpsc::unbounded_channel();
     let leadership = Leadership::new(0, clock, publisher.clone(), events);
     let history = StoredLogHistory::new(contents.entries.clone(), snapshots.states());
-    let mut machine = StateMachine::new(
+    let mut state_machine = StateMachine::new(
         ProposedImages::default(),
         publisher.clone(),
         leadership,
@@ -117,7 +117,7 @@ async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Off
     let mut next = 0;
     if let Some(newest) = snapshots.current()? {
         next = newest.meta.last_log_id.map_or(0, |last| last.index + 1);
-        machine.install_snapshot(&newest.meta, newest.snapshot).await?;
+        state_machine.install_snapshot(&newest.meta, newest.snapshot).await?;
     }
     let mut entries = contents.entries.range(store_layout::log_key(next)..).map(|item| {
         let (key, value) = item.into_inner().context("cannot read the log")?;
@@ -129,16 +129,16 @@ async fn read(directory: &Path, newest: u8, clock: Arc<dyn Clock>) -> Result<Off
         if group.is_empty() {
             break;
         }
-        machine.apply(stream::iter(group.into_iter().map(|entry| Ok((entry, None))))).await?;
+        state_machine.apply(stream::iter(group.into_iter().map(|entry| Ok((entry, None))))).await?;
     }
     drop(entries);
 
     let hard_state = quorum_state::read_hard_state(directory);
-    let vote = quorum_state::latest_vote(directory, contents.found.vote);
-    let last = contents.found.last;
+    let vote = quorum_state::latest_vote(directory, contents.log_state.vote);
+    let last = contents.log_state.last;
     let startup_error = match &hard_state {
         None => Some("the vote that the node gave is missing".to_owned()),
-        Some(hard_state) => quorum_state::check(hard_state, contents.found.vote, last)
+        Some(hard_state) => quorum_state::check(hard_state, contents.log_state.vote, last)
             .err()
             .map(|error| without_advice(&error)),
     };

@@ -53,11 +53,11 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin + 'static> CommitLinger<S> {
             if self.quick_writes < BURST_WRITES_MIN {
                 return Some(request);
             }
-            let Ok(Some(later)) = timeout_at(deadline, self.requests.next()).await else {
+            let Ok(Some(next_request)) = timeout_at(deadline, self.requests.next()).await else {
                 (self.quick_writes, self.deadline) = (0, None);
                 return Some(request);
             };
-            request = later;
+            request = next_request;
         }
         if let Some(deadline) = self.deadline.take() {
             let is_quick = self.quick_writes >= BURST_WRITES_MIN || Instant::now() <= deadline;
@@ -77,7 +77,7 @@ mod tests {
     use crate::quorum::openraft_types::{LogEntry, Vote, log_id};
 
     /// A linger that no test outlasts.
-    const LONG: Duration = Duration::from_secs(3_600);
+    const LONG_LINGER: Duration = Duration::from_secs(3_600);
 
     fn commit(index: u64) -> AppendRequest {
         AppendRequest {
@@ -109,46 +109,46 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_entries_of_a_burst_carry_the_commit() {
-        let (sender, mut sent) = stream_with(LONG, 0);
+    async fn burst_piggybacks_commit_on_next_entries() {
+        let (sender, mut output) = stream_with(LONG_LINGER, 0);
         for index in 1..=u64::from(BURST_WRITES_MIN) + 2 {
             sender.send(commit(index)).unwrap();
-            let at_once = (index <= u64::from(BURST_WRITES_MIN)).then_some(Some((0, index)));
-            assert_eq!(sent.next().now_or_never(), at_once);
+            let expected = (index <= u64::from(BURST_WRITES_MIN)).then_some(Some((0, index)));
+            assert_eq!(output.next().now_or_never(), expected);
             sender.send(entry(index + 1)).unwrap();
-            assert_eq!(sent.next().await, Some((1, index)));
+            assert_eq!(output.next().await, Some((1, index)));
         }
     }
 
     #[tokio::test]
-    async fn writes_with_pauses_are_no_burst() {
-        let (sender, mut sent) = stream_with(LINGER, BURST_WRITES_MIN - 1);
+    async fn spaced_writes_send_commit_immediately() {
+        let (sender, mut output) = stream_with(LINGER, BURST_WRITES_MIN - 1);
         for index in 1..=3 {
             sender.send(commit(index)).unwrap();
-            assert_eq!(sent.next().now_or_never(), Some(Some((0, index))));
+            assert_eq!(output.next().now_or_never(), Some(Some((0, index))));
             tokio::time::sleep(LINGER * 2).await;
             sender.send(entry(index + 1)).unwrap();
-            assert_eq!(sent.next().await, Some((1, index)));
+            assert_eq!(output.next().await, Some((1, index)));
         }
     }
 
     #[tokio::test]
-    async fn the_last_commit_of_a_burst_is_sent_after_the_linger_and_ends_the_burst() {
-        let (sender, mut sent) = stream_with(LINGER, BURST_WRITES_MIN);
-        let began = Instant::now();
+    async fn linger_timeout_sends_commit_and_ends_burst() {
+        let (sender, mut output) = stream_with(LINGER, BURST_WRITES_MIN);
+        let started_at = Instant::now();
         sender.send(commit(50)).unwrap();
         sender.send(commit(51)).unwrap();
-        assert_eq!(sent.next().await, Some((0, 51)));
-        assert!(began.elapsed() >= LINGER);
+        assert_eq!(output.next().await, Some((0, 51)));
+        assert!(started_at.elapsed() >= LINGER);
         sender.send(commit(52)).unwrap();
-        assert_eq!(sent.next().now_or_never(), Some(Some((0, 52))));
+        assert_eq!(output.next().now_or_never(), Some(Some((0, 52))));
     }
 
     #[tokio::test]
-    async fn a_commit_that_waits_is_sent_when_the_stream_ends() {
-        let (sender, sent) = stream_with(LONG, BURST_WRITES_MIN);
+    async fn pending_commit_is_sent_at_stream_end() {
+        let (sender, output) = stream_with(LONG_LINGER, BURST_WRITES_MIN);
         sender.send(commit(50)).unwrap();
         drop(sender);
-        assert_eq!(sent.collect::<Vec<_>>().await, [(0, 50)]);
+        assert_eq!(output.collect::<Vec<_>>().await, [(0, 50)]);
     }
 }

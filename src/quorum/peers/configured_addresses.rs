@@ -11,7 +11,7 @@ use crate::sockets::{LOCALHOST, host_name};
 /// `controller.quorum.voters`, otherwise with its listeners. A wildcard address is replaced by the host that
 /// the quorum knows, if an operator set it, otherwise by the current host name. `None` if none of these has a
 /// port that others can use.
-pub(crate) fn own_member(settings: &Settings, known: Option<&Member>) -> Option<Member> {
+pub(crate) fn local_member(settings: &Settings, registered: Option<&Member>) -> Option<Member> {
     let directory_id = settings.directory_id;
     let configured = settings.controller_quorum_voters.iter();
     let mut configured = configured.filter(|(id, ..)| *id == settings.node_id);
@@ -22,44 +22,59 @@ pub(crate) fn own_member(settings: &Settings, known: Option<&Member>) -> Option<
         let endpoints = vec![Endpoint { name, host: host.clone(), port: *port }];
         return Some(Member { directory_id, endpoints });
     }
-    let all = settings.advertised_listeners.iter().chain(&settings.listeners);
+    let listeners = settings.advertised_listeners.iter().chain(&settings.listeners);
     let names = settings.controller_listener_names.iter();
-    let found = names.filter_map(|name| all.clone().find(|listener| listener.name == *name));
-    let named = |endpoint: &Endpoint| {
-        let known =
-            known.and_then(|known| known.endpoints.iter().find(|it| it.name == endpoint.name));
+    let controller_listeners =
+        names.filter_map(|name| listeners.clone().find(|listener| listener.name == *name));
+    let resolve_wildcard = |endpoint: &Endpoint| {
+        let registered = registered.and_then(|registered| {
+            registered.endpoints.iter().find(|candidate| candidate.name == endpoint.name)
+        });
         // Only here, because a slow name server delays the lookup.
-        let host = host_of_wildcard(known, &settings.host_names, host_name());
+        let host = host_of_wildcard(registered, &settings.host_names, host_name());
         Endpoint { host: host.to_owned(), ..endpoint.clone() }
     };
-    let reachable = found.filter(|endpoint| endpoint.port != 0);
-    let endpoints: Vec<_> =
-        reachable.map(|it| if it.is_wildcard() { named(it) } else { it.clone() }).collect();
+    let reachable = controller_listeners.filter(|endpoint| endpoint.port != 0);
+    let endpoints: Vec<_> = reachable
+        .map(
+            |endpoint| {
+                if endpoint.is_wildcard() { resolve_wildcard(endpoint) } else { endpoint.clone() }
+            },
+        )
+        .collect();
     (!endpoints.is_empty()).then_some(Member { directory_id, endpoints })
 }
 
 /// The endpoints of this member, then this node's other controller listeners, which `controller.quorum.voters` does
 /// not name. A wildcard address is replaced by the member's host.
-pub(crate) fn all_endpoints(settings: &Settings, own: Member) -> Vec<Endpoint> {
-    let mut endpoints = own.endpoints;
-    let Some(own_host) = endpoints.first().map(|it| it.host.clone()) else { return endpoints };
-    for listener in settings.listeners.iter().filter(|it| it.port != 0) {
-        if endpoints.iter().all(|it| it.name != listener.name) {
-            let host = if listener.is_wildcard() { &own_host } else { &listener.host };
+pub(crate) fn all_endpoints(settings: &Settings, local: Member) -> Vec<Endpoint> {
+    let mut endpoints = local.endpoints;
+    let Some(local_host) = endpoints.first().map(|endpoint| endpoint.host.clone()) else {
+        return endpoints;
+    };
+    for listener in settings.listeners.iter().filter(|listener| listener.port != 0) {
+        if endpoints.iter().all(|endpoint| endpoint.name != listener.name) {
+            let host = if listener.is_wildcard() { &local_host } else { &listener.host };
             endpoints.push(Endpoint { host: host.clone(), ..listener.clone() });
         }
     }
     endpoints
 }
 
-/// The host for a wildcard address that the quorum knows as `known`, on a machine that had these names
-/// `before`.
-fn host_of_wildcard<'a>(known: Option<&'a Endpoint>, before: &[String], today: &'a str) -> &'a str {
-    let known = known.filter(|it| !it.is_wildcard()).map(|it| &it.host);
+/// The host for a wildcard address that the quorum knows as `registered`, on a machine that had these names
+/// `previous_names`.
+fn host_of_wildcard<'a>(
+    registered: Option<&'a Endpoint>,
+    previous_names: &[String],
+    current_name: &'a str,
+) -> &'a str {
+    let registered =
+        registered.filter(|endpoint| !endpoint.is_wildcard()).map(|endpoint| &endpoint.host);
     // If no name server answers while the node starts, its current name is unknown.
-    let may_stay =
-        |host: &&String| today == LOCALHOST || *host != LOCALHOST && !before.contains(host);
-    known.filter(may_stay).map_or(today, String::as_str)
+    let is_still_valid = |host: &&String| {
+        current_name == LOCALHOST || *host != LOCALHOST && !previous_names.contains(host)
+    };
+    registered.filter(is_still_valid).map_or(current_name, String::as_str)
 }
 
 /// The voters of `controller.quorum.voters`, which does not contain directory ids.
@@ -77,9 +92,9 @@ pub(crate) fn configured_members(settings: &Settings) -> BTreeMap<u64, Member> {
 /// node's own listeners, because all nodes have similar configurations. If the port is mapped to another one,
 /// it is the first listener.
 fn listener_at(settings: &Settings, port: u16) -> String {
-    let own = settings.listeners.iter().find(|listener| listener.port == port);
+    let local = settings.listeners.iter().find(|listener| listener.port == port);
     let name =
-        own.map(|listener| &listener.name).or_else(|| settings.controller_listener_names.first());
+        local.map(|listener| &listener.name).or_else(|| settings.controller_listener_names.first());
     name.cloned().unwrap_or_default()
 }
 
@@ -88,35 +103,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wildcard_goes_by_the_name_of_its_machine() {
+    fn wildcard_address_resolves_to_host_name() {
         let listener = |host: &str, port| Endpoint {
             name: "CONTROLLER".to_owned(),
             host: host.to_owned(),
             port,
         };
-        let known = |listeners, advertised_listeners| {
+        let advertised_host = |listeners, advertised_listeners| {
             let settings = Settings { listeners, advertised_listeners, ..Settings::default() };
-            own_member(&settings, None).map(|own| own.endpoints[0].host.clone())
+            local_member(&settings, None).map(|local| local.endpoints[0].host.clone())
         };
         for wildcard in ["", "0.0.0.0", "::"] {
-            assert_eq!(known(vec![listener(wildcard, 9093)], vec![]).unwrap(), host_name());
-            let told = vec![listener("yakt.example", 9093)];
-            assert_eq!(known(vec![listener(wildcard, 9093)], told).unwrap(), "yakt.example");
+            assert_eq!(
+                advertised_host(vec![listener(wildcard, 9093)], vec![]).unwrap(),
+                host_name()
+            );
+            let advertised = vec![listener("yakt.example", 9093)];
+            assert_eq!(
+                advertised_host(vec![listener(wildcard, 9093)], advertised).unwrap(),
+                "yakt.example"
+            );
         }
-        assert_eq!(known(vec![listener("10.0.0.1", 9093)], vec![]).unwrap(), "10.0.0.1");
-        assert_eq!(known(vec![listener("", 0)], vec![]), None);
+        assert_eq!(advertised_host(vec![listener("10.0.0.1", 9093)], vec![]).unwrap(), "10.0.0.1");
+        assert_eq!(advertised_host(vec![listener("", 0)], vec![]), None);
 
         let settings = Settings { listeners: vec![listener("", 9093)], ..Settings::default() };
-        let known = Member { endpoints: vec![listener("10.0.0.1", 9093)], ..Member::default() };
-        assert_eq!(own_member(&settings, Some(&known)).unwrap().endpoints, known.endpoints);
-        let called = |today: &str, host| {
-            let known = listener(host, 9093);
-            host_of_wildcard(Some(&known), &["a1b2c3".to_owned()], today).to_owned()
+        let registered =
+            Member { endpoints: vec![listener("10.0.0.1", 9093)], ..Member::default() };
+        assert_eq!(
+            local_member(&settings, Some(&registered)).unwrap().endpoints,
+            registered.endpoints
+        );
+        let resolve = |current_name: &str, host| {
+            let registered = listener(host, 9093);
+            host_of_wildcard(Some(&registered), &["a1b2c3".to_owned()], current_name).to_owned()
         };
-        assert_eq!(called("d4e5f6", "10.0.0.1"), "10.0.0.1", "a guess replaces no given address");
-        assert_eq!(called("d4e5f6", "a1b2c3"), "d4e5f6", "its machine was renamed");
-        assert_eq!(called(LOCALHOST, "a1b2c3"), "a1b2c3", "nobody says that it was");
-        assert_eq!(called("d4e5f6", LOCALHOST), "d4e5f6");
-        assert_eq!(called("d4e5f6", "0.0.0.0"), "d4e5f6");
+        assert_eq!(resolve("d4e5f6", "10.0.0.1"), "10.0.0.1", "a guess replaces no given address");
+        assert_eq!(resolve("d4e5f6", "a1b2c3"), "d4e5f6", "its machine was renamed");
+        assert_eq!(resolve(LOCALHOST, "a1b2c3"), "a1b2c3", "nobody says that it was");
+        assert_eq!(resolve("d4e5f6", LOCALHOST), "d4e5f6");
+        assert_eq!(resolve("d4e5f6", "0.0.0.0"), "d4e5f6");
     }
 }

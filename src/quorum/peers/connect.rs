@@ -18,71 +18,72 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::openraft_types::Member;
 
 /// Time limit for a connection, unless the caller's limit is longer.
-pub(crate) const CONNECT_WITHIN: Duration = Duration::from_millis(200);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Connects to a node at its address in the membership, or else at its configured address. The answer must
 /// arrive within the caller's time limit, too, so one address may use at most a third of it.
 pub(crate) async fn connect(
     identities: &PeerIdentities,
     id: u64,
-    known: Member,
-    within: Duration,
+    member: Member,
+    time_limit: Duration,
 ) -> Result<PeerConnection> {
-    let (addresses, limit) = (identities.addresses(id, &known), within.max(CONNECT_WITHIN));
-    let (known, is_clear) = (&known, addresses.len() == 1);
-    let opening = addresses.into_iter().map(|at| async move {
-        if is_clear {
-            return PeerConnection::open(identities.security(), &at, limit).await;
+    let (addresses, limit) = (identities.addresses(id, &member), time_limit.max(CONNECT_TIMEOUT));
+    let (member, has_one_address) = (&member, addresses.len() == 1);
+    let attempts = addresses.into_iter().map(|candidate| async move {
+        if has_one_address {
+            return PeerConnection::open(identities.security(), &candidate, limit).await;
         }
-        let mut failed = anyhow!("the peer has no address");
-        for address in PeerConnection::addresses(identities.security(), &at, limit).await? {
-            let opening = PeerConnection::open_at(identities.security(), &at, address, limit);
-            match connect_and_check_id(identities, opening, limit, id, known).await {
+        let mut last_error = anyhow!("the peer has no address");
+        for address in PeerConnection::addresses(identities.security(), &candidate, limit).await? {
+            let attempt =
+                PeerConnection::open_at(identities.security(), &candidate, address, limit);
+            match connect_and_check_id(identities, attempt, limit, id, member).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => failed = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(failed)
+        Err(last_error)
     });
-    first_to_succeed(opening, within / 3).await
+    first_to_succeed(attempts, time_limit / 3).await
 }
 
 /// Sends one request to a member, wherever it is. Returns its status and the rest of the response.
 pub(crate) async fn request_once(
     identities: &PeerIdentities,
     id: u64,
-    within: Duration,
+    time_limit: Duration,
     key: i16,
     put: impl FnOnce(&mut Vec<u8>),
 ) -> Result<(PeerStatus, ByteReader)> {
-    let known = identities.member(id).context("it is no longer a member")?;
-    let address = identities.address(id, known.directory_id);
-    let mut connection = connect(identities, id, known, within).await?;
-    connection.time_limit = within;
-    let answer = connection.request(key, |out| {
-        peer_messages::put_address(out, &address);
+    let member = identities.member(id).context("it is no longer a member")?;
+    let header = identities.request_header(id, member.directory_id);
+    let mut connection = connect(identities, id, member, time_limit).await?;
+    connection.time_limit = time_limit;
+    let response = connection.request(key, |out| {
+        peer_messages::put_header(out, &header);
         put(out);
     });
-    let mut answer = ByteReader(answer.await?);
-    Ok((peer_messages::take_answer(&mut answer)?.0, answer))
+    let mut response = ByteReader(response.await?);
+    Ok((peer_messages::take_response_header(&mut response)?.0, response))
 }
 
 /// Connects, and checks the node id of the node that answers. A node that lost its directory still counts as
 /// the same node.
 async fn connect_and_check_id(
     identities: &PeerIdentities,
-    opening: impl Future<Output = Result<PeerConnection>>,
-    within: Duration,
+    attempt: impl Future<Output = Result<PeerConnection>>,
+    time_limit: Duration,
     id: u64,
-    known: &Member,
+    member: &Member,
 ) -> Result<PeerConnection> {
-    let mut connection = opening.await?;
-    let asking =
-        timeout(within, hello::send_hello(identities, &mut connection, id, known, "")).await;
-    let (heard, _) = asking.context("the peer does not identify itself")??;
-    let other = heard.identity.node;
+    let mut connection = attempt.await?;
+    let result =
+        timeout(time_limit, hello::send_hello(identities, &mut connection, id, member, "")).await;
+    let (reply, _) = result.context("the peer does not identify itself")??;
+    let other = reply.identity.node;
     ensure!(
-        other == id && heard.status != PeerStatus::OtherCluster,
+        other == id && reply.status != PeerStatus::OtherCluster,
         "node {other} answers instead"
     );
     Ok(connection)
@@ -91,18 +92,18 @@ async fn connect_and_check_id(
 /// The first attempt that succeeds. The next one begins when one fails, or in parallel after a delay, as in
 /// web browsers.
 async fn first_to_succeed<T>(
-    ways: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
+    attempts: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
     time_limit: Duration,
 ) -> Result<T> {
-    let mut ways = ways.into_iter();
-    let mut under_way = FuturesUnordered::new();
-    let mut failed = anyhow!("the peer has no address");
+    let mut attempts = attempts.into_iter();
+    let mut in_flight = FuturesUnordered::new();
+    let mut last_error = anyhow!("the peer has no address");
     loop {
-        under_way.extend(ways.next());
-        match timeout(time_limit, under_way.next()).await {
+        in_flight.extend(attempts.next());
+        match timeout(time_limit, in_flight.next()).await {
             Ok(Some(Ok(value))) => return Ok(value),
-            Ok(Some(Err(error))) => failed = error,
-            Ok(None) => return Err(failed),
+            Ok(Some(Err(error))) => last_error = error,
+            Ok(None) => return Err(last_error),
             Err(_) => {}
         }
     }
@@ -119,83 +120,87 @@ mod tests {
     use super::*;
     use crate::ids::{Endpoint, Uuid};
     use crate::quorum::encoding::peer_messages::ReplicaKey;
-    use crate::quorum::peers::identity_check::LastPeerAnswer;
+    use crate::quorum::peers::identity_check::PeerReply;
     use crate::security::ConnectionSecurity;
 
-    const ME: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
     const NEVER: Duration = Duration::from_secs(3600);
 
-    fn at(port: u16) -> Member {
+    fn member_at(port: u16) -> Member {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         Member { directory_id: Uuid::from_u128(2), endpoints: vec![endpoint] }
     }
 
     /// A server that answers every request with its identity. Returns its address.
-    async fn answering(node: u64, status: PeerStatus) -> Member {
+    async fn spawn_peer(node: u64, status: PeerStatus) -> Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let here = at(listener.local_addr().unwrap().port());
-        let me = ReplicaKey { node, directory: Uuid::from_u128(9) };
+        let member = member_at(listener.local_addr().unwrap().port());
+        let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let length = stream.read_i32().await.unwrap();
                 let mut frame = vec![0; length as usize];
                 stream.read_exact(&mut frame).await.unwrap();
-                let answer = peer_messages::answer(status, me, |_| {});
-                let length = (answer.len() as i32 + 4).to_be_bytes();
-                let answer = [&length[..], &frame[4..8], &answer[..]].concat();
-                stream.write_all(&answer).await.unwrap();
+                let response = peer_messages::encode_response(status, identity, |_| {});
+                let length = (response.len() as i32 + 4).to_be_bytes();
+                let response = [&length[..], &frame[4..8], &response[..]].concat();
+                stream.write_all(&response).await.unwrap();
             }
         });
-        here
+        member
     }
 
     /// Whether node 2 is found if the membership has one address and the configuration another.
-    async fn finds(known: &Member, configured: &Member) -> bool {
+    async fn can_connect(member: &Member, configured: &Member) -> bool {
         let configured = BTreeMap::from([(2, configured.clone())]);
         let identities =
-            PeerIdentities::new("c".to_owned(), ME, ConnectionSecurity::none(), configured);
+            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), configured);
         // At the last contact another node answered at its address.
         let other = ReplicaKey { node: 3, directory: Uuid::from_u128(3) };
-        identities.set_last_answer(
-            2,
-            LastPeerAnswer { identity: other, status: PeerStatus::OtherIdentity },
-        );
-        connect(&identities, 2, known.clone(), WAIT_TIMEOUT).await.is_ok()
+        identities
+            .set_last_reply(2, PeerReply { identity: other, status: PeerStatus::OtherIdentity });
+        connect(&identities, 2, member.clone(), WAIT_TIMEOUT).await.is_ok()
     }
 
     #[tokio::test]
-    async fn a_node_is_found_at_whichever_address_others_have_not_taken() {
-        let wiped = answering(2, PeerStatus::OtherIdentity).await;
-        let other = answering(3, PeerStatus::OtherIdentity).await;
-        let of_another_cluster = answering(2, PeerStatus::OtherCluster).await;
-        for taken in [other, of_another_cluster] {
-            assert!(finds(&wiped, &taken).await);
-            assert!(finds(&taken, &wiped).await);
-            assert!(!finds(&taken, &at(1)).await);
+    async fn connect_skips_addresses_of_other_nodes() {
+        let wiped = spawn_peer(2, PeerStatus::OtherIdentity).await;
+        let other = spawn_peer(3, PeerStatus::OtherIdentity).await;
+        let other_cluster = spawn_peer(2, PeerStatus::OtherCluster).await;
+        for reused_address in [other, other_cluster] {
+            assert!(can_connect(&wiped, &reused_address).await);
+            assert!(can_connect(&reused_address, &wiped).await);
+            assert!(!can_connect(&reused_address, &member_at(1)).await);
         }
     }
 
-    async fn first(ways: Vec<BoxFuture<'_, Result<u8>>>, time_limit: Duration) -> Result<u8> {
-        timeout(WAIT_TIMEOUT, first_to_succeed(ways, time_limit)).await.expect("it waits")
+    async fn first_success(
+        attempts: Vec<BoxFuture<'_, Result<u8>>>,
+        time_limit: Duration,
+    ) -> Result<u8> {
+        timeout(WAIT_TIMEOUT, first_to_succeed(attempts, time_limit)).await.expect("it waits")
     }
 
-    fn fails<'a>() -> BoxFuture<'a, Result<u8>> {
+    fn failing_attempt<'a>() -> BoxFuture<'a, Result<u8>> {
         Box::pin(ready(Err(anyhow!("refused"))))
     }
 
     #[tokio::test]
-    async fn the_next_address_is_tried_at_once_after_a_failure() {
-        let found = first(vec![fails(), Box::pin(ready(Ok(2)))], NEVER).await;
-        assert_eq!(found.unwrap(), 2);
-        let nowhere = first(vec![fails(), fails()], NEVER).await.unwrap_err();
-        assert_eq!(nowhere.to_string(), "refused");
-        assert!(first(Vec::new(), NEVER).await.unwrap_err().to_string().contains("no address"));
+    async fn next_address_is_tried_immediately_after_failure() {
+        let result = first_success(vec![failing_attempt(), Box::pin(ready(Ok(2)))], NEVER).await;
+        assert_eq!(result.unwrap(), 2);
+        let error =
+            first_success(vec![failing_attempt(), failing_attempt()], NEVER).await.unwrap_err();
+        assert_eq!(error.to_string(), "refused");
+        assert!(
+            first_success(Vec::new(), NEVER).await.unwrap_err().to_string().contains("no address")
+        );
     }
 
     #[tokio::test]
-    async fn an_address_that_says_nothing_holds_up_the_next_only_for_a_while() {
+    async fn next_address_is_tried_after_timeout() {
         let silent_first = vec![Box::pin(pending()) as BoxFuture<'_, _>, Box::pin(ready(Ok(2)))];
-        assert_eq!(first(silent_first, Duration::from_millis(1)).await.unwrap(), 2);
+        assert_eq!(first_success(silent_first, Duration::from_millis(1)).await.unwrap(), 2);
     }
 }

@@ -11,7 +11,7 @@ use super::peer_connection::PeerConnection;
 use crate::locks::lock;
 
 /// Number of connections that are kept for each node: one for votes, one for replication.
-const KEPT_MAX: usize = 2;
+const IDLE_CONNECTIONS_MAX: usize = 2;
 
 /// Clones share one state.
 #[derive(Clone, Default)]
@@ -20,10 +20,10 @@ pub(crate) struct ConnectionPool(Arc<Mutex<BTreeMap<u64, Vec<PeerConnection>>>>)
 impl ConnectionPool {
     /// Puts a connection back, unless enough are kept or responses are outstanding.
     pub(crate) fn put_back(&self, node: u64, connection: PeerConnection) {
-        let mut ready = lock(&self.0);
-        let kept = ready.entry(node).or_default();
-        if kept.len() < KEPT_MAX && connection.is_idle() {
-            kept.push(connection);
+        let mut pool = lock(&self.0);
+        let idle = pool.entry(node).or_default();
+        if idle.len() < IDLE_CONNECTIONS_MAX && connection.is_idle() {
+            idle.push(connection);
         }
     }
 

@@ -26,16 +26,16 @@ const QUEUE_MAX: usize = 1_024;
 const IN_FLIGHT_MAX: usize = 256;
 /// Maximum number of requests on connections of their own; further ones are refused. The leader accepts a
 /// limited number of controller connections, and changes its voters one at a time.
-const APART_MAX: usize = 4;
+const DEDICATED_MAX: usize = 4;
 /// Time limit for a connection to the leader.
-const CONNECT_WITHIN: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-type AnswerSender = oneshot::Sender<Result<Bytes>>;
+type ResponseSender = oneshot::Sender<Result<Bytes>>;
 
 struct Request {
     key: i16,
     body: Bytes,
-    answer: AnswerSender,
+    reply: ResponseSender,
 }
 
 /// Queues requests for the leader.
@@ -43,7 +43,7 @@ pub(crate) struct Forwarder {
     queue: mpsc::Sender<Request>,
     publisher: Publisher,
     security: ConnectionSecurity,
-    apart: Arc<Semaphore>,
+    dedicated_permits: Arc<Semaphore>,
 }
 
 impl Forwarder {
@@ -52,7 +52,12 @@ impl Forwarder {
         publisher: Publisher,
         security: ConnectionSecurity,
     ) -> Self {
-        Self { queue, publisher, security, apart: Arc::new(Semaphore::new(APART_MAX)) }
+        Self {
+            queue,
+            publisher,
+            security,
+            dedicated_permits: Arc::new(Semaphore::new(DEDICATED_MAX)),
+        }
     }
 
     pub(crate) fn start(
@@ -63,7 +68,7 @@ impl Forwarder {
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
         let forwarder = Self::new(queue, publisher.clone(), security.clone());
-        let task = Task { publisher, security, time_limit, requests, link: None };
+        let task = ForwarderTask { publisher, security, time_limit, requests, link: None };
         (forwarder, fault.spawn_vital("the forwarder", task.run()))
     }
 
@@ -75,34 +80,36 @@ impl Forwarder {
         key: i16,
         body: Bytes,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
-        let (answer, answered) = oneshot::channel();
-        let queued = self.queue.try_send(Request { key, body, answer });
+        let (reply, receiver) = oneshot::channel();
+        let queued = self.queue.try_send(Request { key, body, reply });
         async move {
             queued.map_err(|_| refusal::overloaded())?;
-            answered.await.context("the node is stopping")?
+            receiver.await.context("the node is stopping")?
         }
     }
 
     /// Sends a request on a connection of its own. Errors are as with [`Self::send`].
-    pub(crate) fn send_apart(
+    pub(crate) fn send_dedicated(
         &self,
         key: i16,
         body: Bytes,
         time_limit: Duration,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
-        let place = Arc::clone(&self.apart).try_acquire_owned();
+        let permit = Arc::clone(&self.dedicated_permits).try_acquire_owned();
         let (publisher, security) = (self.publisher.clone(), self.security.clone());
         async move {
-            let _place = place.map_err(|_| refusal::overloaded())?;
-            let connected = async { connect(&security, &leader(&publisher)?, time_limit).await };
-            let mut connection = connected.await.map_err(|error| not_sent(&error))?;
+            let _permit = permit.map_err(|_| refusal::overloaded())?;
+            let connection_attempt =
+                async { connect(&security, &leader(&publisher)?, time_limit).await };
+            let mut connection =
+                connection_attempt.await.map_err(|error| not_sent_refusal(&error))?;
             connection.request(key, |out| out.extend_from_slice(&body)).await
         }
     }
 }
 
 /// The error if nothing was sent.
-fn not_sent(error: &anyhow::Error) -> Refusal {
+fn not_sent_refusal(error: &anyhow::Error) -> Refusal {
     let text = format!("The request could not be forwarded to the leader: {error:#}.");
     Refusal::new(ResponseError::NotController, text)
 }
@@ -113,7 +120,7 @@ async fn connect(
     time_limit: Duration,
 ) -> Result<PeerConnection> {
     let mut connection =
-        PeerConnection::open(security, &Member::from(leader), CONNECT_WITHIN).await?;
+        PeerConnection::open(security, &Member::from(leader), CONNECT_TIMEOUT).await?;
     connection.time_limit = time_limit;
     Ok(connection)
 }
@@ -127,16 +134,16 @@ fn leader(publisher: &Publisher) -> Result<Voter> {
     Ok(leader.clone())
 }
 
-struct Task {
+struct ForwarderTask {
     publisher: Publisher,
     security: ConnectionSecurity,
     time_limit: Duration,
     requests: mpsc::Receiver<Request>,
-    link: Option<Link>,
+    link: Option<LeaderConnection>,
 }
 
 /// The connection to one leader, and its outstanding requests.
-struct Link {
+struct LeaderConnection {
     leader: BrokerId,
     connection: PeerConnection,
     in_flight: VecDeque<SentRequest>,
@@ -144,85 +151,85 @@ struct Link {
 
 struct SentRequest {
     correlation: i32,
-    answer: AnswerSender,
+    reply: ResponseSender,
 }
 
 enum ForwarderStep {
     Send(Option<Request>),
-    Answered(Result<Bytes>),
+    Response(Result<Bytes>),
 }
 
-impl Task {
+impl ForwarderTask {
     async fn run(mut self) {
         loop {
             match self.step().await {
                 ForwarderStep::Send(Some(request)) => self.send(request).await,
                 ForwarderStep::Send(None) => return,
-                ForwarderStep::Answered(Ok(body)) => {
+                ForwarderStep::Response(Ok(body)) => {
                     let oldest = self.link.as_mut().and_then(|link| link.in_flight.pop_front());
                     if let Some(oldest) = oldest {
-                        oldest.answer.send(Ok(body)).ok();
+                        oldest.reply.send(Ok(body)).ok();
                     }
                 }
-                ForwarderStep::Answered(Err(error)) => self.drop_link(&error),
+                ForwarderStep::Response(Err(error)) => self.drop_link(&error),
             }
         }
     }
 
     async fn step(&mut self) -> ForwarderStep {
-        let Some(Link { connection, in_flight, .. }) = &mut self.link else {
+        let Some(LeaderConnection { connection, in_flight, .. }) = &mut self.link else {
             return ForwarderStep::Send(self.requests.recv().await);
         };
         let Some(oldest) = in_flight.front() else {
             // The leader closes idle connections. A request that is sent at that moment is lost, with an
             // unknown outcome.
-            let ended = std::pin::pin!(connection.ended());
-            return match select(ended, std::pin::pin!(self.requests.recv())).await {
-                Either::Left((error, _)) => ForwarderStep::Answered(Err(error)),
+            let closed = std::pin::pin!(connection.wait_closed());
+            return match select(closed, std::pin::pin!(self.requests.recv())).await {
+                Either::Left((error, _)) => ForwarderStep::Response(Err(error)),
                 Either::Right((request, _)) => ForwarderStep::Send(request),
             };
         };
         let request = (in_flight.len() < IN_FLIGHT_MAX).then(|| self.requests.recv());
         match connection.receive_or(oldest.correlation, request).await {
             Either::Left(request) => ForwarderStep::Send(request),
-            Either::Right(answer) => ForwarderStep::Answered(answer),
+            Either::Right(response) => ForwarderStep::Response(response),
         }
     }
 
-    async fn send(&mut self, Request { key, body, answer }: Request) {
+    async fn send(&mut self, Request { key, body, reply }: Request) {
         // The client has disconnected, and does not expect the request to be executed now.
-        if answer.is_closed() {
+        if reply.is_closed() {
             return;
         }
         let error = match self.link_to_leader().await {
-            Ok(Link { connection, in_flight, .. }) => {
+            Ok(LeaderConnection { connection, in_flight, .. }) => {
                 match connection.send(key, |out| out.extend_from_slice(&body)).await {
                     Ok(correlation) => {
-                        return in_flight.push_back(SentRequest { correlation, answer });
+                        return in_flight.push_back(SentRequest { correlation, reply });
                     }
                     Err(error) => error,
                 }
             }
             Err(error) => {
-                let refusal = not_sent(&error);
+                let refusal = not_sent_refusal(&error);
                 self.refuse_queued(&refusal);
                 refusal.into()
             }
         };
         self.drop_link(&error);
-        answer.send(Err(error)).ok();
+        reply.send(Err(error)).ok();
     }
 
     /// Otherwise each of them would wait for the same connection, one after another.
     fn refuse_queued(&mut self, refusal: &Refusal) {
         for _ in 0..self.requests.len() {
             let Ok(request) = self.requests.try_recv() else { return };
-            request.answer.send(Err(refusal.clone().into())).ok();
+            request.reply.send(Err(refusal.clone().into())).ok();
         }
     }
 
     /// The connection to the current leader.
-    async fn link_to_leader(&mut self) -> Result<&mut Link> {
+    async fn link_to_leader(&mut self) -> Result<&mut LeaderConnection> {
         let mut leader = leader(&self.publisher)?;
         if self.link.as_ref().is_some_and(|link| link.leader != leader.id) {
             self.drop_link(&anyhow!("the leader changed"));
@@ -231,11 +238,12 @@ impl Task {
             match connect(&self.security, &leader, self.time_limit).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
-                    self.link = Some(Link { leader: leader.id, connection, in_flight });
+                    self.link = Some(LeaderConnection { leader: leader.id, connection, in_flight });
                 }
                 Err(error) => {
-                    let tried = std::mem::replace(&mut leader, self::leader(&self.publisher)?);
-                    anyhow::ensure!(leader != tried, error);
+                    let previous_leader =
+                        std::mem::replace(&mut leader, self::leader(&self.publisher)?);
+                    anyhow::ensure!(leader != previous_leader, error);
                 }
             }
         }
@@ -244,8 +252,8 @@ impl Task {
 
     fn drop_link(&mut self, error: &anyhow::Error) {
         let Some(link) = self.link.take() else { return };
-        for waiting in link.in_flight {
-            waiting.answer.send(Err(anyhow!("{error:#}"))).ok();
+        for request in link.in_flight {
+            request.reply.send(Err(anyhow!("{error:#}"))).ok();
         }
     }
 }
@@ -269,11 +277,11 @@ mod tests {
     }
 
     /// A task that has not started, and its sender.
-    fn idle(publisher: Publisher) -> (Forwarder, Task) {
+    fn unstarted_forwarder(publisher: Publisher) -> (Forwarder, ForwarderTask) {
         let (queue, requests) = mpsc::channel(2);
         let time_limit = Duration::from_secs(60);
         let security = ConnectionSecurity::none();
-        let task = Task {
+        let task = ForwarderTask {
             publisher: publisher.clone(),
             security: security.clone(),
             time_limit,
@@ -290,23 +298,23 @@ mod tests {
 
     /// Sends a request to a leader at this port, which is the first step of a task.
     async fn send_error(port: u16) -> anyhow::Error {
-        let (forwarder, task) = idle(leader_at(port));
-        let answer = forwarder.send(0, Bytes::new());
+        let (forwarder, task) = unstarted_forwarder(leader_at(port));
+        let response = forwarder.send(0, Bytes::new());
         drop(forwarder);
-        let ((), answer) = tokio::join!(task.run(), answer);
-        answer.expect_err("nobody answers")
+        let ((), response) = tokio::join!(task.run(), response);
+        response.expect_err("nobody answers")
     }
 
     #[tokio::test]
-    async fn what_was_not_sent_is_distinguished_from_what_got_no_answer() {
+    async fn unsent_request_is_distinguished_from_lost_response() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let hangs_up = std::thread::spawn(move || drop(listener.accept()));
-        let lost = send_error(port).await;
-        assert!(!lost.is::<Refusal>(), "{lost:#}");
-        hangs_up.join().unwrap();
-        let refused = send_error(port).await;
-        assert!(refused.is::<Refusal>(), "the port is closed: {refused:#}");
+        let closing_peer = std::thread::spawn(move || drop(listener.accept()));
+        let error = send_error(port).await;
+        assert!(!error.is::<Refusal>(), "{error:#}");
+        closing_peer.join().unwrap();
+        let refusal = send_error(port).await;
+        assert!(refusal.is::<Refusal>(), "the port is closed: {refusal:#}");
 
         let (queue, _requests) = mpsc::channel(1);
         let full = Forwarder::new(queue, leader_at(port), ConnectionSecurity::none());
@@ -315,67 +323,68 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_that_the_leader_closes_while_it_is_idle_is_not_used_again() {
+    async fn closed_idle_connection_is_not_reused() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let publisher = leader_at(listener.local_addr().unwrap().port());
-        let hangs_up = std::thread::spawn(move || drop(listener.accept()));
-        let (_forwarder, mut task) = idle(publisher);
+        let closing_peer = std::thread::spawn(move || drop(listener.accept()));
+        let (_forwarder, mut task) = unstarted_forwarder(publisher);
         task.link_to_leader().await.unwrap();
         let step = tokio::time::timeout(task.time_limit, task.step()).await;
-        assert!(matches!(step, Ok(ForwarderStep::Answered(Err(_)))), "nobody notices");
-        hangs_up.join().unwrap();
+        assert!(matches!(step, Ok(ForwarderStep::Response(Err(_)))), "nobody notices");
+        closing_peer.join().unwrap();
     }
 
     #[tokio::test]
-    async fn a_leader_that_cannot_be_reached_is_tried_once_for_all_who_wait() {
-        let (forwarder, mut task) = idle(leader_at(closed_port()));
-        let waiting = [(); 2].map(|()| forwarder.send(0, Bytes::new()));
+    async fn unreachable_leader_fails_all_queued_requests() {
+        let (forwarder, mut task) = unstarted_forwarder(leader_at(closed_port()));
+        let responses = [(); 2].map(|()| forwarder.send(0, Bytes::new()));
         let first = task.requests.recv().await.unwrap();
         task.send(first).await;
         assert!(task.requests.is_empty(), "the second one waits for another attempt");
-        for answer in waiting {
-            assert!(answer.await.expect_err("nobody answers").is::<Refusal>());
+        for response in responses {
+            assert!(response.await.expect_err("nobody answers").is::<Refusal>());
         }
     }
 
     #[tokio::test]
-    async fn a_leader_that_is_elected_during_a_connection_attempt_is_used_instead() {
+    async fn connect_switches_to_newly_elected_leader() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let next = leader_at(listener.local_addr().unwrap().port()).current();
         let publisher = leader_at(closed_port());
-        let (_forwarder, mut task) = idle(publisher.clone());
-        let elect = async { publisher.edit(|now| now.quorum = next.quorum.clone()) };
-        let (linked, ()) = tokio::join!(task.link_to_leader(), elect);
-        assert!(linked.is_ok());
+        let (_forwarder, mut task) = unstarted_forwarder(publisher.clone());
+        let elect = async { publisher.edit(|state| state.quorum = next.quorum.clone()) };
+        let (result, ()) = tokio::join!(task.link_to_leader(), elect);
+        assert!(result.is_ok());
     }
 
     #[tokio::test]
-    async fn an_abandoned_request_is_not_sent() {
+    async fn abandoned_request_is_not_sent() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (forwarder, mut task) = idle(leader_at(listener.local_addr().unwrap().port()));
+        let (forwarder, mut task) =
+            unstarted_forwarder(leader_at(listener.local_addr().unwrap().port()));
         drop(forwarder.send(0, Bytes::new()));
-        let left = task.requests.recv().await.unwrap();
-        task.send(left).await;
+        let abandoned = task.requests.recv().await.unwrap();
+        task.send(abandoned).await;
         assert!(task.link.is_none());
     }
 
     #[tokio::test]
-    async fn so_many_have_connections_of_their_own_at_most() {
-        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let publisher = leader_at(silent.local_addr().unwrap().port());
+    async fn dedicated_connections_are_limited() {
+        let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+        let publisher = leader_at(unresponsive.local_addr().unwrap().port());
         let forwarder = Forwarder::new(mpsc::channel(1).0, publisher, ConnectionSecurity::none());
-        let send = || forwarder.send_apart(0, Bytes::new(), Duration::from_millis(1));
-        let under_way: Vec<_> = (0..APART_MAX).map(|_| send()).collect();
+        let send = || forwarder.send_dedicated(0, Bytes::new(), Duration::from_millis(1));
+        let in_flight: Vec<_> = (0..DEDICATED_MAX).map(|_| send()).collect();
         assert!(send().await.expect_err("there is no place").is::<Refusal>());
-        drop(under_way);
-        let lost = send().await.expect_err("nobody answers");
-        assert!(!lost.is::<Refusal>(), "it had a place: {lost:#}");
+        drop(in_flight);
+        let error = send().await.expect_err("nobody answers");
+        assert!(!error.is::<Refusal>(), "it had a place: {error:#}");
     }
 
     #[tokio::test]
-    async fn new_requests_do_not_put_off_the_end_of_a_silent_connection() {
-        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let publisher = leader_at(silent.local_addr().unwrap().port());
+    async fn new_requests_do_not_extend_response_timeout() {
+        let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+        let publisher = leader_at(unresponsive.local_addr().unwrap().port());
         let time_limit = Duration::from_millis(100);
         let (forwarder, _task) = Forwarder::start(
             publisher,

@@ -27,7 +27,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::LogId;
 
 /// Maximum number of remembered voters. A quorum has far fewer.
-const OTHERS_MAX: usize = 1_000;
+const PEERS_MAX: usize = 1_000;
 
 /// A node's own hard state, and the receiver's as the node remembers it. Releases that do not send it have an
 /// empty one.
@@ -36,9 +36,9 @@ pub(crate) struct HardStateMessage {
     /// What is on its disk.
     hard_state: HardState,
     /// The receiver's hard state, as far as the sender knows it.
-    pub(crate) remembered: HardState,
+    pub(crate) receiver_state: HardState,
     /// It found out that its directory is an older copy, and ends.
-    is_copy: bool,
+    is_outdated: bool,
 }
 
 impl HardStateMessage {
@@ -49,8 +49,8 @@ impl HardStateMessage {
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         self.hard_state.put(out);
-        self.remembered.put(out);
-        out.push(u8::from(self.is_copy));
+        self.receiver_state.put(out);
+        out.push(u8::from(self.is_outdated));
     }
 
     /// The inverse of [`HardStateMessage::put`]. Newer releases may append fields, and older ones send
@@ -59,8 +59,8 @@ impl HardStateMessage {
         if input.0.is_empty() {
             return Ok(Self::default());
         }
-        let (hard_state, remembered) = (HardState::take(input)?, HardState::take(input)?);
-        Ok(Self { hard_state, remembered, is_copy: input.flag()? })
+        let (hard_state, receiver_state) = (HardState::take(input)?, HardState::take(input)?);
+        Ok(Self { hard_state, receiver_state, is_outdated: input.flag()? })
     }
 }
 
@@ -70,58 +70,58 @@ pub(crate) struct PeerHardStates(Arc<PeerHardStatesInner>);
 
 #[derive(Debug, Default)]
 struct PeerHardStatesInner {
-    others: Mutex<BTreeMap<(u64, u128), PeerHardState>>,
+    peers: Mutex<BTreeMap<(u64, u128), PeerHardState>>,
     /// This node has just started, and does not know yet what the others remember of it.
-    is_asking: AtomicBool,
+    is_check_pending: AtomicBool,
     /// Why this node must end.
-    broken: watch::Sender<Option<String>>,
+    outdated_reason: watch::Sender<Option<String>>,
 }
 
 #[derive(Debug, Default)]
 struct PeerHardState {
     hard_state: HardState,
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl PeerHardStates {
     /// Notes that a voter gave this vote, or has this entry on its disk.
-    pub(crate) fn remember(&self, from: ReplicaKey, hard_state: HardState) {
-        let mut others = lock(&self.0.others);
+    pub(crate) fn record(&self, from: ReplicaKey, hard_state: HardState) {
+        let mut peers = lock(&self.0.peers);
         let key = (from.node, from.directory.as_u128());
-        if others.len() < OTHERS_MAX || others.contains_key(&key) {
-            others.entry(key).or_default().hard_state.raise(hard_state);
+        if peers.len() < PEERS_MAX || peers.contains_key(&key) {
+            peers.entry(key).or_default().hard_state.raise(hard_state);
         }
     }
 
     /// All remembered hard states.
     pub(crate) fn all(&self) -> Vec<(ReplicaKey, HardState)> {
-        let others = lock(&self.0.others);
-        let others = others.iter().map(|(&(node, directory), it)| {
-            (ReplicaKey { node, directory: Uuid::from_u128(directory) }, it.hard_state)
+        let peers = lock(&self.0.peers);
+        let peers = peers.iter().map(|(&(node, directory), peer)| {
+            (ReplicaKey { node, directory: Uuid::from_u128(directory) }, peer.hard_state)
         });
-        others.collect()
+        peers.collect()
     }
 
     /// The message of this node, which has this log, to another one.
     pub(crate) fn message_to(&self, log: &RaftLog, to: ReplicaKey) -> HardStateMessage {
-        let others = lock(&self.0.others);
-        let remembered = others.get(&(to.node, to.directory.as_u128()));
-        let remembered = remembered.map(|it| it.hard_state).unwrap_or_default();
+        let peers = lock(&self.0.peers);
+        let receiver_state = peers.get(&(to.node, to.directory.as_u128()));
+        let receiver_state = receiver_state.map(|peer| peer.hard_state).unwrap_or_default();
         HardStateMessage {
             hard_state: log.hard_state(),
-            remembered,
-            is_copy: self.0.broken.borrow().is_some(),
+            receiver_state,
+            is_outdated: self.0.outdated_reason.borrow().is_some(),
         }
     }
 
     /// Handles the message of a voter. If its directory is an older copy, it is logged once. Only the voter
     /// itself can tell, since messages may arrive here in another order.
-    pub(crate) fn on_message(&self, from: ReplicaKey, told: &HardStateMessage) {
-        self.remember(from, told.hard_state);
-        let mut others = lock(&self.0.others);
-        if let Some(known) = others.get_mut(&(from.node, from.directory.as_u128()))
-            && told.is_copy
-            && !std::mem::replace(&mut known.is_told, true)
+    pub(crate) fn on_message(&self, from: ReplicaKey, message: &HardStateMessage) {
+        self.record(from, message.hard_state);
+        let mut peers = lock(&self.0.peers);
+        if let Some(peer) = peers.get_mut(&(from.node, from.directory.as_u128()))
+            && message.is_outdated
+            && !std::mem::replace(&mut peer.is_logged, true)
         {
             tracing::error!(
                 "controller {} runs on an older copy of its data directory and is excluded: votes \
@@ -132,33 +132,34 @@ impl PeerHardStates {
     }
 
     /// Notes that this node's directory is an older copy, for this reason.
-    pub(crate) fn mark_outdated(&self, why: String) {
-        self.0.broken.send_if_modified(|broken| {
-            let is_first = broken.is_none();
-            broken.get_or_insert(why);
+    pub(crate) fn mark_outdated(&self, reason: String) {
+        self.0.outdated_reason.send_if_modified(|outdated_reason| {
+            let is_first = outdated_reason.is_none();
+            outdated_reason.get_or_insert(reason);
             is_first
         });
     }
 
     /// Waits until this node must end, and returns the reason.
-    pub(crate) async fn wait_until_broken(&self) -> String {
-        let mut broken = self.0.broken.subscribe();
-        let why = broken.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        match why {
-            Some(why) => why,
+    pub(crate) async fn wait_until_outdated(&self) -> String {
+        let mut outdated_reason = self.0.outdated_reason.subscribe();
+        let reason =
+            outdated_reason.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        match reason {
+            Some(reason) => reason,
             // The sender lives as long as self.
             None => std::future::pending().await,
         }
     }
 
     /// Whether this node still waits for what the others remember of it. It must not vote before.
-    pub(crate) fn is_asking(&self) -> bool {
-        self.0.is_asking.load(Ordering::Acquire) || self.0.broken.borrow().is_some()
+    pub(crate) fn is_check_pending(&self) -> bool {
+        self.0.is_check_pending.load(Ordering::Acquire) || self.0.outdated_reason.borrow().is_some()
     }
 
     /// Sets whether this node waits for that.
-    pub(crate) fn set_asking(&self, is_asking: bool) {
-        self.0.is_asking.store(is_asking, Ordering::Release);
+    pub(crate) fn set_check_pending(&self, is_check_pending: bool) {
+        self.0.is_check_pending.store(is_check_pending, Ordering::Release);
     }
 }
 
@@ -168,17 +169,17 @@ mod tests {
     use crate::quorum::openraft_types::{Vote, log_id};
 
     #[test]
-    fn what_is_reported_is_these_bytes_for_ever_and_an_older_release_says_nothing() {
+    fn message_encoding_is_stable_and_optional() {
         let hard_state = HardState { vote: Some(Vote::new_committed(7, 3)), watermark: None };
-        let remembered = HardState { vote: None, watermark: Some(log_id(6, 8)) };
-        let told = HardStateMessage { hard_state, remembered, is_copy: true };
+        let receiver_state = HardState { vote: None, watermark: Some(log_id(6, 8)) };
+        let message = HardStateMessage { hard_state, receiver_state, is_outdated: true };
         let mut bytes = Vec::new();
-        told.put(&mut bytes);
+        message.put(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let vote = "010000000000000007000000000000000301";
         let watermark = "0100000000000000060000000000000008";
         assert_eq!(hex, format!("{vote}0000{watermark}01"));
-        assert_eq!(HardStateMessage::take(&mut ByteReader(bytes.clone().into())).unwrap(), told);
+        assert_eq!(HardStateMessage::take(&mut ByteReader(bytes.clone().into())).unwrap(), message);
         assert_eq!(
             HardStateMessage::take(&mut ByteReader(Vec::new().into())).unwrap(),
             HardStateMessage::default()
@@ -190,23 +191,27 @@ mod tests {
     }
 
     #[test]
-    fn an_older_copy_does_not_lower_what_is_remembered() {
+    fn recorded_hard_state_never_decreases() {
         let (peer_hard_states, from) =
             (PeerHardStates::default(), ReplicaKey { node: 2, directory: Uuid::from_u128(2) });
-        let told = |term, index| {
+        let message = |term, index| {
             let (vote, watermark) = (Some(Vote::new(term, 2)), Some(log_id(term, index)));
             HardStateMessage {
                 hard_state: HardState { vote, watermark },
                 ..HardStateMessage::default()
             }
         };
-        let remembered =
-            || lock(&peer_hard_states.0.others).values().next().map(|it| it.hard_state);
-        for (heard, expected) in
+        let stored_state =
+            || lock(&peer_hard_states.0.peers).values().next().map(|peer| peer.hard_state);
+        for (reported, expected) in
             [((3, 9), (3, 9)), ((3, 8), (3, 9)), ((2, 10), (3, 9)), ((4, 9), (4, 9))]
         {
-            peer_hard_states.on_message(from, &told(heard.0, heard.1));
-            assert_eq!(remembered(), Some(told(expected.0, expected.1).hard_state), "{heard:?}");
+            peer_hard_states.on_message(from, &message(reported.0, reported.1));
+            assert_eq!(
+                stored_state(),
+                Some(message(expected.0, expected.1).hard_state),
+                "{reported:?}"
+            );
         }
     }
 }

@@ -28,14 +28,14 @@ pub(crate) const FILE: &str = "promises-of-others";
 
 const MAGIC: &[u8; 4] = b"YPO1";
 /// Followers always acknowledge something new, so the file is written in this interval.
-const WRITE_EVERY: Duration = Duration::from_secs(5);
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The file and the hard states in it. Clones write it one after another.
 #[derive(Clone)]
 pub(crate) struct PeerHardStatesFile {
     path: PathBuf,
     identities: PeerIdentities,
-    turn: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
 }
 
 impl PeerHardStatesFile {
@@ -44,20 +44,20 @@ impl PeerHardStatesFile {
         let path = directory.join(FILE);
         match std::fs::read(&path).ok().map(|bytes| parse(&bytes)) {
             None => {}
-            Some(Ok(remembered)) => {
-                remembered
-                    .into_iter()
-                    .for_each(|(who, it)| identities.hard_states().remember(who, it));
+            Some(Ok(states)) => {
+                states.into_iter().for_each(|(replica, hard_state)| {
+                    identities.hard_states().record(replica, hard_state)
+                });
             }
             Some(Err(error)) => tracing::warn!("ignored {}: {error:#}", path.display()),
         }
-        Self { path, identities, turn: Arc::default() }
+        Self { path, identities, write_lock: Arc::default() }
     }
 
     /// Writes the file periodically until the node stops.
     pub(crate) async fn write_periodically(self) {
         loop {
-            sleep(WRITE_EVERY).await;
+            sleep(WRITE_INTERVAL).await;
             self.write().await;
         }
     }
@@ -66,28 +66,29 @@ impl PeerHardStatesFile {
     /// node.
     pub(crate) async fn write(&self) {
         let this = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let _turn = lock(&this.turn);
-            let mut remembered = this.identities.hard_states().all();
+        let task = tokio::task::spawn_blocking(move || {
+            let _guard = lock(&this.write_lock);
+            let mut states = this.identities.hard_states().all();
             // Deleted directories would otherwise accumulate.
-            remembered
-                .retain(|(who, _)| this.identities.directory_of(who.node) == Some(who.directory));
-            if remembered.is_empty() {
+            states.retain(|(replica, _)| {
+                this.identities.directory_of(replica.node) == Some(replica.directory)
+            });
+            if states.is_empty() {
                 return Ok(());
             }
-            write_durably(&this.path, &text(&remembered))
+            write_durably(&this.path, &encode(&states))
         });
-        if let Err(error) = written.await.map_err(anyhow::Error::from).flatten() {
+        if let Err(error) = task.await.map_err(anyhow::Error::from).flatten() {
             tracing::warn!("cannot save the hard states of other controllers: {error:#}");
         }
     }
 }
 
-fn text(remembered: &[(ReplicaKey, HardState)]) -> Vec<u8> {
+fn encode(states: &[(ReplicaKey, HardState)]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    for (who, hard_state) in remembered {
-        out.put_u64(who.node);
-        out.put_u128(who.directory.as_u128());
+    for (replica, hard_state) in states {
+        out.put_u64(replica.node);
+        out.put_u128(replica.directory.as_u128());
         hard_state.put(&mut out);
     }
     let crc = crc32c::crc32c(&out);
@@ -100,12 +101,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<(ReplicaKey, HardState)>> {
     ensure!(crc32c::crc32c(body) == u32::from_be_bytes(*crc), "it has a wrong checksum");
     let mut input = ByteReader(Bytes::copy_from_slice(body));
     ensure!(*input.take(MAGIC.len())? == MAGIC[..], "its format is unknown");
-    let mut remembered = Vec::new();
+    let mut states = Vec::new();
     while !input.0.is_empty() {
-        let who = ReplicaKey { node: input.u64()?, directory: input.uuid()? };
-        remembered.push((who, HardState::take(&mut input)?));
+        let replica = ReplicaKey { node: input.u64()?, directory: input.uuid()? };
+        states.push((replica, HardState::take(&mut input)?));
     }
-    Ok(remembered)
+    Ok(states)
 }
 
 #[cfg(test)]
@@ -115,17 +116,17 @@ mod tests {
     use crate::quorum::openraft_types::{Vote, log_id};
 
     #[test]
-    fn what_was_written_is_known_again_and_no_damage_goes_unseen() {
-        let who = |node| ReplicaKey { node, directory: Uuid::from_u128(node.into()) };
-        let voted = HardState { vote: Some(Vote::new(3, 2)), watermark: None };
-        let has = HardState { vote: None, watermark: Some(log_id(3, 9)) };
-        let remembered = [(who(2), voted), (who(3), has)];
-        let bytes = text(&remembered);
-        assert_eq!(parse(&bytes).unwrap(), remembered);
-        for at in 0..bytes.len() {
+    fn file_round_trips_and_detects_damage() {
+        let replica = |node| ReplicaKey { node, directory: Uuid::from_u128(node.into()) };
+        let with_vote = HardState { vote: Some(Vote::new(3, 2)), watermark: None };
+        let with_watermark = HardState { vote: None, watermark: Some(log_id(3, 9)) };
+        let states = [(replica(2), with_vote), (replica(3), with_watermark)];
+        let bytes = encode(&states);
+        assert_eq!(parse(&bytes).unwrap(), states);
+        for position in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            assert!(parse(&damaged).is_err() && parse(&bytes[..at]).is_err(), "{at}");
+            damaged[position] ^= 1;
+            assert!(parse(&damaged).is_err() && parse(&bytes[..position]).is_err(), "{position}");
         }
     }
 }

@@ -41,11 +41,11 @@ pub(crate) const CLOCK_TERM_MAX: u64 = 1 << 30;
 
 /// A term that is this far above the node's own, and above all that the clock produces, is no accident:
 /// elections would need days for it.
-const TERM_LEAP_MAX: u64 = 1_000_000;
+const TERM_JUMP_MAX: u64 = 1_000_000;
 
 /// After this time without contact a leader no longer considers the node a member, since it sends many
 /// heartbeats a second.
-const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+const EXCLUSION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Clones share one state.
 #[derive(Clone, Debug)]
@@ -54,41 +54,41 @@ pub(crate) struct PeerIdentities(Arc<PeerIdentitiesInner>);
 #[derive(Debug)]
 struct PeerIdentitiesInner {
     cluster_id: Arc<str>,
-    me: ReplicaKey,
+    local: ReplicaKey,
     /// The keys for connections to others.
     security: ConnectionSecurity,
     /// Further addresses of nodes: at first those of `controller.quorum.voters`.
-    elsewhere: Mutex<Vec<(u64, Member)>>,
+    alternate_addresses: Mutex<Vec<(u64, Member)>>,
     /// The members of the effective membership.
     members: Mutex<BTreeMap<u64, Member>>,
     voters: Mutex<BTreeSet<u64>>,
     /// When a leader last sent a request to this node.
-    called: Mutex<Instant>,
+    last_leader_contact: Mutex<Instant>,
     /// Whether a leader reported that this node is no longer a member.
-    is_out: watch::Sender<bool>,
+    is_removed: watch::Sender<bool>,
     /// When this node last learned that the others have a quorum without it.
-    left_out: Mutex<Option<Instant>>,
+    excluded_at: Mutex<Option<Instant>>,
     /// The last answers of the other nodes: their identity, and whether they accepted the request.
-    heard: Mutex<BTreeMap<u64, LastPeerAnswer>>,
+    last_replies: Mutex<BTreeMap<u64, PeerReply>>,
     /// Directories that must not return, and whether that was logged.
-    left_behind: Mutex<BTreeMap<(u64, Uuid), bool>>,
+    excluded_directories: Mutex<BTreeMap<(u64, Uuid), bool>>,
     peer_hard_states: PeerHardStates,
     divergence: Divergence,
 }
 
 /// The last answer of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LastPeerAnswer {
+pub(crate) struct PeerReply {
     pub(crate) identity: ReplicaKey,
     pub(crate) status: PeerStatus,
 }
 
-impl LastPeerAnswer {
+impl PeerReply {
     /// Why a node that was addressed with this id does not take part, for messages.
     pub(crate) fn error_reason(&self, node: u64) -> String {
         let other = self.identity.node;
         match self.status {
-            PeerStatus::Fine => format!("node {node} answers"),
+            PeerStatus::Accepted => format!("node {node} answers"),
             PeerStatus::OtherCluster => {
                 format!("node {node} was formatted with another cluster id")
             }
@@ -113,37 +113,39 @@ impl PeerIdentities {
     /// `configured` are the voters of `controller.quorum.voters`.
     pub(crate) fn new(
         cluster_id: String,
-        me: ReplicaKey,
+        local: ReplicaKey,
         security: ConnectionSecurity,
         configured: BTreeMap<u64, Member>,
     ) -> Self {
         Self(Arc::new(PeerIdentitiesInner {
             cluster_id: cluster_id.into(),
-            me,
+            local,
             security,
-            elsewhere: Mutex::new(configured.into_iter().collect()),
+            alternate_addresses: Mutex::new(configured.into_iter().collect()),
             members: Mutex::default(),
             voters: Mutex::default(),
-            called: Mutex::new(Instant::now()),
-            is_out: watch::Sender::new(false),
-            left_out: Mutex::default(),
-            heard: Mutex::default(),
-            left_behind: Mutex::default(),
+            last_leader_contact: Mutex::new(Instant::now()),
+            is_removed: watch::Sender::new(false),
+            excluded_at: Mutex::default(),
+            last_replies: Mutex::default(),
+            excluded_directories: Mutex::default(),
             peer_hard_states: PeerHardStates::default(),
             divergence: Divergence::default(),
         }))
     }
 
     /// Sets the directories that `yakt recover` excluded.
-    pub(crate) fn set_excluded_directories(&self, others: impl Iterator<Item = (u64, Uuid)>) {
-        lock(&self.0.left_behind).extend(others.map(|it| (it, false)));
+    pub(crate) fn set_excluded_directories(&self, directories: impl Iterator<Item = (u64, Uuid)>) {
+        lock(&self.0.excluded_directories).extend(directories.map(|directory| (directory, false)));
     }
 
     /// Whether this directory is excluded. It is logged once.
-    pub(crate) fn is_left_behind(&self, ReplicaKey { node, directory }: ReplicaKey) -> bool {
-        let mut left_behind = lock(&self.0.left_behind);
-        let Some(is_told) = left_behind.get_mut(&(node, directory)) else { return false };
-        if !std::mem::replace(is_told, true) {
+    pub(crate) fn is_directory_excluded(&self, ReplicaKey { node, directory }: ReplicaKey) -> bool {
+        let mut excluded_directories = lock(&self.0.excluded_directories);
+        let Some(is_logged) = excluded_directories.get_mut(&(node, directory)) else {
+            return false;
+        };
+        if !std::mem::replace(is_logged, true) {
             tracing::error!(
                 "controller {node} runs on the old data directory that yakt recover excluded. It \
                  is refused here, but brokers without metadata may follow it. Stop it, move that \
@@ -169,15 +171,15 @@ impl PeerIdentities {
     }
 
     /// This node.
-    pub(crate) fn me(&self) -> ReplicaKey {
-        self.0.me
+    pub(crate) fn local(&self) -> ReplicaKey {
+        self.0.local
     }
 
     /// The header of a request from this node.
-    pub(crate) fn address(&self, node: u64, directory: Uuid) -> PeerRequestHeader {
+    pub(crate) fn request_header(&self, node: u64, directory: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: Arc::clone(&self.0.cluster_id),
-            from: self.0.me,
+            from: self.0.local,
             to: ReplicaKey { node, directory },
         }
     }
@@ -202,88 +204,92 @@ impl PeerIdentities {
     /// The member with this directory.
     pub(crate) fn owner_of(&self, directory: Uuid) -> Option<u64> {
         let members = lock(&self.0.members);
-        let mut owners = members.iter().filter(|(_, it)| it.directory_id == directory);
+        let mut owners = members.iter().filter(|(_, member)| member.directory_id == directory);
         owners.next().map(|(id, _)| *id).filter(|_| !directory.is_nil())
     }
 
     /// All members except this node.
-    pub(crate) fn others(&self) -> Vec<u64> {
-        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.me.node).collect()
+    pub(crate) fn other_members(&self) -> Vec<u64> {
+        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local.node).collect()
     }
 
     /// All voters except this node.
     pub(crate) fn other_voters(&self) -> Vec<u64> {
-        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.me.node).collect()
+        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local.node).collect()
     }
 
-    /// The possible addresses of a node, the likeliest first: `known`, the configured one, and the one where
+    /// The possible addresses of a node, the likeliest first: `member_entry`, the configured one, and the one where
     /// it was found. They differ if nodes moved while there was no leader.
-    pub(crate) fn addresses(&self, node: u64, known: &Member) -> Vec<Member> {
-        let place = |it: &Member| it.endpoints.first().map(|it| (it.host.clone(), it.port));
-        let elsewhere = lock(&self.0.elsewhere);
-        let others = elsewhere.iter().filter(|(id, it)| *id == node && place(it) != place(known));
-        std::iter::once(known).chain(others.map(|(_, it)| it)).cloned().collect()
+    pub(crate) fn addresses(&self, node: u64, member_entry: &Member) -> Vec<Member> {
+        let address_of = |member: &Member| {
+            member.endpoints.first().map(|member| (member.host.clone(), member.port))
+        };
+        let alternate_addresses = lock(&self.0.alternate_addresses);
+        let alternates = alternate_addresses
+            .iter()
+            .filter(|(id, member)| *id == node && address_of(member) != address_of(member_entry));
+        std::iter::once(member_entry).chain(alternates.map(|(_, member)| member)).cloned().collect()
     }
 
     /// Notes that a node answered at this bootstrap server. Only members are stored, so their number is
     /// limited.
-    pub(crate) fn find(&self, node: u64, server: Member) {
-        let (is_member, found) = (self.member(node).is_some(), (node, server));
-        let mut elsewhere = lock(&self.0.elsewhere);
-        if is_member && !elsewhere.contains(&found) {
-            elsewhere.push(found);
+    pub(crate) fn add_address(&self, node: u64, server: Member) {
+        let (is_member, entry) = (self.member(node).is_some(), (node, server));
+        let mut alternate_addresses = lock(&self.0.alternate_addresses);
+        if is_member && !alternate_addresses.contains(&entry) {
+            alternate_addresses.push(entry);
         }
     }
 
     /// Notes a request from a leader.
     pub(crate) fn note_leader_contact(&self) {
-        *lock(&self.0.called) = Instant::now();
-        self.0.is_out.send_if_modified(std::mem::take);
+        *lock(&self.0.last_leader_contact) = Instant::now();
+        self.0.is_removed.send_if_modified(std::mem::take);
     }
 
     /// Whether a leader sent a request to this node within this time.
-    pub(crate) fn has_leader_contact(&self, within: Duration) -> bool {
-        lock(&self.0.called).elapsed() <= within
+    pub(crate) fn has_leader_contact(&self, time_limit: Duration) -> bool {
+        lock(&self.0.last_leader_contact).elapsed() <= time_limit
     }
 
     /// Notes that this node is no longer a member, according to the leader.
     pub(crate) fn set_removed(&self) {
-        self.0.is_out.send_if_modified(|is_out| !std::mem::replace(is_out, true));
+        self.0.is_removed.send_if_modified(|is_removed| !std::mem::replace(is_removed, true));
     }
 
     /// Whether this node is no longer a member, according to a leader.
     pub(crate) fn is_removed(&self) -> bool {
-        *self.0.is_out.borrow()
+        *self.0.is_removed.borrow()
     }
 
     /// The same value, to wait for a change.
     pub(crate) fn watch_removed(&self) -> watch::Receiver<bool> {
-        self.0.is_out.subscribe()
+        self.0.is_removed.subscribe()
     }
 
     /// Whether this node is a member, as far as it knows.
     pub(crate) fn is_member(&self) -> bool {
-        self.directory_of(self.0.me.node) == Some(self.0.me.directory) && !self.is_removed()
+        self.directory_of(self.0.local.node) == Some(self.0.local.directory) && !self.is_removed()
     }
 
     /// Whether this node is a voter, as far as it knows.
     pub(crate) fn is_voter(&self) -> bool {
-        self.is_member() && lock(&self.0.voters).contains(&self.0.me.node)
+        self.is_member() && lock(&self.0.voters).contains(&self.0.local.node)
     }
 
     /// Notes that other nodes of this cluster have a quorum without this one.
     pub(crate) fn set_excluded(&self) {
-        *lock(&self.0.left_out) = Some(Instant::now());
+        *lock(&self.0.excluded_at) = Some(Instant::now());
     }
 
     /// Whether this node recently learned that the others have a quorum without it.
     pub(crate) fn is_excluded(&self) -> bool {
-        lock(&self.0.left_out).is_some_and(|at| at.elapsed() <= REMEMBERED_FOR)
+        lock(&self.0.excluded_at).is_some_and(|time| time.elapsed() <= EXCLUSION_TIMEOUT)
     }
 
     /// Whether the membership allows this node to be a candidate.
     pub(crate) fn may_campaign(&self) -> bool {
-        self.agrees(self.0.me) && !self.is_removed()
+        self.matches_membership(self.0.local) && !self.is_removed()
     }
 
     /// Whether this node may begin an election now.
@@ -292,40 +298,46 @@ impl PeerIdentities {
     /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
     /// after it knows the members.
     pub(crate) fn may_become_candidate(&self) -> bool {
-        let is_named = self.directory_of(self.0.me.node).is_some();
-        self.may_campaign() && is_named && !self.0.peer_hard_states.is_asking()
+        let is_listed = self.directory_of(self.0.local.node).is_some();
+        self.may_campaign() && is_listed && !self.0.peer_hard_states.is_check_pending()
     }
 
     /// Decides whether to accept a request that is no request for a vote.
-    pub(crate) fn admit(&self, address: &PeerRequestHeader) -> PeerStatus {
-        let PeerRequestHeader { cluster_id, from, to } = address;
+    pub(crate) fn admit(&self, header: &PeerRequestHeader) -> PeerStatus {
+        let PeerRequestHeader { cluster_id, from, to } = header;
         if !text_normalization::is_same(cluster_id, &self.0.cluster_id) {
             PeerStatus::OtherCluster
-        } else if self.is_left_behind(*from) {
+        } else if self.is_directory_excluded(*from) {
             PeerStatus::UnknownSender
-        } else if to.node != self.0.me.node {
+        } else if to.node != self.0.local.node {
             PeerStatus::OtherIdentity
-        } else if !to.directory.is_nil() && to.directory != self.0.me.directory {
+        } else if !to.directory.is_nil() && to.directory != self.0.local.directory {
             // They have a quorum with the directory that this node lost.
             self.set_excluded();
             PeerStatus::OtherIdentity
         } else {
-            PeerStatus::Fine
+            PeerStatus::Accepted
         }
     }
 
     /// Decides whether to accept a request for a vote: the candidate's log ends at `candidate`, this node's
-    /// at `own`.
+    /// at `local_last`.
     pub(crate) fn admit_vote(
         &self,
-        address: &PeerRequestHeader,
+        header: &PeerRequestHeader,
         candidate: Option<LogId>,
-        own: Option<LogId>,
+        local_last: Option<LogId>,
     ) -> PeerStatus {
-        match self.admit(address) {
-            PeerStatus::Fine if self.0.peer_hard_states.is_asking() => PeerStatus::Refused,
-            PeerStatus::Fine if !self.agrees(self.0.me) => PeerStatus::OtherIdentity,
-            PeerStatus::Fine if !self.agrees(address.from) && candidate <= own => {
+        match self.admit(header) {
+            PeerStatus::Accepted if self.0.peer_hard_states.is_check_pending() => {
+                PeerStatus::Refused
+            }
+            PeerStatus::Accepted if !self.matches_membership(self.0.local) => {
+                PeerStatus::OtherIdentity
+            }
+            PeerStatus::Accepted
+                if !self.matches_membership(header.from) && candidate <= local_last =>
+            {
                 PeerStatus::UnknownSender
             }
             status => status,
@@ -336,25 +348,25 @@ impl PeerIdentities {
     pub(crate) fn is_plausible(vote: &Vote, own_term: u64) -> bool {
         let term = vote.leader_id.term;
         i32::try_from(term).is_ok()
-            && term <= own_term.max(CLOCK_TERM_MAX).saturating_add(TERM_LEAP_MAX)
+            && term <= own_term.max(CLOCK_TERM_MAX).saturating_add(TERM_JUMP_MAX)
     }
 
     /// Stores the answer of a node.
-    pub(crate) fn set_last_answer(&self, node: u64, heard: LastPeerAnswer) {
-        lock(&self.0.heard).insert(node, heard);
+    pub(crate) fn set_last_reply(&self, node: u64, reply: PeerReply) {
+        lock(&self.0.last_replies).insert(node, reply);
     }
 
     /// The last answer of a node.
-    pub(crate) fn last_answer(&self, node: u64) -> Option<LastPeerAnswer> {
-        lock(&self.0.heard).get(&node).copied()
+    pub(crate) fn last_reply(&self, node: u64) -> Option<PeerReply> {
+        lock(&self.0.last_replies).get(&node).copied()
     }
 
     /// Whether the membership has this directory id for the node, or none.
-    fn agrees(&self, identity: ReplicaKey) -> bool {
+    fn matches_membership(&self, identity: ReplicaKey) -> bool {
         let members = lock(&self.0.members);
-        let known = members.get(&identity.node);
-        let known = known.map(|member| member.directory_id);
-        known.is_none_or(|known| known.is_nil() || known == identity.directory)
+        let stored = members.get(&identity.node);
+        let stored = stored.map(|member| member.directory_id);
+        stored.is_none_or(|stored| stored.is_nil() || stored == identity.directory)
     }
 }
 
@@ -368,21 +380,25 @@ mod tests {
     const OLD: Uuid = Uuid::from_u128(100);
     const NEW: Uuid = Uuid::from_u128(200);
 
-    /// Node 1 with directory `mine`, which knows node 2 with directory `known`.
-    fn identities(mine: Uuid, me_known_as: Uuid, known: Uuid) -> PeerIdentities {
+    /// Node 1 with directory `local_directory`, which knows node 2 with directory `peer_directory`.
+    fn identities(
+        local_directory: Uuid,
+        listed_directory: Uuid,
+        peer_directory: Uuid,
+    ) -> PeerIdentities {
         let identities = PeerIdentities::new(
             "c".into(),
-            ReplicaKey { node: 1, directory: mine },
+            ReplicaKey { node: 1, directory: local_directory },
             ConnectionSecurity::none(),
             BTreeMap::new(),
         );
         let member = |directory_id| Member { directory_id, endpoints: Vec::new() };
-        let nodes = BTreeMap::from([(1, member(me_known_as)), (2, member(known))]);
+        let nodes = BTreeMap::from([(1, member(listed_directory)), (2, member(peer_directory))]);
         identities.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap());
         identities
     }
 
-    fn from_2(directory: Uuid, to: Uuid) -> PeerRequestHeader {
+    fn header_from_node_2(directory: Uuid, to: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: "c".into(),
             from: ReplicaKey { node: 2, directory },
@@ -391,57 +407,61 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_addressed_by_another_identity_takes_no_part() {
+    fn request_for_other_identity_is_rejected() {
         let identities = identities(NEW, NEW, OLD);
-        assert_eq!(identities.admit(&from_2(OLD, NEW)), PeerStatus::Fine);
-        assert_eq!(identities.admit(&from_2(OLD, Uuid::nil())), PeerStatus::Fine);
-        assert_eq!(identities.admit(&from_2(OLD, OLD)), PeerStatus::OtherIdentity);
-        let mut other = from_2(OLD, NEW);
+        assert_eq!(identities.admit(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        assert_eq!(identities.admit(&header_from_node_2(OLD, Uuid::nil())), PeerStatus::Accepted);
+        assert_eq!(identities.admit(&header_from_node_2(OLD, OLD)), PeerStatus::OtherIdentity);
+        let mut other = header_from_node_2(OLD, NEW);
         other.to.node = 3;
         assert_eq!(identities.admit(&other), PeerStatus::OtherIdentity);
         other.cluster_id = "d".into();
         assert_eq!(identities.admit(&other), PeerStatus::OtherCluster);
 
         identities.set_excluded_directories([(2, OLD)].into_iter());
-        assert_eq!(identities.admit(&from_2(OLD, NEW)), PeerStatus::UnknownSender);
-        assert_eq!(identities.admit(&from_2(NEW, NEW)), PeerStatus::Fine);
+        assert_eq!(identities.admit(&header_from_node_2(OLD, NEW)), PeerStatus::UnknownSender);
+        assert_eq!(identities.admit(&header_from_node_2(NEW, NEW)), PeerStatus::Accepted);
     }
 
     #[test]
-    fn a_wiped_node_neither_votes_nor_campaigns_until_it_is_known_again() {
+    fn wiped_node_cannot_vote_or_campaign_until_readded() {
         let wiped = identities(NEW, OLD, OLD);
         assert!(!wiped.may_campaign());
-        let address = from_2(OLD, Uuid::nil());
-        assert_eq!(wiped.admit_vote(&address, None, None), PeerStatus::OtherIdentity);
+        let header = header_from_node_2(OLD, Uuid::nil());
+        assert_eq!(wiped.admit_vote(&header, None, None), PeerStatus::OtherIdentity);
         // It still accepts entries, so that it can catch up.
-        assert_eq!(wiped.admit(&from_2(OLD, NEW)), PeerStatus::Fine);
-        let known_again = identities(NEW, NEW, OLD);
-        assert!(known_again.may_campaign());
-        assert_eq!(known_again.admit_vote(&address, None, None), PeerStatus::Fine);
+        assert_eq!(wiped.admit(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        let readmitted = identities(NEW, NEW, OLD);
+        assert!(readmitted.may_campaign());
+        assert_eq!(readmitted.admit_vote(&header, None, None), PeerStatus::Accepted);
     }
 
     #[test]
-    fn a_stranger_gets_a_vote_only_with_a_longer_log() {
+    fn unknown_candidate_needs_longer_log() {
         let identities = identities(NEW, Uuid::nil(), OLD);
-        let vote = |directory, candidate, own| {
+        let vote = |directory, candidate, local_index| {
             identities.admit_vote(
-                &from_2(directory, NEW),
+                &header_from_node_2(directory, NEW),
                 Some(log_id(1, candidate)),
-                Some(log_id(1, own)),
+                Some(log_id(1, local_index)),
             )
         };
-        assert_eq!(vote(OLD, 5, 5), PeerStatus::Fine);
+        assert_eq!(vote(OLD, 5, 5), PeerStatus::Accepted);
         assert_eq!(vote(NEW, 5, 5), PeerStatus::UnknownSender);
-        assert_eq!(vote(NEW, 6, 5), PeerStatus::Fine);
+        assert_eq!(vote(NEW, 6, 5), PeerStatus::Accepted);
     }
 
     #[test]
-    fn a_term_out_of_all_proportion_is_refused() {
-        let plausible = |term, own| PeerIdentities::is_plausible(&Vote::new(term, 1), own);
-        assert!(plausible(5, 0) && plausible(CLOCK_TERM_MAX + TERM_LEAP_MAX, 5));
-        assert!(!plausible(CLOCK_TERM_MAX + TERM_LEAP_MAX + 1, 5));
-        let own = CLOCK_TERM_MAX + 5;
-        assert!(plausible(own + TERM_LEAP_MAX, own) && !plausible(own + TERM_LEAP_MAX + 1, own));
+    fn implausible_term_is_rejected() {
+        let plausible =
+            |term, local_term| PeerIdentities::is_plausible(&Vote::new(term, 1), local_term);
+        assert!(plausible(5, 0) && plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX, 5));
+        assert!(!plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX + 1, 5));
+        let local_term = CLOCK_TERM_MAX + 5;
+        assert!(
+            plausible(local_term + TERM_JUMP_MAX, local_term)
+                && !plausible(local_term + TERM_JUMP_MAX + 1, local_term)
+        );
         assert!(plausible(i32::MAX as u64, i32::MAX as u64 - 1));
         assert!(!plausible(i32::MAX as u64 + 1, i32::MAX as u64));
     }

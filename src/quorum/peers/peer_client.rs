@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::connect;
 use super::connection_pool::ConnectionPool;
-use super::identity_check::{LastPeerAnswer, PeerIdentities};
+use super::identity_check::{PeerIdentities, PeerReply};
 use super::peer_connection::PeerConnection;
 use super::reachability_log::PeerReachability;
 use crate::quorum::encoding::byte_reader::ByteReader;
@@ -22,89 +22,97 @@ use crate::quorum::openraft_types::{Member, TypeConfig};
 /// One connection to one peer, for one purpose.
 pub(crate) struct PeerClient {
     identities: PeerIdentities,
-    pub(super) reach: PeerReachability,
-    ready: ConnectionPool,
+    pub(super) reachability: PeerReachability,
+    pool: ConnectionPool,
     pub(super) target: u64,
     /// The peer's entry in the membership when this client was created.
     member: Member,
     /// The open connection. It may still receive responses that are no longer needed.
     pub(super) connection: Option<PeerConnection>,
     /// A connection that is being opened. Its first caller may be dropped before it is open.
-    opening: Option<JoinHandle<Result<()>>>,
+    pending_connect: Option<JoinHandle<Result<()>>>,
     /// Number of append streams since the last response.
-    pub(super) unanswered: u32,
+    pub(super) missed_responses: u32,
 }
 
 impl PeerClient {
     /// A client without a connection.
     pub(super) fn new(
         identities: PeerIdentities,
-        reach: PeerReachability,
-        ready: ConnectionPool,
+        reachability: PeerReachability,
+        pool: ConnectionPool,
         (target, member): (u64, Member),
     ) -> Self {
-        let (connection, opening, unanswered) = (None, None, 0);
-        Self { identities, reach, ready, target, member, connection, opening, unanswered }
+        let (connection, pending_connect, missed_responses) = (None, None, 0);
+        Self {
+            identities,
+            reachability,
+            pool,
+            target,
+            member,
+            connection,
+            pending_connect,
+            missed_responses,
+        }
     }
 
     pub(super) fn unreachable(&self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
-        self.reach.failed(self.target, error);
+        self.reachability.note_failure(self.target, error);
         Unreachable::new(&AnyError::error(format!("{error:#}")))
     }
 
     /// Takes the open connection, or opens one. Opening continues if the caller is dropped, and the next
     /// caller gets the connection.
-    pub(super) async fn connect(&mut self, within: Duration) -> Result<PeerConnection> {
+    pub(super) async fn connect(&mut self, time_limit: Duration) -> Result<PeerConnection> {
         ensure!(
-            !self.identities.divergence().is_separate(self.target),
+            !self.identities.divergence().is_node_diverged(self.target),
             "its metadata log has diverged from this node's"
         );
-        if let Some(connection) = self.connection.take().or_else(|| self.ready.take(self.target)) {
+        if let Some(connection) = self.connection.take().or_else(|| self.pool.take(self.target)) {
             return Ok(connection);
         }
-        let (identities, ready, target) =
-            (self.identities.clone(), self.ready.clone(), self.target);
+        let (identities, pool, target) = (self.identities.clone(), self.pool.clone(), self.target);
         // The peer may have moved since this client was created.
-        let known = identities.member(target).unwrap_or_else(|| self.member.clone());
+        let member = identities.member(target).unwrap_or_else(|| self.member.clone());
         let open = async move {
-            ready.put_back(target, connect::connect(&identities, target, known, within).await?);
+            pool.put_back(target, connect::connect(&identities, target, member, time_limit).await?);
             Ok(())
         };
-        let opened = self.opening.get_or_insert_with(|| tokio::spawn(open)).await;
-        self.opening = None;
-        opened??;
-        self.ready.take(self.target).context("another client took the connection")
+        let result = self.pending_connect.get_or_insert_with(|| tokio::spawn(open)).await;
+        self.pending_connect = None;
+        result??;
+        self.pool.take(self.target).context("another client took the connection")
     }
 
     /// Appends the header of every request.
-    pub(super) fn put_address(&self, out: &mut Vec<u8>) {
+    pub(super) fn put_header(&self, out: &mut Vec<u8>) {
         let directory =
             self.identities.directory_of(self.target).unwrap_or(self.member.directory_id);
-        let address = self.identities.address(self.target, directory);
-        peer_messages::put_address(out, &address);
+        let header = self.identities.request_header(self.target, directory);
+        peer_messages::put_header(out, &header);
     }
 
     /// Notes what the peer has acknowledged.
     pub(super) fn note_hard_state(&self, hard_state: HardState) {
-        if let Some(LastPeerAnswer { identity, status: PeerStatus::Fine }) =
-            self.identities.last_answer(self.target)
+        if let Some(PeerReply { identity, status: PeerStatus::Accepted }) =
+            self.identities.last_reply(self.target)
         {
-            self.identities.hard_states().remember(identity, hard_state);
+            self.identities.hard_states().record(identity, hard_state);
         }
     }
 
     /// Checks the sender and the status of a response. The rest of the response is returned.
-    pub(super) fn accept(&self, answer: Bytes) -> Result<ByteReader> {
-        let mut input = ByteReader(answer);
-        let (status, identity) = peer_messages::take_answer(&mut input)?;
-        let heard = LastPeerAnswer { identity, status };
-        self.identities.set_last_answer(self.target, heard);
+    pub(super) fn accept(&self, response: Bytes) -> Result<ByteReader> {
+        let mut input = ByteReader(response);
+        let (status, identity) = peer_messages::take_response_header(&mut input)?;
+        let reply = PeerReply { identity, status };
+        self.identities.set_last_reply(self.target, reply);
         match status {
-            PeerStatus::Fine => {
-                self.reach.answered(self.target);
+            PeerStatus::Accepted => {
+                self.reachability.note_response(self.target);
                 Ok(input)
             }
-            _ => bail!("{}", heard.error_reason(self.target)),
+            _ => bail!("{}", reply.error_reason(self.target)),
         }
     }
 
@@ -112,19 +120,19 @@ impl PeerClient {
     pub(super) async fn request<T>(
         &mut self,
         key: i16,
-        within: Duration,
+        time_limit: Duration,
         put: impl FnOnce(&mut Vec<u8>),
         take: impl FnOnce(&mut ByteReader) -> Result<T>,
     ) -> Result<T> {
-        let mut connection = self.connect(within).await?;
-        let mut address = Vec::new();
-        self.put_address(&mut address);
-        let answer = connection.request(key, |out| {
-            out.extend_from_slice(&address);
+        let mut connection = self.connect(time_limit).await?;
+        let mut header = Vec::new();
+        self.put_header(&mut header);
+        let response = connection.request(key, |out| {
+            out.extend_from_slice(&header);
             put(out);
         });
-        let answer = answer.await?;
-        let value = take(&mut self.accept(answer)?)?;
+        let response = response.await?;
+        let value = take(&mut self.accept(response)?)?;
         self.connection = Some(connection);
         Ok(value)
     }
@@ -136,7 +144,7 @@ impl Drop for PeerClient {
         let connection =
             self.connection.take().filter(|_| self.identities.security().needs_handshake());
         if let Some(connection) = connection {
-            self.ready.put_back(self.target, connection);
+            self.pool.put_back(self.target, connection);
         }
     }
 }

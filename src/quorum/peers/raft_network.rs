@@ -28,7 +28,7 @@ use openraft::raft::{
 };
 
 use super::commit_linger;
-use super::connect::CONNECT_WITHIN;
+use super::connect::CONNECT_TIMEOUT;
 use super::connection_pool::ConnectionPool;
 use super::identity_check::PeerIdentities;
 use super::peer_client::PeerClient;
@@ -44,11 +44,11 @@ use crate::quorum::snapshot::{RaftSnapshot, SnapshotFiles};
 const IN_FLIGHT_MAX: usize = 32;
 /// A connection that is silent for this many heartbeats is not used again. After a lost packet TCP retries in
 /// growing intervals, and a new connection is faster.
-const SILENT_HEARTBEATS: u32 = 2;
+const STALLED_HEARTBEATS: u32 = 2;
 /// Missing responses are logged after this many heartbeats in a row, about a second.
-const UNANSWERED_BEFORE_LOG: u32 = 16;
+const MISSED_RESPONSES_BEFORE_LOG: u32 = 16;
 /// Time limit for a peer to check, store and load a snapshot.
-const INSTALL_WITHIN: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Creates a [`PeerClient`] for each purpose and peer.
 pub(crate) struct PeerNetwork(
@@ -74,7 +74,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let put = |out: &mut Vec<u8>| peer_messages::put_append(out, &request);
-        let take = |input: &mut ByteReader| take_appended(input, &request.vote);
+        let take = |input: &mut ByteReader| take_checked_response(input, &request.vote);
         self.request(peer_messages::APPEND, option.soft_ttl(), put, take)
             .await
             .map_err(|error| self.unreachable(&error).into())
@@ -94,23 +94,23 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (within, heartbeat) = (option.soft_ttl(), option.hard_ttl());
-        self.connection.take_if(|it| it.is_silent(heartbeat * SILENT_HEARTBEATS));
-        if self.unanswered == UNANSWERED_BEFORE_LOG {
-            let why = anyhow!(
+        let (time_limit, heartbeat) = (option.soft_ttl(), option.hard_ttl());
+        self.connection.take_if(|connection| connection.is_stalled(heartbeat * STALLED_HEARTBEATS));
+        if self.missed_responses == MISSED_RESPONSES_BEFORE_LOG {
+            let error = anyhow!(
                 "no response within {heartbeat:?}. Set controller.quorum.election.timeout.ms to at \
                  least ten round trips"
             );
-            self.reach.failed(self.target, &why);
+            self.reachability.note_failure(self.target, &error);
         }
-        let session = AppendStream::new(self, commit_linger::with_linger(input), within);
-        let answers = futures::stream::unfold(Some(session), |session| async move {
+        let session = AppendStream::new(self, commit_linger::with_linger(input), time_limit);
+        let responses = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
             match session.next().await {
-                Ok(Some(answer)) => {
+                Ok(Some(response)) => {
                     // After a conflict or a higher vote the following responses are invalid.
-                    let next = answer.is_ok().then_some(session);
-                    Some((Ok(answer), next))
+                    let next = response.is_ok().then_some(session);
+                    Some((Ok(response), next))
                 }
                 Ok(None) => None,
                 Err(error) => {
@@ -119,7 +119,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 }
             }
         });
-        Box::pin(std::future::ready(Ok(answers.boxed())))
+        Box::pin(std::future::ready(Ok(responses.boxed())))
     }
 
     async fn vote(
@@ -127,7 +127,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(peer_messages::VOTE, &request, option).await
+        self.request_vote(peer_messages::VOTE, &request, option).await
     }
 
     async fn pre_vote(
@@ -135,7 +135,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(peer_messages::PRE_VOTE, &request, option).await
+        self.request_vote(peer_messages::PRE_VOTE, &request, option).await
     }
 
     async fn transfer_leader(
@@ -143,12 +143,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let put = |out: &mut Vec<u8>| peer_messages::put_hand_over(out, &request);
+        let put = |out: &mut Vec<u8>| peer_messages::put_transfer_request(out, &request);
         self.request(
-            peer_messages::HAND_OVER,
+            peer_messages::TRANSFER_LEADER,
             option.soft_ttl(),
             put,
-            peer_messages::take_handed_over,
+            peer_messages::take_transfer_response,
         )
         .await
         .map_err(|error| self.unreachable(&error).into())
@@ -161,35 +161,38 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = Box::pin(self.send_snapshot(vote, snapshot));
-        let sent = match select(sending, Box::pin(cancel)).await {
-            Either::Left((sent, _)) => sent,
+        let transfer = Box::pin(self.send_snapshot(vote, snapshot));
+        let result = match select(transfer, Box::pin(cancel)).await {
+            Either::Left((result, _)) => result,
             Either::Right((closed, _)) => return Err(closed.into()),
         };
-        sent.map_err(|error| self.unreachable(&error).into())
+        result.map_err(|error| self.unreachable(&error).into())
     }
 }
 
 /// Refuses a response with an implausible term, which openraft would otherwise adopt.
-fn check_vote(told: &Vote, own: &Vote) -> Result<()> {
+fn check_vote(peer_vote: &Vote, local_vote: &Vote) -> Result<()> {
     ensure!(
-        PeerIdentities::is_plausible(told, own.leader_id.term),
+        PeerIdentities::is_plausible(peer_vote, local_vote.leader_id.term),
         "its term {} is implausible",
-        told.leader_id.term
+        peer_vote.leader_id.term
     );
     Ok(())
 }
 
-fn take_appended(input: &mut ByteReader, own: &Vote) -> Result<AppendEntriesResponse<TypeConfig>> {
-    let response = peer_messages::take_appended(input)?;
-    if let AppendEntriesResponse::HigherVote(told) = &response {
-        check_vote(told, own)?;
+fn take_checked_response(
+    input: &mut ByteReader,
+    local_vote: &Vote,
+) -> Result<AppendEntriesResponse<TypeConfig>> {
+    let response = peer_messages::take_append_response(input)?;
+    if let AppendEntriesResponse::HigherVote(peer_vote) = &response {
+        check_vote(peer_vote, local_vote)?;
     }
     Ok(response)
 }
 
 impl PeerClient {
-    async fn ask_for_vote(
+    async fn request_vote(
         &mut self,
         key: i16,
         request: &VoteRequest<TypeConfig>,
@@ -197,15 +200,16 @@ impl PeerClient {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let put = |out: &mut Vec<u8>| peer_messages::put_vote_request(out, request);
         let take = |input: &mut ByteReader| {
-            let response = peer_messages::take_voted(input)?;
+            let response = peer_messages::take_vote_response(input)?;
             check_vote(&response.vote, &request.vote)?;
             Ok(response)
         };
-        let answered = self.request(key, option.soft_ttl(), put, take).await;
-        if key == peer_messages::VOTE && answered.as_ref().is_ok_and(|answer| answer.vote_granted) {
+        let result = self.request(key, option.soft_ttl(), put, take).await;
+        if key == peer_messages::VOTE && result.as_ref().is_ok_and(|response| response.vote_granted)
+        {
             self.note_hard_state(HardState { vote: Some(request.vote), watermark: None });
         }
-        answered.map_err(|error| self.unreachable(&error).into())
+        result.map_err(|error| self.unreachable(&error).into())
     }
 
     async fn send_snapshot(
@@ -214,19 +218,19 @@ impl PeerClient {
         snapshot: RaftSnapshot,
     ) -> Result<SnapshotResponse<TypeConfig>> {
         let mut steps = pin!(snapshot.snapshot.steps(vote, snapshot.meta)?);
-        let mut known = vote;
+        let mut peer_vote = vote;
         while let Some(step) = steps.next().await.transpose()? {
             if let (SnapshotStep::End { .. }, Some(connection)) = (&step, &mut self.connection) {
-                connection.time_limit = INSTALL_WITHIN;
+                connection.time_limit = INSTALL_TIMEOUT;
             }
-            known = self.snapshot_step(&step).await?;
-            check_vote(&known, &vote)?;
-            if known > vote {
+            peer_vote = self.snapshot_step(&step).await?;
+            check_vote(&peer_vote, &vote)?;
+            if peer_vote > vote {
                 break;
             }
         }
         self.connection = None;
-        Ok(SnapshotResponse::new(known))
+        Ok(SnapshotResponse::new(peer_vote))
     }
 
     /// Sends one step and returns the peer's vote.
@@ -234,10 +238,10 @@ impl PeerClient {
         let put = |out: &mut Vec<u8>| peer_messages::put_snapshot_step(out, step);
         let take = |input: &mut ByteReader| {
             let vote = input.vote()?;
-            input.end()?;
+            input.expect_end()?;
             Ok(vote)
         };
-        self.request(peer_messages::SNAPSHOT, CONNECT_WITHIN, put, take).await
+        self.request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, put, take).await
     }
 }
 
@@ -245,9 +249,9 @@ impl PeerClient {
 struct AppendStream<'s, S> {
     client: &'s mut PeerClient,
     requests: S,
-    more: bool,
+    has_more: bool,
     in_flight: VecDeque<InFlight>,
-    within: Duration,
+    time_limit: Duration,
 }
 
 struct InFlight {
@@ -259,8 +263,8 @@ struct InFlight {
 }
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
-    fn new(client: &'s mut PeerClient, requests: S, within: Duration) -> Self {
-        Self { client, requests, more: true, in_flight: VecDeque::new(), within }
+    fn new(client: &'s mut PeerClient, requests: S, time_limit: Duration) -> Self {
+        Self { client, requests, has_more: true, in_flight: VecDeque::new(), time_limit }
     }
 
     /// Closes the connection after an error, because responses may be outstanding.
@@ -274,8 +278,8 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         loop {
             let Some(oldest) = self.in_flight.front() else {
                 // A stream must not be polled after its end.
-                let request = if self.more { self.requests.next().await } else { None };
-                self.more = request.is_some();
+                let request = if self.has_more { self.requests.next().await } else { None };
+                self.has_more = request.is_some();
                 match request {
                     Some(request) => self.send(&request).await?,
                     None => return Ok(None),
@@ -284,12 +288,12 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
             };
             let correlation = oldest.correlation;
             let connection = self.client.connection.as_mut().context("not connected")?;
-            let may_send = self.more && self.in_flight.len() < IN_FLIGHT_MAX;
+            let may_send = self.has_more && self.in_flight.len() < IN_FLIGHT_MAX;
             let request = may_send.then(|| self.requests.next());
             match connection.receive_or(correlation, request).await {
                 Either::Left(Some(request)) => self.send(&request).await?,
-                Either::Left(None) => self.more = false,
-                Either::Right(answer) => return self.answered(answer?).map(Some),
+                Either::Left(None) => self.has_more = false,
+                Either::Right(body) => return self.handle_response(body?).map(Some),
             }
         }
     }
@@ -297,16 +301,16 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
         // A partial request makes the connection unusable, so it is dropped with a caller that is dropped
         // while it sends.
-        let mut connection = self.client.connect(self.within).await?;
+        let mut connection = self.client.connect(self.time_limit).await?;
         let client = &*self.client;
         let correlation = connection.send(peer_messages::APPEND, |out| {
-            client.put_address(out);
+            client.put_header(out);
             peer_messages::put_append(out, request);
         });
         let correlation = correlation.await?;
         self.client.connection = Some(connection);
         if self.in_flight.is_empty() {
-            self.client.unanswered = self.client.unanswered.saturating_add(1);
+            self.client.missed_responses = self.client.missed_responses.saturating_add(1);
         }
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.in_flight.push_back(InFlight {
@@ -319,18 +323,18 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         Ok(())
     }
 
-    fn answered(&mut self, answer: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
-        self.client.unanswered = 0;
-        let asked = self.in_flight.pop_front().context("not asked")?;
-        let InFlight { previous, last, .. } = asked;
-        let response = take_appended(&mut self.client.accept(answer)?, &asked.vote)?;
+    fn handle_response(&mut self, body: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
+        self.client.missed_responses = 0;
+        let request = self.in_flight.pop_front().context("not asked")?;
+        let InFlight { previous, last, .. } = request;
+        let response = take_checked_response(&mut self.client.accept(body)?, &request.vote)?;
         if matches!(response, AppendEntriesResponse::Conflict) && previous.is_none() {
             bail!("a conflict without an entry");
         }
         if matches!(response, AppendEntriesResponse::Success) {
             // Entries that are not committed may be removed later.
             let hard_state =
-                HardState { vote: Some(asked.vote), watermark: last.min(asked.committed) };
+                HardState { vote: Some(request.vote), watermark: last.min(request.committed) };
             self.client.note_hard_state(hard_state);
         }
         Ok(response.into_stream_result(previous, last))
@@ -350,14 +354,14 @@ mod tests {
     use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
     use crate::security::ConnectionSecurity;
 
-    const ME: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
     const PEER: ReplicaKey = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
 
     async fn client_of(port: u16) -> PeerClient {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: PEER.directory, endpoints: vec![endpoint] };
         let mut network = PeerNetwork(
-            PeerIdentities::new("c".to_owned(), ME, ConnectionSecurity::none(), BTreeMap::new()),
+            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), BTreeMap::new()),
             PeerReachability::default(),
             ConnectionPool::default(),
         );
@@ -370,7 +374,7 @@ mod tests {
         heartbeat: Duration,
     ) -> Option<StreamAppendResult<TypeConfig>> {
         let request = AppendEntriesRequest {
-            vote: Vote::new_committed(1, ME.node),
+            vote: Vote::new_committed(1, LOCAL.node),
             prev_log_id: None,
             entries: Vec::new(),
             leader_commit: None,
@@ -379,9 +383,9 @@ mod tests {
         // This test is not about silence, however slow the machine is.
         let option = RPCOption::new(Duration::from_secs(60));
         let exchange = async {
-            let answers = client.stream_append(requests, option).await.unwrap();
-            let answers: Vec<_> = answers.collect().await;
-            answers.into_iter().next()?.ok()
+            let responses = client.stream_append(requests, option).await.unwrap();
+            let responses: Vec<_> = responses.collect().await;
+            responses.into_iter().next()?.ok()
         };
         timeout(heartbeat, exchange).await.ok().flatten()
     }
@@ -394,18 +398,22 @@ mod tests {
         Some(i32::from_be_bytes(frame[4..8].try_into().unwrap()))
     }
 
-    async fn answer(stream: &mut TcpStream, to: i32, response: AppendEntriesResponse<TypeConfig>) {
-        let body = peer_messages::answer(PeerStatus::Fine, PEER, |out| {
-            peer_messages::put_appended(out, &response)
+    async fn respond(
+        stream: &mut TcpStream,
+        correlation: i32,
+        response: AppendEntriesResponse<TypeConfig>,
+    ) {
+        let body = peer_messages::encode_response(PeerStatus::Accepted, PEER, |out| {
+            peer_messages::put_append_response(out, &response)
         });
         let mut frame = (body.len() as i32 + 4).to_be_bytes().to_vec();
-        frame.extend_from_slice(&to.to_be_bytes());
+        frame.extend_from_slice(&correlation.to_be_bytes());
         frame.extend_from_slice(&body);
         stream.write_all(&frame).await.ok();
     }
 
     #[tokio::test]
-    async fn a_heartbeat_given_up_costs_no_connection_and_its_answer_counts_for_no_other() {
+    async fn late_heartbeat_response_is_skipped_on_same_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = client_of(listener.local_addr().unwrap().port()).await;
         // The first response on each connection is late: it comes with the next request.
@@ -415,25 +423,26 @@ mod tests {
                 let mut first = read_correlation_id(&mut stream).await;
                 while let Some(next) = read_correlation_id(&mut stream).await {
                     if let Some(first) = first.take() {
-                        let refused = AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node));
-                        answer(&mut stream, first, refused).await;
+                        let rejection = AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node));
+                        respond(&mut stream, first, rejection).await;
                     }
-                    answer(&mut stream, next, AppendEntriesResponse::Success).await;
+                    respond(&mut stream, next, AppendEntriesResponse::Success).await;
                 }
             }
         };
         let leader = async {
             for _ in 0..100 {
-                if let Some(answer) = send_heartbeat(&mut client, Duration::from_millis(50)).await {
-                    return answer;
+                if let Some(response) = send_heartbeat(&mut client, Duration::from_millis(50)).await
+                {
+                    return response;
                 }
             }
             panic!("no heartbeat is ever acknowledged");
         };
-        let answer = tokio::select! {
-            answer = leader => answer,
+        let response = tokio::select! {
+            response = leader => response,
             () = peer => unreachable!(),
         };
-        assert!(matches!(answer, Ok(None)), "{answer:?}");
+        assert!(matches!(response, Ok(None)), "{response:?}");
     }
 }

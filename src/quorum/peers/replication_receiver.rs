@@ -25,11 +25,11 @@ use crate::quorum::snapshot::{IncomingSnapshot, RaftSnapshot};
 pub(crate) struct ReplicationReceiver {
     raft: Raft<TypeConfig, StateMachine>,
     /// Appends share this lock; a snapshot holds it alone until raft has accepted it.
-    under_way: RwLock<()>,
+    append_lock: RwLock<()>,
     /// Where snapshots are received.
     directory: PathBuf,
     /// The snapshot that is being received, and its sender.
-    receiving: Mutex<Option<(u64, IncomingSnapshot)>>,
+    incoming: Mutex<Option<(u64, IncomingSnapshot)>>,
     /// Number of transfers that have begun.
     transfers: AtomicU64,
     divergence: Divergence,
@@ -41,9 +41,9 @@ impl ReplicationReceiver {
         directory: PathBuf,
         divergence: Divergence,
     ) -> Self {
-        let under_way = RwLock::default();
-        let (receiving, transfers) = (Mutex::default(), AtomicU64::new(0));
-        Self { raft, under_way, directory, receiving, transfers, divergence }
+        let append_lock = RwLock::default();
+        let (incoming, transfers) = (Mutex::default(), AtomicU64::new(0));
+        Self { raft, append_lock, directory, incoming, transfers, divergence }
     }
 
     /// The newest vote of this node.
@@ -53,20 +53,20 @@ impl ReplicationReceiver {
 
     /// Handles one step of a snapshot transfer from this node. Returns the newest vote.
     pub(crate) async fn receive(&self, from: u64, step: SnapshotStep) -> Result<Vote> {
-        let mut receiving = self.receiving.lock().await;
-        let received = self.take(from, step, &mut receiving).await;
-        if received.is_err() {
+        let mut incoming = self.incoming.lock().await;
+        let result = self.handle_step(from, step, &mut incoming).await;
+        if result.is_err() {
             // A late step of an earlier leader must not end this transfer.
-            receiving.take_if(|(other, _)| *other == from);
+            incoming.take_if(|(other, _)| *other == from);
         }
-        received
+        result
     }
 
-    async fn take(
+    async fn handle_step(
         &self,
         from: u64,
         step: SnapshotStep,
-        receiving: &mut Option<(u64, IncomingSnapshot)>,
+        incoming: &mut Option<(u64, IncomingSnapshot)>,
     ) -> Result<Vote> {
         match step {
             SnapshotStep::Begin { vote, meta, lengths } => {
@@ -75,27 +75,28 @@ impl ReplicationReceiver {
                 }
                 // The files of the previous transfer are deleted first, since there may not be enough disk
                 // space for both.
-                *receiving = None;
+                *incoming = None;
                 let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
-                let begun =
+                let transfer_state =
                     IncomingSnapshot::begin(&self.directory, transfer, (vote, meta), lengths)?;
-                *receiving = Some((from, begun));
+                *incoming = Some((from, transfer_state));
                 Ok(vote)
             }
             SnapshotStep::Chunk { file, position, bytes } => {
-                let current = receiving.as_mut().filter(|(sender, _)| *sender == from);
+                let current = incoming.as_mut().filter(|(sender, _)| *sender == from);
                 let (_, current) = current.context("a chunk without a transfer")?;
                 current.write(file, position, bytes).await?;
                 Ok(current.vote)
             }
             SnapshotStep::End { vote } => {
-                let done = receiving.take_if(|(sender, it)| *sender == from && it.vote == vote);
-                let (_, done) = done.context("an end without a transfer")?;
-                let received = done.finish().await?;
-                let files = received.snapshot.clone();
+                let finished =
+                    incoming.take_if(|(sender, transfer)| *sender == from && transfer.vote == vote);
+                let (_, finished) = finished.context("an end without a transfer")?;
+                let snapshot = finished.finish().await?;
+                let files = snapshot.snapshot.clone();
                 let outline = spawn_blocking(move || files.log_outline()).await??;
                 ensure!(!self.divergence.contradicts(&outline), OtherLog);
-                self.install(vote, received).await
+                self.install(vote, snapshot).await
             }
         }
     }
@@ -105,7 +106,7 @@ impl ReplicationReceiver {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
-        let _under_way = self.under_way.read().await;
+        let _guard = self.append_lock.read().await;
         self.raft.append_entries(request).await.context("raft has stopped")
     }
 
@@ -114,25 +115,25 @@ impl ReplicationReceiver {
         // The previous snapshot may still be on its way to the state machine. Heartbeats are handled
         // meanwhile.
         self.wait_for_raft(vote).await?;
-        let alone = self.under_way.write().await;
+        let guard = self.append_lock.write().await;
         let last = snapshot.meta.last_log_id;
         // If the log has all its entries, they only need to be applied.
-        match self.append_nothing(vote, last).await? {
+        match self.append_empty(vote, last).await? {
             AppendEntriesResponse::Conflict => {}
             AppendEntriesResponse::HigherVote(higher) => return Ok(higher),
             _ => return Ok(vote),
         }
         // An append may still be in progress although its connection closed.
         self.wait_for_raft(vote).await?;
-        let installing = pin!(self.raft.install_full_snapshot(vote, snapshot));
-        let installed = match select(installing, pin!(self.wait_until_received(last))).await {
-            Either::Left((installed, _)) => installed,
-            Either::Right(((), installing)) => {
-                drop(alone);
-                installing.await
+        let install = pin!(self.raft.install_full_snapshot(vote, snapshot));
+        let result = match select(install, pin!(self.wait_until_received(last))).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), install)) => {
+                drop(guard);
+                install.await
             }
         };
-        Ok(installed.context("raft has stopped")?.vote)
+        Ok(result.context("raft has stopped")?.vote)
     }
 
     async fn wait_until_received(&self, last: Option<LogId>) {
@@ -148,22 +149,22 @@ impl ReplicationReceiver {
     /// Waits until raft has finished all earlier operations, because only then it responds to an append, even
     /// to an empty one.
     async fn wait_for_raft(&self, vote: Vote) -> Result<()> {
-        self.append_nothing(vote, None).await.map(drop)
+        self.append_empty(vote, None).await.map(drop)
     }
 
     /// Appends no entries, but reports that all up to this one is committed.
-    async fn append_nothing(
+    async fn append_empty(
         &self,
         vote: Vote,
         last: Option<LogId>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
-        let nothing = AppendEntriesRequest {
+        let request = AppendEntriesRequest {
             vote,
             prev_log_id: last,
             entries: Vec::new(),
             leader_commit: last,
         };
-        self.raft.append_entries(nothing).await.context("raft has stopped")
+        self.raft.append_entries(request).await.context("raft has stopped")
     }
 }
 
@@ -186,15 +187,19 @@ mod tests {
     use crate::settings::Settings;
     use crate::time_and_random::ManualClock;
 
-    fn leader(term: u64) -> Vote {
+    fn leader_vote(term: u64) -> Vote {
         Vote::new_committed(term, term)
     }
 
-    /// The leader of the term `by` sends entries of the term `term`.
-    fn entries(by: u64, term: u64, indexes: Range<u64>) -> AppendEntriesRequest<TypeConfig> {
+    /// The leader of the term `leader_term` sends entries of the term `term`.
+    fn entries(
+        leader_term: u64,
+        term: u64,
+        indexes: Range<u64>,
+    ) -> AppendEntriesRequest<TypeConfig> {
         let entry = |index| LogEntry { log_id: log_id(term, index), payload: EntryPayload::Blank };
         AppendEntriesRequest {
-            vote: leader(by),
+            vote: leader_vote(leader_term),
             prev_log_id: indexes.start.checked_sub(1).map(|index| log_id(term, index)),
             entries: indexes.map(entry).collect(),
             leader_commit: None,
@@ -202,13 +207,13 @@ mod tests {
     }
 
     /// A new node that receives two snapshots. At the end it must have the whole state of the second one.
-    async fn follower(
-        lasts: [LogId; 2],
-        meet: impl AsyncFnOnce(&ReplicationReceiver, [RaftSnapshot; 2]),
+    async fn with_follower(
+        last_ids: [LogId; 2],
+        scenario: impl AsyncFnOnce(&ReplicationReceiver, [RaftSnapshot; 2]),
     ) {
-        let [own, leaders] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [local_dir, leader_dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let settings = Settings {
-            metadata_log_dir: own.path().to_owned(),
+            metadata_log_dir: local_dir.path().to_owned(),
             raft_election_min_ms: 60_000,
             raft_election_max_ms: 120_000,
             ..Settings::default()
@@ -219,18 +224,21 @@ mod tests {
                 .await
                 .unwrap();
         let raft = raft_environment.start_raft().await.unwrap();
-        let log_receiver =
-            ReplicationReceiver::new(raft.clone(), own.path().to_owned(), Divergence::default());
-        let snapshots = SnapshotStore::open(leaders.path(), clock, FaultHandler::new()).unwrap();
+        let log_receiver = ReplicationReceiver::new(
+            raft.clone(),
+            local_dir.path().to_owned(),
+            Divergence::default(),
+        );
+        let snapshots = SnapshotStore::open(leader_dir.path(), clock, FaultHandler::new()).unwrap();
         let snapshot = async |brokers, last: LogId| {
             let image = TestCluster::new().brokers(brokers).image;
-            let state = AppliedState { last: Some(last), image, ..AppliedState::default() };
+            let state = AppliedState { last_applied: Some(last), image, ..AppliedState::default() };
             snapshots.builder(state).build_snapshot().await.unwrap()
         };
-        let whole = [snapshot(1, lasts[0]).await, snapshot(2, lasts[1]).await];
-        Box::pin(meet(&log_receiver, whole)).await;
+        let built_snapshots = [snapshot(1, last_ids[0]).await, snapshot(2, last_ids[1]).await];
+        Box::pin(scenario(&log_receiver, built_snapshots)).await;
         let mut state = raft.data_metrics();
-        while state.borrow_watched().last_applied != Some(lasts[1]) {
+        while state.borrow_watched().last_applied != Some(last_ids[1]) {
             state.changed().await.expect("raft has panicked");
         }
         raft.shutdown().await.unwrap();
@@ -240,12 +248,12 @@ mod tests {
     /// The connection closed while the first snapshot was installed. The next leader repeats the entries that
     /// this node has, and then sends another snapshot.
     #[tokio::test]
-    async fn a_snapshot_does_not_overtake_the_appends_before_it() {
-        let lasts = [log_id(2, 20), log_id(3, 40)];
-        follower(lasts, async |log_receiver, [first, second]| {
-            let installing = pin!(log_receiver.install(leader(2), first));
-            let in_hand = pin!(log_receiver.wait_until_received(Some(lasts[0])));
-            let Either::Right(((), installing)) = select(installing, in_hand).await else {
+    async fn snapshot_install_waits_for_earlier_appends() {
+        let last_ids = [log_id(2, 20), log_id(3, 40)];
+        with_follower(last_ids, async |log_receiver, [first, second]| {
+            let install = pin!(log_receiver.install(leader_vote(2), first));
+            let received = pin!(log_receiver.wait_until_received(Some(last_ids[0])));
+            let Either::Right(((), install)) = select(install, received).await else {
                 panic!("it is installed at once");
             };
             let next = async {
@@ -253,29 +261,35 @@ mod tests {
                 for _ in 0..10 {
                     tokio::task::yield_now().await;
                 }
-                log_receiver.install(leader(3), second).await
+                log_receiver.install(leader_vote(3), second).await
             };
-            let (installed, new, repeated, repeated_too, installed_too) = join!(
-                installing,
+            let (first_install, new_append, first_retry, second_retry, second_install) = join!(
+                install,
                 log_receiver.append(entries(2, 2, 21..31)),
                 log_receiver.append(entries(3, 2, 21..25)),
                 log_receiver.append(entries(3, 2, 25..31)),
                 next,
             );
-            assert!(new.is_ok() && repeated.is_ok() && repeated_too.is_ok(), "raft has panicked");
-            assert!(installed.is_ok());
-            assert_eq!(installed_too.unwrap(), leader(3));
+            assert!(
+                new_append.is_ok() && first_retry.is_ok() && second_retry.is_ok(),
+                "raft has panicked"
+            );
+            assert!(first_install.is_ok());
+            assert_eq!(second_install.unwrap(), leader_vote(3));
         })
         .await;
     }
 
     /// The leader does not know that this node has caught up.
     #[tokio::test]
-    async fn what_the_log_holds_is_not_installed() {
-        follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
+    async fn snapshot_covered_by_log_is_not_installed() {
+        with_follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
             log_receiver.append(entries(1, 1, 0..11)).await.unwrap();
             for snapshot in snapshots {
-                assert_eq!(log_receiver.install(leader(1), snapshot).await.unwrap(), leader(1));
+                assert_eq!(
+                    log_receiver.install(leader_vote(1), snapshot).await.unwrap(),
+                    leader_vote(1)
+                );
             }
         })
         .await;

@@ -16,126 +16,127 @@ use crate::feed::snapshot_file as feed;
 use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
 use crate::image::Image;
 use crate::quorum::applied_state::AppliedState;
-use crate::quorum::fs_util::{copy_from, rename, sync_directory, unfinished, write_durably};
+use crate::quorum::fs_util::{copy_from, rename, sync_directory, temp_path, write_durably};
 
 /// A kept snapshot, with its checkpoint open for brokers.
 #[derive(Clone)]
 pub(super) struct SnapshotFilePair {
-    pub(super) kept: SnapshotSummary,
+    pub(super) summary: SnapshotSummary,
     pub(super) checkpoint: Arc<feed::Snapshot>,
     /// Size of the side file. With many deleted topics it is longer than the checkpoint.
-    side_bytes: u64,
+    raft_state_bytes: u64,
 }
 
 impl SnapshotFilePair {
     /// Opens a snapshot in this directory.
-    pub(super) fn open(directory: &Path, kept: SnapshotSummary) -> Result<Self> {
-        let checkpoint = Arc::new(feed::Snapshot::open(directory, kept.id)?);
-        let side = directory.join(kept.side_name());
-        let side =
-            fs::metadata(&side).with_context(|| format!("cannot read {}", side.display()))?;
-        Ok(Self { kept, checkpoint, side_bytes: side.len() })
+    pub(super) fn open(directory: &Path, summary: SnapshotSummary) -> Result<Self> {
+        let checkpoint = Arc::new(feed::Snapshot::open(directory, summary.id)?);
+        let state_file = directory.join(summary.raft_state_file_name());
+        let state_file = fs::metadata(&state_file)
+            .with_context(|| format!("cannot read {}", state_file.display()))?;
+        Ok(Self { summary, checkpoint, raft_state_bytes: state_file.len() })
     }
 
     /// Size of both files.
     pub(super) fn bytes(&self) -> u64 {
-        self.kept.checkpoint.bytes + self.side_bytes
+        self.summary.checkpoint.bytes + self.raft_state_bytes
     }
 
     /// Index of the first entry after it.
-    pub(super) fn next(&self) -> u64 {
-        self.kept.last.map_or(0, |last| last.index + 1)
+    pub(super) fn next_index(&self) -> u64 {
+        self.summary.last.map_or(0, |last| last.index + 1)
     }
 
-    /// Writes this state. `known` are the snapshots in this directory. Blocks.
-    pub(super) fn write(directory: &Path, state: &AppliedState, known: &[Self]) -> Result<Self> {
+    /// Writes this state. `existing` are the snapshots in this directory. Blocks.
+    pub(super) fn write(directory: &Path, state: &AppliedState, existing: &[Self]) -> Result<Self> {
         let image = &state.image;
         let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
-        let same_id = known.iter().find(|pair| pair.kept.id == id);
+        let same_id = existing.iter().find(|pair| pair.summary.id == id);
         let checkpoint = match same_id {
-            Some(same_id) => same_id.kept.checkpoint,
+            Some(same_id) => same_id.summary.checkpoint,
             None => {
                 let path = directory.join(id.file_name());
-                let temporary = unfinished(&path);
+                let temporary = temp_path(&path);
                 fs::remove_file(&temporary).ok();
-                let written = write_checkpoint(&temporary, id, image)?;
+                let checksum = write_checkpoint(&temporary, id, image)?;
                 rename(&temporary, &path)?;
-                written
+                checksum
             }
         };
-        let kept = SnapshotSummary {
-            last: state.last,
+        let summary = SnapshotSummary {
+            last: state.last_applied,
             membership: state.membership.clone(),
             id,
             time: image.last_time(),
             checkpoint,
         };
         let (fence, index) = (state.fence, state.index.clone());
-        let side = RaftStateFile { kept, fence, index, side: image.side_bytes().into() };
-        Self::commit(directory, side, same_id)
+        let raft_state =
+            RaftStateFile { summary, fence, index, extra_state: image.side_bytes().into() };
+        Self::commit(directory, raft_state, same_id)
     }
 
-    /// Gives received files their final names. `known` are the snapshots in this directory. Blocks.
-    pub(super) fn take_over(
+    /// Gives received files their final names. `existing` are the snapshots in this directory. Blocks.
+    pub(super) fn from_received(
         directory: &Path,
         files: &SnapshotFiles,
-        mut side: RaftStateFile,
-        known: &[Self],
+        mut raft_state: RaftStateFile,
+        existing: &[Self],
     ) -> Result<Self> {
-        let path = directory.join(side.kept.id.file_name());
-        let same_id = known.iter().find(|pair| pair.kept.id == side.kept.id);
-        match (same_id.map(|same_id| same_id.kept.checkpoint), files.checkpoint()) {
-            (Some(own), _) => {
+        let path = directory.join(raft_state.summary.id.file_name());
+        let same_id = existing.iter().find(|pair| pair.summary.id == raft_state.summary.id);
+        match (same_id.map(|same_id| same_id.summary.checkpoint), files.checkpoint()) {
+            (Some(local_checksum), _) => {
                 // The bytes of a checkpoint never change, since brokers may be reading them.
-                if own != side.kept.checkpoint {
+                if local_checksum != raft_state.summary.checkpoint {
                     tracing::error!("{} differs from the snapshot of the leader", path.display());
-                    side.kept.checkpoint = own;
+                    raft_state.summary.checkpoint = local_checksum;
                 }
             }
             (None, (_, received)) if files.is_received() => rename(received, &path)?,
             // openraft's tests pass the snapshot of another store.
             (None, (file, _)) => copy_from(file, &path)?,
         }
-        Self::commit(directory, side, same_id)
+        Self::commit(directory, raft_state, same_id)
     }
 
     /// The checkpoint has its final name. The rename of the Raft state file commits the snapshot.
-    fn commit(directory: &Path, side: RaftStateFile, same_id: Option<&Self>) -> Result<Self> {
+    fn commit(directory: &Path, raft_state: RaftStateFile, same_id: Option<&Self>) -> Result<Self> {
         sync_directory(directory)?;
-        let path = directory.join(side.kept.side_name());
-        let bytes = side.encode()?;
+        let path = directory.join(raft_state.summary.raft_state_file_name());
+        let bytes = raft_state.encode()?;
         write_durably(&path, &bytes)?;
         match same_id {
             Some(same_id) => Ok(Self {
-                kept: side.kept,
+                summary: raft_state.summary,
                 checkpoint: Arc::clone(&same_id.checkpoint),
-                side_bytes: bytes.len() as u64,
+                raft_state_bytes: bytes.len() as u64,
             }),
-            None => Self::open(directory, side.kept),
+            None => Self::open(directory, raft_state.summary),
         }
     }
 
     /// Deletes its files, except those that one of the `others` shares.
     pub(super) fn delete(&self, directory: &Path, others: &[Self]) {
-        if !others.iter().any(|other| other.kept.last == self.kept.last) {
-            fs::remove_file(directory.join(self.kept.side_name())).ok();
+        if !others.iter().any(|other| other.summary.last == self.summary.last) {
+            fs::remove_file(directory.join(self.summary.raft_state_file_name())).ok();
         }
-        if !others.iter().any(|other| other.kept.id == self.kept.id) {
+        if !others.iter().any(|other| other.summary.id == self.summary.id) {
             self.checkpoint.retire();
         }
     }
 }
 
 /// The state in these files, whose Raft state was already read. Blocks.
-pub(super) fn load(files: &SnapshotFiles, side: &RaftStateFile) -> Result<AppliedState> {
+pub(super) fn load(files: &SnapshotFiles, raft_state: &RaftStateFile) -> Result<AppliedState> {
     let (_, path) = files.checkpoint();
-    let image = feed::load(path, side.kept.id, Some(side.side.clone()));
+    let image = feed::load(path, raft_state.summary.id, Some(raft_state.extra_state.clone()));
     Ok(AppliedState {
-        last: side.kept.last,
-        membership: side.kept.membership.clone(),
+        last_applied: raft_state.summary.last,
+        membership: raft_state.summary.membership.clone(),
         image: image.with_context(|| format!("cannot load {}", path.display()))?,
-        fence: side.fence,
-        index: side.index.clone(),
+        fence: raft_state.fence,
+        index: raft_state.index.clone(),
     })
 }
 
@@ -150,13 +151,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_size_of_a_snapshot_is_that_of_both_files() {
+    fn snapshot_size_includes_both_files() {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
-        let written = SnapshotFilePair::write(directory, &AppliedState::default(), &[]).unwrap();
+        let pair = SnapshotFilePair::write(directory, &AppliedState::default(), &[]).unwrap();
         let files = fs::read_dir(directory).unwrap();
         let sizes = files.map(|file| file.unwrap().metadata().unwrap().len());
-        let reopened = SnapshotFilePair::open(directory, written.kept.clone()).unwrap();
-        assert_eq!([written.bytes(), reopened.bytes()], [sizes.sum::<u64>(); 2]);
+        let reopened = SnapshotFilePair::open(directory, pair.summary.clone()).unwrap();
+        assert_eq!([pair.bytes(), reopened.bytes()], [sizes.sum::<u64>(); 2]);
     }
 }

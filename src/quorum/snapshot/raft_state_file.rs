@@ -23,7 +23,7 @@ use crate::quorum::openraft_types::{LogId, SnapshotMeta, StoredMembership};
 use crate::quorum::skip_stale_batches::StaleBatchFence;
 
 /// Suffix of these files.
-pub(super) const SIDE: &str = ".yakt";
+pub(super) const RAFT_STATE_SUFFIX: &str = ".yakt";
 
 const MAGIC: &[u8; 4] = b"YAKT";
 const FORMAT: u8 = 1;
@@ -49,44 +49,44 @@ impl SnapshotSummary {
         self.last.map_or(0, |last| last.index)
     }
 
-    pub(super) fn side_name(&self) -> String {
-        side_name(self.index())
+    pub(super) fn raft_state_file_name(&self) -> String {
+        raft_state_file_name(self.index())
     }
 }
 
-fn side_name(index: u64) -> String {
-    format!("{index:020}{SIDE}")
+fn raft_state_file_name(index: u64) -> String {
+    format!("{index:020}{RAFT_STATE_SUFFIX}")
 }
 
 /// The whole content of the file.
 pub(crate) struct RaftStateFile {
-    pub(super) kept: SnapshotSummary,
+    pub(super) summary: SnapshotSummary,
     pub(super) fence: StaleBatchFence,
     pub(super) index: OffsetIndex,
     /// The extra state (`image/extra_state_file.rs`).
-    pub(super) side: Bytes,
+    pub(super) extra_state: Bytes,
 }
 
 impl RaftStateFile {
     /// An error if the extra state is too long.
     pub(super) fn encode(&self) -> Result<Vec<u8>> {
-        let kept = &self.kept;
-        let length =
-            u32::try_from(self.side.len()).context("the extra state is larger than 4 GiB")?;
+        let summary = &self.summary;
+        let length = u32::try_from(self.extra_state.len())
+            .context("the extra state is larger than 4 GiB")?;
         let mut out = Vec::new();
         out.put_slice(MAGIC);
         out.put_u8(FORMAT);
-        raft_values::put_log_id(&mut out, kept.last.as_ref());
-        raft_values::put_stored_membership(&mut out, &kept.membership);
-        out.put_i64(kept.id.end_offset);
-        out.put_i32(kept.id.epoch);
-        out.put_i64(kept.time);
+        raft_values::put_log_id(&mut out, summary.last.as_ref());
+        raft_values::put_stored_membership(&mut out, &summary.membership);
+        out.put_i64(summary.id.end_offset);
+        out.put_i32(summary.id.epoch);
+        out.put_i64(summary.time);
         self.fence.encode(&mut out);
         self.index.encode(&mut out);
-        out.put_u64(kept.checkpoint.bytes);
-        out.put_u32(kept.checkpoint.crc);
+        out.put_u64(summary.checkpoint.bytes);
+        out.put_u32(summary.checkpoint.crc);
         out.put_u32(length);
-        out.put_slice(&self.side);
+        out.put_slice(&self.extra_state);
         let crc = crc32c::crc32c(&out);
         out.put_u32(crc);
         Ok(out)
@@ -108,21 +108,25 @@ impl RaftStateFile {
         let fence = StaleBatchFence::decode(&mut input)?;
         let index = OffsetIndex::decode(&mut input)?;
         let checkpoint = FileChecksum { bytes: input.u64()?, crc: input.u32()? };
-        let side = input.u32()? as usize;
-        let side = input.take(side)?;
-        input.end()?;
-        let kept = SnapshotSummary { last, membership, id, time, checkpoint };
-        Ok(Self { kept, fence, index, side })
+        let extra_state = input.u32()? as usize;
+        let extra_state = input.take(extra_state)?;
+        input.expect_end()?;
+        let summary = SnapshotSummary { last, membership, id, time, checkpoint };
+        Ok(Self { summary, fence, index, extra_state })
     }
 }
 
 /// Reads the summary from the file at `path`.
-pub(super) fn read_side(path: &Path) -> Result<SnapshotSummary> {
+pub(super) fn read_summary(path: &Path) -> Result<SnapshotSummary> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let kept = RaftStateFile::decode(bytes.into())?.kept;
+    let summary = RaftStateFile::decode(bytes.into())?.summary;
     let name = path.file_name().and_then(|name| name.to_str());
-    ensure!(name == Some(&kept.side_name()), "it is the Raft state file of {:?}", kept.last);
-    Ok(kept)
+    ensure!(
+        name == Some(&summary.raft_state_file_name()),
+        "it is the Raft state file of {:?}",
+        summary.last
+    );
+    Ok(summary)
 }
 
 #[cfg(test)]
@@ -132,25 +136,25 @@ mod tests {
     use crate::quorum::openraft_types::log_id;
     use crate::quorum::skip_stale_batches::BatchBase;
 
-    fn side() -> RaftStateFile {
+    fn sample_file() -> RaftStateFile {
         let mut fence = StaleBatchFence::default();
         fence.pass(BatchBase { term: 5, run: 2, base_offset: 0 }, 5, 0);
         let mut index = OffsetIndex::default();
         index.push(IndexedBatch { offset: 0, time: 1_000, index: 3 }, 5, 70);
         index.push_void(4);
-        let kept = SnapshotSummary {
+        let summary = SnapshotSummary {
             last: Some(log_id(5, 9)),
             membership: StoredMembership::default(),
             id: SnapshotId { epoch: 5, end_offset: 7 },
             time: 1_000,
             checkpoint: FileChecksum { bytes: 100, crc: 0xabcd },
         };
-        RaftStateFile { kept, fence, index, side: Bytes::from_static(b"side") }
+        RaftStateFile { summary, fence, index, extra_state: Bytes::from_static(b"side") }
     }
 
     #[test]
-    fn a_side_file_is_these_bytes_for_ever() {
-        let bytes = side().encode().unwrap();
+    fn raft_state_file_encoding_is_stable() {
+        let bytes = sample_file().encode().unwrap();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let golden = concat!(
             "59414b5401",
@@ -166,17 +170,17 @@ mod tests {
             "0000000473696465",
         );
         assert_eq!(hex[..hex.len() - 8], *golden);
-        let back = RaftStateFile::decode(bytes.clone().into()).unwrap();
-        assert_eq!(back.encode().unwrap(), bytes);
-        assert_eq!(back.kept.side_name(), "00000000000000000009.yakt");
-        for at in 0..bytes.len() {
+        let decoded = RaftStateFile::decode(bytes.clone().into()).unwrap();
+        assert_eq!(decoded.encode().unwrap(), bytes);
+        assert_eq!(decoded.summary.raft_state_file_name(), "00000000000000000009.yakt");
+        for position in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
+            damaged[position] ^= 1;
             assert!(
                 RaftStateFile::decode(damaged.into()).is_err(),
-                "damage at byte {at} is not seen"
+                "damage at byte {position} is not seen"
             );
-            assert!(RaftStateFile::decode(bytes[..at].to_vec().into()).is_err());
+            assert!(RaftStateFile::decode(bytes[..position].to_vec().into()).is_err());
         }
     }
 }

@@ -25,56 +25,60 @@ const BASES_MAX: usize = 64;
 const DISTANCE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// All kept snapshots, oldest first.
-pub(super) struct KeptSnapshots {
+pub(super) struct RetainedSnapshots {
     /// Only for requests about the past; brokers do not get them.
     pub(super) bases: Vec<SnapshotFilePair>,
     /// For raft's start and for downloads by brokers.
     pub(super) newest: Vec<SnapshotFilePair>,
 }
 
-impl KeptSnapshots {
+impl RetainedSnapshots {
     /// All snapshots, oldest first.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &SnapshotFilePair> {
         self.bases.iter().chain(&self.newest)
     }
 
     /// Removes base snapshots that are not worth their disk space.
-    pub(super) fn thin(&mut self, index: &OffsetIndex) -> Vec<SnapshotFilePair> {
-        let mut gone = Vec::new();
+    pub(super) fn remove_unneeded_bases(&mut self, index: &OffsetIndex) -> Vec<SnapshotFilePair> {
+        let mut removed = Vec::new();
         loop {
-            let place = |pair: &SnapshotFilePair| SnapshotPosition {
-                at: index.bytes_before(pair.next()),
+            let position = |pair: &SnapshotFilePair| SnapshotPosition {
+                log_bytes: index.bytes_before(pair.next_index()),
                 bytes: pair.bytes(),
             };
-            let places: Vec<_> = self.bases.iter().chain(self.newest.first()).map(place).collect();
-            let Some(spare) = unneeded_base(&places, index.is_whole()) else { return gone };
-            gone.push(self.bases.remove(spare));
+            let positions: Vec<_> =
+                self.bases.iter().chain(self.newest.first()).map(position).collect();
+            let Some(unneeded) = unneeded_base(&positions, index.starts_at_zero()) else {
+                return removed;
+            };
+            removed.push(self.bases.remove(unneeded));
         }
     }
 
     /// Removes base snapshots that no entry from `floor` on needs, because there is a later one.
-    pub(super) fn below(&mut self, floor: u64) -> Vec<SnapshotFilePair> {
-        let reached = self.iter().take_while(|pair| pair.next() <= floor).count();
-        let spare = reached.saturating_sub(1).min(self.bases.len());
-        self.bases.drain(..spare).collect()
+    pub(super) fn remove_bases_below(&mut self, floor: u64) -> Vec<SnapshotFilePair> {
+        let covered = self.iter().take_while(|pair| pair.next_index() <= floor).count();
+        let unneeded = covered.saturating_sub(1).min(self.bases.len());
+        self.bases.drain(..unneeded).collect()
     }
 }
 
 /// The kept states, for requests about the past.
-pub(crate) struct KeptStates {
+pub(crate) struct RetainedStates {
     pub(super) directory: PathBuf,
-    pub(super) kept: Arc<Mutex<KeptSnapshots>>,
+    pub(super) retained: Arc<Mutex<RetainedSnapshots>>,
 }
 
-impl KeptStates {
+impl RetainedStates {
     /// The newest state with an end offset from `first` to `last`. Blocks.
     pub(crate) fn newest(&self, first: Offset, last: Offset) -> Result<Option<Image>> {
         // The files may be deleted once they are open.
-        let open = |pair: &SnapshotFilePair| SnapshotFiles::open(&self.directory, &pair.kept);
+        let open = |pair: &SnapshotFilePair| SnapshotFiles::open(&self.directory, &pair.summary);
         let files = {
-            let kept = lock(&self.kept);
-            let fits = |pair: &&SnapshotFilePair| (first..=last).contains(&pair.kept.id.end_offset);
-            kept.iter().rfind(fits).map(open).transpose()?
+            let retained = lock(&self.retained);
+            let is_in_range =
+                |pair: &&SnapshotFilePair| (first..=last).contains(&pair.summary.id.end_offset);
+            retained.iter().rfind(is_in_range).map(open).transpose()?
         };
         let load =
             |files: SnapshotFiles| Ok(file_pair::load(&files, &files.read_raft_state()?)?.image);
@@ -83,47 +87,49 @@ impl KeptStates {
 
     /// The checkpoints that end at or after `first`, oldest first.
     pub(crate) fn checkpoints(&self, first: Offset) -> Vec<Arc<Snapshot>> {
-        let kept = lock(&self.kept);
-        let pairs = kept.iter().filter(|pair| pair.kept.id.end_offset >= first);
+        let retained = lock(&self.retained);
+        let pairs = retained.iter().filter(|pair| pair.summary.id.end_offset >= first);
         pairs.map(|pair| Arc::clone(&pair.checkpoint)).collect()
     }
 
     /// The end offset of the oldest state that ends at or after `first`.
     pub(crate) fn oldest_end(&self, first: Offset) -> Option<Offset> {
-        let kept = lock(&self.kept);
-        let mut ends = kept.iter().map(|pair| pair.kept.id.end_offset);
+        let retained = lock(&self.retained);
+        let mut ends = retained.iter().map(|pair| pair.summary.id.end_offset);
         ends.find(|end| *end >= first)
     }
 }
 
 /// The position of a snapshot in the log, and its size.
 struct SnapshotPosition {
-    at: u64,
+    log_bytes: u64,
     bytes: u64,
 }
 
-/// The index of a base snapshot that is not needed. The last one always is. `is_whole`: the log begins at
+/// The index of a base snapshot that is not needed. The last one always is. `starts_at_zero`: the log begins at
 /// offset 0, which counts as a base, too.
-fn unneeded_base(places: &[SnapshotPosition], is_whole: bool) -> Option<usize> {
-    let bases = places.len().saturating_sub(1);
-    let replay = |nth: usize| {
-        let before = match nth.checked_sub(1) {
-            Some(before) => places.get(before)?.at,
-            None if is_whole => 0,
+fn unneeded_base(positions: &[SnapshotPosition], starts_at_zero: bool) -> Option<usize> {
+    let bases = positions.len().saturating_sub(1);
+    let replay = |index: usize| {
+        let before = match index.checked_sub(1) {
+            Some(before) => positions.get(before)?.log_bytes,
+            None if starts_at_zero => 0,
             None => return None,
         };
-        Some((places.get(nth + 1)?.at.saturating_sub(before), nth))
+        Some((positions.get(index + 1)?.log_bytes.saturating_sub(before), index))
     };
-    let too_near = |(replay, nth): &(u64, usize)| {
-        places.get(*nth).is_some_and(|place| *replay <= (2 * place.bytes).max(DISTANCE_BYTES))
+    let is_too_close = |(replay, index): &(u64, usize)| {
+        positions
+            .get(*index)
+            .is_some_and(|position| *replay <= (2 * position.bytes).max(DISTANCE_BYTES))
     };
     let replays = (0..bases).filter_map(replay);
-    let near = replays.clone().find(too_near);
-    let found = match near {
+    let too_close = replays.clone().find(is_too_close);
+    let candidate = match too_close {
         None if bases > BASES_MAX => replays.min(),
-        found => found,
+        candidate => candidate,
     };
-    found.map(|(_, nth)| nth)
+    candidate.map(|(_, index)| index)
 }
 
 #[cfg(test)]
@@ -133,30 +139,42 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
 
     /// What remains of snapshots that were taken one after another at these positions.
-    fn left(ats: impl Iterator<Item = u64>, bytes: u64, is_whole: bool) -> Vec<u64> {
-        let mut places: Vec<SnapshotPosition> = Vec::new();
-        for at in ats {
-            places.push(SnapshotPosition { at, bytes });
-            while let Some(spare) = unneeded_base(&places, is_whole) {
-                places.remove(spare);
+    fn retained_positions(
+        log_positions: impl Iterator<Item = u64>,
+        bytes: u64,
+        starts_at_zero: bool,
+    ) -> Vec<u64> {
+        let mut positions: Vec<SnapshotPosition> = Vec::new();
+        for log_bytes in log_positions {
+            positions.push(SnapshotPosition { log_bytes, bytes });
+            while let Some(unneeded) = unneeded_base(&positions, starts_at_zero) {
+                positions.remove(unneeded);
             }
         }
-        places.iter().map(|place| place.at / MIB).collect()
+        positions.iter().map(|position| position.log_bytes / MIB).collect()
     }
 
     #[test]
-    fn bases_stand_as_far_apart_as_a_replay_may_be_long() {
-        assert_eq!(left((1..=12).map(|n| n * MIB), 1, true), [4, 8, 12]);
-        assert_eq!(left((1..=12).map(|n| n * MIB), 1, false), [1, 5, 9, 12], "the first is needed");
-        assert_eq!(left((1..=3).map(|n| n * 20 * MIB), 1, true), [20, 40, 60]);
-        assert_eq!(left((1..=12).map(|n| n * MIB), 3 * MIB, true), [6, 12], "they are long");
+    fn base_snapshots_are_spaced_by_replay_distance() {
+        assert_eq!(retained_positions((1..=12).map(|n| n * MIB), 1, true), [4, 8, 12]);
+        assert_eq!(
+            retained_positions((1..=12).map(|n| n * MIB), 1, false),
+            [1, 5, 9, 12],
+            "the first is needed"
+        );
+        assert_eq!(retained_positions((1..=3).map(|n| n * 20 * MIB), 1, true), [20, 40, 60]);
+        assert_eq!(
+            retained_positions((1..=12).map(|n| n * MIB), 3 * MIB, true),
+            [6, 12],
+            "they are long"
+        );
     }
 
     #[test]
-    fn there_are_never_too_many_and_they_stay_spread() {
-        let left = left((1..=1_000).map(|n| n * 20 * MIB), 1, true);
-        assert_eq!(left.len(), BASES_MAX + 1);
-        let gaps = left.iter().zip(&left[1..]).map(|(before, after)| after - before);
-        assert!(gaps.clone().max() <= Some(4 * 20_000 / BASES_MAX as u64), "{left:?}");
+    fn base_snapshots_are_bounded_and_evenly_spread() {
+        let retained = retained_positions((1..=1_000).map(|n| n * 20 * MIB), 1, true);
+        assert_eq!(retained.len(), BASES_MAX + 1);
+        let gaps = retained.iter().zip(&retained[1..]).map(|(before, after)| after - before);
+        assert!(gaps.clone().max() <= Some(4 * 20_000 / BASES_MAX as u64), "{retained:?}");
     }
 }

@@ -16,7 +16,7 @@ use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::quorum::divergence::{LogOutline, LogPosition};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
-use crate::quorum::fs_util::{TEMPORARY, crc_of, read_all};
+use crate::quorum::fs_util::{TEMP_SUFFIX, crc_of, read_all};
 use crate::quorum::openraft_types::{CommittedLeaderId, Member, SnapshotMeta, Vote};
 
 /// A snapshot with its metadata for openraft.
@@ -50,8 +50,9 @@ impl Drop for SnapshotFilesInner {
 
 impl SnapshotFiles {
     /// Opens a snapshot in this directory.
-    pub(super) fn open(directory: &Path, kept: &SnapshotSummary) -> Result<Self> {
-        let paths = [kept.side_name(), kept.id.file_name()].map(|name| directory.join(name));
+    pub(super) fn open(directory: &Path, summary: &SnapshotSummary) -> Result<Self> {
+        let paths = [summary.raft_state_file_name(), summary.id.file_name()]
+            .map(|name| directory.join(name));
         let open = |path: &Path| {
             File::open(path).with_context(|| format!("cannot open {}", path.display()))
         };
@@ -62,8 +63,9 @@ impl SnapshotFiles {
     /// Creates files for a snapshot from a peer. Each transfer has its own, since openraft may still be
     /// installing the previous one.
     fn create(directory: &Path, transfer: u64) -> Result<Self> {
-        let paths = ["yakt", "checkpoint"]
-            .map(|half| directory.join(format!("received-{transfer}.{half}{TEMPORARY}")));
+        let paths = ["yakt", "checkpoint"].map(|extension| {
+            directory.join(format!("received-{transfer}.{extension}{TEMP_SUFFIX}"))
+        });
         let create = |path: &Path| {
             let file =
                 File::options().read(true).write(true).create(true).truncate(true).open(path);
@@ -82,9 +84,9 @@ impl SnapshotFiles {
 
     /// Where the log of this snapshot ends, with its epochs. Blocks.
     pub(in crate::quorum) fn log_outline(&self) -> Result<LogOutline> {
-        let side = self.read_raft_state()?;
-        let SnapshotId { end_offset, epoch } = side.kept.id;
-        let epochs = MetadataLog::without_records(end_offset, side.index.epochs());
+        let raft_state = self.read_raft_state()?;
+        let SnapshotId { end_offset, epoch } = raft_state.summary.id;
+        let epochs = MetadataLog::without_records(end_offset, raft_state.index.epochs());
         Ok(LogOutline { position: LogPosition { end_offset, epoch }, epochs })
     }
 
@@ -108,7 +110,9 @@ impl SnapshotFiles {
         let lengths = [length(&self.0.files[0])?, length(&self.0.files[1])?];
         let chunks = lengths.into_iter().enumerate().flat_map(|(file, length)| {
             let positions = (0..length).step_by(CHUNK_BYTES);
-            positions.map(move |at| (file, at, CHUNK_BYTES.min((length - at) as usize)))
+            positions.map(move |position| {
+                (file, position, CHUNK_BYTES.min((length - position) as usize))
+            })
         });
         let chunks = stream::iter(chunks).then(move |chunk| self.clone().read(chunk));
         let begin = stream::iter([Ok(SnapshotStep::Begin { vote, meta, lengths })]);
@@ -127,12 +131,12 @@ impl SnapshotFiles {
 
     /// Checks both files against the length and the checksum. Blocks.
     fn verify(&self) -> Result<()> {
-        let written = self.read_raft_state()?.kept.checkpoint;
+        let expected = self.read_raft_state()?.summary.checkpoint;
         let (checkpoint, _) = self.checkpoint();
         let length = checkpoint.metadata().context("cannot read the checkpoint")?.len();
-        ensure!(length == written.bytes, "{length} bytes instead of {}", written.bytes);
+        ensure!(length == expected.bytes, "{length} bytes instead of {}", expected.bytes);
         let crc = crc_of(checkpoint).context("cannot read the checkpoint")?;
-        ensure!(crc == written.crc, "the checkpoint has a wrong checksum");
+        ensure!(crc == expected.crc, "the checkpoint has a wrong checksum");
         Ok(())
     }
 }
@@ -168,8 +172,8 @@ impl IncomingSnapshot {
         let files = self.files.clone();
         let write = move || -> Result<()> {
             let file = files.0.files.get(file).context("there are two files")?;
-            let written = file.write_all_at(&bytes, position).and_then(|()| file.sync_data());
-            written.context("cannot write the snapshot")
+            let result = file.write_all_at(&bytes, position).and_then(|()| file.sync_data());
+            result.context("cannot write the snapshot")
         };
         spawn_blocking(write).await?
     }
@@ -190,11 +194,11 @@ mod tests {
 
     /// The leader's connection closed while this node installed the snapshot.
     #[tokio::test]
-    async fn a_snapshot_that_is_sent_again_leaves_the_first_one_alone() {
+    async fn repeated_transfer_uses_separate_files() {
         let directory = tempfile::tempdir().unwrap();
         let begin = |transfer| {
-            let of = (Vote::new(1, 1), SnapshotMeta::default());
-            IncomingSnapshot::begin(directory.path(), transfer, of, [3, 0]).unwrap()
+            let header = (Vote::new(1, 1), SnapshotMeta::default());
+            IncomingSnapshot::begin(directory.path(), transfer, header, [3, 0]).unwrap()
         };
         let mut first = begin(0);
         first.write(0, 0, Bytes::from_static(b"one")).await.unwrap();

@@ -3,8 +3,8 @@
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    ATTRIBUTES_AT, BATCH_BYTES_MAX, Batch, CONTROL, CRC_AT, HEADER_BYTES, LENGTH_PREFIX_BYTES,
-    MAGIC, RawRecords, put_at,
+    ATTRIBUTES_OFFSET, BATCH_BYTES_MAX, Batch, CONTROL, CRC_OFFSET, HEADER_BYTES,
+    LENGTH_PREFIX_BYTES, MAGIC, RawRecords, put_at,
 };
 use crate::ids::{Epoch, Millis, Offset};
 use crate::records::Record;
@@ -59,9 +59,9 @@ impl BatchBuilder {
     }
 
     /// Removes everything after the mark.
-    pub fn undo(&mut self, to: BatchMark) {
-        self.bytes.truncate(to.size);
-        self.count = to.count;
+    pub fn undo(&mut self, mark: BatchMark) {
+        self.bytes.truncate(mark.size);
+        self.count = mark.count;
     }
 
     /// The data records after the mark, decoded from the written bytes.
@@ -69,7 +69,7 @@ impl BatchBuilder {
         let raw = RawRecords {
             input: RecordReader::new(self.bytes.get(mark.size..).unwrap_or_default()),
             offset: self.base_offset + i64::from(mark.count),
-            left: self.count - mark.count,
+            remaining: self.count - mark.count,
             control: false,
         };
         raw.decoded()
@@ -122,8 +122,8 @@ impl BatchBuilder {
         for (to, from) in self.bytes.iter_mut().zip(&header) {
             *to = *from;
         }
-        let crc = crc32c::crc32c(self.bytes.get(ATTRIBUTES_AT..).unwrap_or_default());
-        put_at(&mut self.bytes, CRC_AT, crc.to_be_bytes());
+        let crc = crc32c::crc32c(self.bytes.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
+        put_at(&mut self.bytes, CRC_OFFSET, crc.to_be_bytes());
         // Caches count a batch by its length. After an undo the buffer can be many times as large.
         let is_oversized = self.bytes.capacity() > 2 * self.bytes.len();
         Ok(Batch(if is_oversized { self.bytes.to_vec().into() } else { self.bytes.freeze() }))
@@ -154,11 +154,11 @@ impl BatchBuilder {
             + key_size
             + field_codec::zigzag_size(value_length)
             + value_size;
-        let whole = field_codec::zigzag_size(size as i32) + size;
-        if self.bytes.len() + whole > BATCH_BYTES_MAX {
+        let total_size = field_codec::zigzag_size(size as i32) + size;
+        if self.bytes.len() + total_size > BATCH_BYTES_MAX {
             return Err(too_large());
         }
-        self.bytes.reserve(whole);
+        self.bytes.reserve(total_size);
         field_codec::put_zigzag(&mut self.bytes, size as i32);
         self.bytes.put_u8(0);
         field_codec::put_zigzag(&mut self.bytes, 0);

@@ -41,7 +41,7 @@ fn the_first_batch_of_a_quorum_has_kafkas_bytes() {
     assert_eq!(footer.0.as_ref(), expected);
 }
 
-fn some_batch() -> Batch {
+fn sample_batch() -> Batch {
     batch_at(7)
 }
 
@@ -51,13 +51,13 @@ fn batch_at(offset: Offset) -> Batch {
 }
 
 #[test]
-fn a_damaged_batch_is_found() {
-    let batch = some_batch();
+fn corrupt_batch_is_detected() {
+    let batch = sample_batch();
     batch.verify().unwrap();
-    for at in (8..12).chain(16..batch.len()) {
+    for position in (8..12).chain(16..batch.len()) {
         let mut bytes = batch.0.to_vec();
-        bytes[at] ^= 1;
-        assert!(Batch(bytes.into()).verify().is_err(), "byte {at}");
+        bytes[position] ^= 1;
+        assert!(Batch(bytes.into()).verify().is_err(), "byte {position}");
     }
     assert!(Batch(batch.0.slice(..batch.len() - 1)).verify().is_err());
     assert!(Batch(Default::default()).verify().is_err());
@@ -65,22 +65,22 @@ fn a_damaged_batch_is_found() {
 }
 
 #[test]
-fn a_run_is_split_into_batches() {
-    let batches = [some_batch(), batch_at(9)];
-    let run: Vec<u8> = batches.iter().flat_map(|batch| batch.0.to_vec()).collect();
-    assert_eq!(Batch::split(run.clone().into(), CutTail::Refuse).unwrap(), batches);
-    for cut in [1, batches[1].len() - 1] {
-        let cut: Bytes = run[..run.len() - cut].to_vec().into();
-        assert_eq!(Batch::split(cut.clone(), CutTail::Ignore).unwrap(), batches[..1]);
-        assert!(Batch::split(cut, CutTail::Refuse).is_err());
+fn concatenated_batches_are_split() {
+    let batches = [sample_batch(), batch_at(9)];
+    let bytes: Vec<u8> = batches.iter().flat_map(|batch| batch.0.to_vec()).collect();
+    assert_eq!(Batch::split(bytes.clone().into(), CutTail::Refuse).unwrap(), batches);
+    for missing_bytes in [1, batches[1].len() - 1] {
+        let truncated: Bytes = bytes[..bytes.len() - missing_bytes].to_vec().into();
+        assert_eq!(Batch::split(truncated.clone(), CutTail::Ignore).unwrap(), batches[..1]);
+        assert!(Batch::split(truncated, CutTail::Refuse).is_err());
     }
-    let mut other_magic = run;
+    let mut other_magic = bytes;
     other_magic[16] = 1;
     assert!(Batch::split(other_magic.into(), CutTail::Ignore).is_err());
 }
 
 #[test]
-fn batches_have_bounds() {
+fn empty_and_oversized_batches_are_rejected() {
     assert!(Batch::build(0, 1, 0, 30, &[]).is_err());
     let value = "x".repeat(STRING_BYTES_MAX);
     let config = ConfigRecord { resource_type: 2, value: Some(value), ..Default::default() };
@@ -138,7 +138,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn records_come_back_from_a_batch(
+    fn records_round_trip_through_batch(
         records in prop::collection::vec(prop_oneof![any_partition(), any_change(), any_config()], 1..40),
         base_offset in 0..i64::MAX / 2, epoch in 1..i32::MAX, time in any::<i64>(),
     ) {
@@ -162,7 +162,7 @@ proptest! {
 }
 
 #[test]
-fn a_batch_holds_no_memory_of_records_that_were_undone() {
+fn undone_records_do_not_retain_memory() {
     let mut builder = BatchBuilder::new(0, 1, 0);
     let record = Record::from(NoOpRecord {});
     builder.push(&record, 30).unwrap();

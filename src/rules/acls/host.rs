@@ -16,10 +16,10 @@ pub(super) fn check(host: &str, metadata_version: i16) -> Result<(), Refusal> {
         return Ok(());
     };
     if metadata_version < gate::CIDR_ACLS {
-        let needed = features::metadata_version(gate::CIDR_ACLS);
-        let needed = needed.map(ToString::to_string).unwrap_or_default();
+        let required_version = features::metadata_version(gate::CIDR_ACLS);
+        let required_version = required_version.map(ToString::to_string).unwrap_or_default();
         return Err(refusal::unsupported_version(format!(
-            "CIDR-based ACL host patterns require metadata version {needed} or higher."
+            "CIDR-based ACL host patterns require metadata version {required_version} or higher."
         )));
     }
     let is_range = if address.contains(':') {
@@ -43,7 +43,7 @@ pub(in crate::rules) fn matches(host: &str, address: IpAddr) -> bool {
         return true;
     }
     let Some((first, length)) = host.split_once('/') else {
-        return parse(host).is_some_and(|it| it.to_canonical() == address);
+        return parse(host).is_some_and(|parsed| parsed.to_canonical() == address);
     };
     let Some(length) = prefix_length(length) else {
         return false;
@@ -69,28 +69,28 @@ fn parse(address: &str) -> Option<IpAddr> {
         let bits = octets.fold(0, |bits, octet| bits << 8 | u32::from(octet));
         return Some(Ipv4Addr::from_bits(bits).into());
     }
-    ipv6(address).map(IpAddr::V6)
+    parse_ipv6(address).map(IpAddr::V6)
 }
 
 /// Parsed like in Java: brackets, a zone and additional leading zeros are allowed, which Rust's parser
 /// refuses.
-fn ipv6(address: &str) -> Option<Ipv6Addr> {
-    let inner = address.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+fn parse_ipv6(address: &str) -> Option<Ipv6Addr> {
+    let inner = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let address = inner.unwrap_or(address);
     let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
     if zone.is_empty() || zone.contains([':', '%']) {
         return None;
     }
-    let mut short = String::with_capacity(address.len());
-    let mut letters = address.chars().peekable();
-    while let Some(letter) = letters.next() {
-        let begins = short.is_empty() || short.ends_with([':', '.']);
-        let goes_on = letters.peek().is_some_and(char::is_ascii_hexdigit);
-        if letter != '0' || !begins || !goes_on {
-            short.push(letter);
+    let mut normalized = String::with_capacity(address.len());
+    let mut chars = address.chars().peekable();
+    while let Some(c) = chars.next() {
+        let is_group_start = normalized.is_empty() || normalized.ends_with([':', '.']);
+        let has_next_digit = chars.peek().is_some_and(char::is_ascii_hexdigit);
+        if c != '0' || !is_group_start || !has_next_digit {
+            normalized.push(c);
         }
     }
-    short.parse().ok()
+    normalized.parse().ok()
 }
 
 /// The length of the prefix, parsed like in Java: a sign is allowed.
@@ -102,7 +102,7 @@ fn prefix_length(text: &str) -> Option<u32> {
 pub(in crate::rules) fn java_address(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
+        IpAddr::V6(address) => address.segments().map(|segment| format!("{segment:x}")).join(":"),
     }
 }
 
@@ -113,14 +113,14 @@ fn is_ipv4(address: &str) -> bool {
 
 /// Java converts an IPv4-mapped IPv6 address to IPv4, and then refuses it as an IPv6 address.
 fn is_ipv6(address: &str) -> bool {
-    ipv6(address).is_some_and(|it| it.to_ipv4_mapped().is_none())
+    parse_ipv6(address).is_some_and(|parsed| parsed.to_ipv4_mapped().is_none())
 }
 
-/// Whether the text is a number with a limited number of digits, up to `most`.
-fn is_number(text: &str, digits_max: usize, most: u32) -> bool {
+/// Whether the text is a number with a limited number of digits, up to `max`.
+fn is_number(text: &str, digits_max: usize, max: u32) -> bool {
     (1..=digits_max).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_digit())
-        && text.parse::<u32>().is_ok_and(|number| number <= most)
+        && text.parse::<u32>().is_ok_and(|number| number <= max)
 }
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_about_addresses_however_they_are_written() {
+    fn host_matches_any_address_notation() {
         let check = |host: &str, address: &str, expected: bool| {
             let address = address.parse::<IpAddr>().unwrap();
             assert_eq!(matches(host, address), expected, "{host} {address}");
@@ -159,8 +159,8 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_those_that_kafka_takes() {
-        let refused = |host: &str, level| check(host, level).err().map(|refusal| refusal.code());
+    fn cidr_ranges_are_validated_like_kafka() {
+        let error_code = |host: &str, level| check(host, level).err().map(|refusal| refusal.code());
         for host in [
             "*",
             "some.host",
@@ -183,7 +183,7 @@ mod tests {
             "::1/+64",
             "1::0010.0.0.1/104",
         ] {
-            assert_eq!(refused(host, 32), None, "{host}");
+            assert_eq!(error_code(host, 32), None, "{host}");
         }
         for host in [
             "",
@@ -213,11 +213,11 @@ mod tests {
             "::1/ 64",
             "fe80::1%e:h/64",
         ] {
-            assert_eq!(refused(host, 32), Some(42), "{host}");
+            assert_eq!(error_code(host, 32), Some(42), "{host}");
         }
-        assert_eq!(refused("10.0.0.0/8", 31), Some(35));
-        assert_eq!(refused("host/8", 31), Some(35));
-        assert_eq!(refused("some.host", 7), None);
+        assert_eq!(error_code("10.0.0.0/8", 31), Some(35));
+        assert_eq!(error_code("host/8", 31), Some(35));
+        assert_eq!(error_code("some.host", 7), None);
         let text = check("10.0.0.0/8", 31).expect_err("too early").text;
         assert!(text.contains("metadata version 4.4-IV1 or higher"), "{text}");
     }

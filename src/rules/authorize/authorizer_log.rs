@@ -16,16 +16,16 @@ pub(super) const LINES_MAX: u32 = 1_000;
 
 /// The results for one request.
 #[derive(Debug, Default)]
-pub(super) struct AuthorizerAnswerCounts {
+pub(super) struct AuthorizationCounts {
     pub(super) allowed: Cell<u64>,
     pub(super) denied: Cell<u64>,
     /// By level: info, debug, trace.
     lines: [Cell<u32>; 3],
 }
 
-impl AuthorizerAnswerCounts {
+impl AuthorizationCounts {
     /// Whether another line may be written at this level.
-    fn has_room(&self, level: usize) -> bool {
+    fn try_count_line(&self, level: usize) -> bool {
         let lines = &self.lines[level];
         lines.set(lines.get().saturating_add(1));
         lines.get() <= LINES_MAX
@@ -34,48 +34,48 @@ impl AuthorizerAnswerCounts {
 
 /// The effect of a result, which determines the level of its line.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AnswerEffect {
+pub(super) enum ResultEffect {
     /// It decides whether the caller gets what it requested.
-    Decides,
+    Required,
     /// A denial omits a part of the response, or another permission is checked.
-    Shapes,
+    Filtering,
     /// The response tells the caller its permissions.
-    Tells,
+    Informational,
 }
 
 impl RequestAuthorizer<'_> {
     /// Writes the line of a result if its level is enabled.
-    pub(super) fn note(
+    pub(super) fn log_result(
         &self,
         operation: AclOperation,
         resource: AclResource<'_>,
         rule: MatchingRule<'_>,
-        weight: AnswerEffect,
+        effect: ResultEffect,
     ) {
-        let answered = if rule.allows() { &self.answers.allowed } else { &self.answers.denied };
-        answered.set(answered.get() + 1);
+        let counter = if rule.allows() { &self.counts.allowed } else { &self.counts.denied };
+        counter.set(counter.get() + 1);
         let line = AuthorizerLogLine { authorizer: self, operation, resource, rule };
         macro_rules! say {
             ($level:ident, $number:literal) => {
                 if tracing::enabled!(target: "kafka.authorizer.logger", tracing::Level::$level)
-                    && self.answers.has_room($number)
+                    && self.counts.try_count_line($number)
                 {
                     tracing::event!(target: "kafka.authorizer.logger", tracing::Level::$level, "{line}");
                 }
             };
         }
-        match (rule.allows(), weight) {
-            (true, AnswerEffect::Decides | AnswerEffect::Shapes) => say!(DEBUG, 1),
-            (false, AnswerEffect::Decides) => say!(INFO, 0),
+        match (rule.allows(), effect) {
+            (true, ResultEffect::Required | ResultEffect::Filtering) => say!(DEBUG, 1),
+            (false, ResultEffect::Required) => say!(INFO, 0),
             _ => say!(TRACE, 2),
         }
     }
 
     /// Writes the number of missing lines.
-    pub(super) fn close(&self) {
+    pub(super) fn log_omitted_count(&self) {
         macro_rules! say {
             ($level:ident, $number:literal) => {
-                let more = self.answers.lines[$number].get().saturating_sub(LINES_MAX);
+                let more = self.counts.lines[$number].get().saturating_sub(LINES_MAX);
                 if more > 0 {
                     let (who, api) = (OneLine(&self.caller.principal), self.api);
                     tracing::event!(
@@ -103,7 +103,7 @@ pub(super) struct AuthorizerLogLine<'a> {
 impl fmt::Display for AuthorizerLogLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { authorizer, operation, resource, rule } = self;
-        let answer = if rule.allows() { "Allowed" } else { "Denied" };
+        let result = if rule.allows() { "Allowed" } else { "Denied" };
         let host =
             authorizer.address.map_or_else(|| authorizer.caller.host.clone(), host::java_address);
         let kind = match resource {
@@ -116,7 +116,7 @@ impl fmt::Display for AuthorizerLogLine<'_> {
         };
         write!(
             f,
-            "Principal = {} is {answer} operation = {} from host = {host} on resource = {kind}:LITERAL:{} \
+            "Principal = {} is {result} operation = {} from host = {host} on resource = {kind}:LITERAL:{} \
              for request = {:?} with resourceRefCount = 1 based on rule ",
             OneLine(&authorizer.caller.principal),
             operation_name(*operation as i8),
@@ -137,9 +137,9 @@ struct OneLine<'a>(&'a str);
 
 impl fmt::Display for OneLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|letter| match letter.is_control() {
-            true => write!(f, "{}", letter.escape_default()),
-            false => write!(f, "{letter}"),
+        self.0.chars().try_for_each(|c| match c.is_control() {
+            true => write!(f, "{}", c.escape_default()),
+            false => write!(f, "{c}"),
         })
     }
 }

@@ -9,11 +9,11 @@ use crate::time_and_random::{Clock as _, RandomSource};
 
 /// `A READ User:a t`: allowed, for the topic of this name; `D` denies, `t+` is a prefix, `group:g` another type, and
 /// `@10.0.0.1` at the end a host.
-fn entry(words: &str) -> AccessControlEntryRecord {
-    let (words, host) = words.split_once(" @").unwrap_or((words, "*"));
-    let words: Vec<&str> = words.split(' ').collect();
-    let [permission, operation, principal, resource] = words[..] else {
-        panic!("{words:?}");
+fn entry(spec: &str) -> AccessControlEntryRecord {
+    let (spec, host) = spec.split_once(" @").unwrap_or((spec, "*"));
+    let spec: Vec<&str> = spec.split(' ').collect();
+    let [permission, operation, principal, resource] = spec[..] else {
+        panic!("{spec:?}");
     };
     let (resource_type, name) = match resource.split_once(':') {
         Some(("group", name)) => (3, name),
@@ -33,8 +33,8 @@ fn entry(words: &str) -> AccessControlEntryRecord {
 }
 
 fn operation_of(name: &str) -> i8 {
-    let named = |code: &i8| super::super::acls::operation_name(*code) == name;
-    (0..16).find(named).unwrap_or_else(|| panic!("{name}"))
+    let has_name = |code: &i8| super::super::acls::operation_name(*code) == name;
+    (0..16).find(has_name).unwrap_or_else(|| panic!("{name}"))
 }
 
 const OPERATIONS: [AclOperation; 13] = [
@@ -60,7 +60,7 @@ fn fixture(entries: impl Iterator<Item = AccessControlEntryRecord>) -> TestClust
     fixture.write(
         (1..)
             .zip(entries)
-            .map(|(id, it)| AccessControlEntryRecord { id: Uuid::from_u128(id), ..it }),
+            .map(|(id, entry)| AccessControlEntryRecord { id: Uuid::from_u128(id), ..entry }),
     );
     fixture
 }
@@ -68,29 +68,31 @@ fn fixture(entries: impl Iterator<Item = AccessControlEntryRecord>) -> TestClust
 /// Whether these requests (`User:a READ t`, `@` for the host) are allowed with these entries.
 #[track_caller]
 fn check(entries: &[&str], allow_everyone: bool, allowed: &[&str], denied: &[&str]) {
-    let mut fixture = fixture(entries.iter().map(|it| entry(it)));
+    let mut fixture = fixture(entries.iter().map(|spec| entry(spec)));
     fixture.settings.allow_everyone_if_no_acl_found = allow_everyone;
-    for (questions, expected) in [(allowed, true), (denied, false)] {
-        for question in questions {
-            let (words, host) = question.split_once(" @").unwrap_or((question, "192.168.0.1"));
-            let words: Vec<&str> = words.split(' ').collect();
-            let [principal, operation, resource] = words[..] else { panic!("{question}") };
+    for (requests, expected) in [(allowed, true), (denied, false)] {
+        for request in requests {
+            let (spec, host) = request.split_once(" @").unwrap_or((request, "192.168.0.1"));
+            let parts: Vec<&str> = spec.split(' ').collect();
+            let [principal, operation, resource] = parts[..] else { panic!("{request}") };
             fixture.caller.principal = principal.into();
             fixture.caller.host = host.to_owned();
             let resource = match resource.strip_prefix("group:") {
                 Some(name) => AclResource::Group(name),
                 None => AclResource::Topic(resource),
             };
-            let operation = OPERATIONS.into_iter().find(|it| *it as i8 == operation_of(operation));
+            let operation = OPERATIONS
+                .into_iter()
+                .find(|candidate| *candidate as i8 == operation_of(operation));
             let authorizer = RequestAuthorizer::of(&fixture.ctx(0), ApiKey::Metadata);
-            let answer = authorizer.may(operation.unwrap(), resource);
-            assert_eq!(answer, expected, "{question}, under {entries:?}");
+            let actual = authorizer.may(operation.unwrap(), resource);
+            assert_eq!(actual, expected, "{request}, under {entries:?}");
         }
     }
 }
 
 #[test]
-fn the_answers_are_kafkas() {
+fn authorization_results_match_kafka() {
     check(&[], false, &["User:super READ t"], &["User:a READ t"]);
     check(&[], true, &["User:a READ t"], &[]);
     check(&["A READ User:b t"], true, &["User:a READ t2"], &["User:a READ t"]);
@@ -153,55 +155,59 @@ fn the_answers_are_kafkas() {
 }
 
 /// The rule as it reads, over all entries one by one.
-fn naive(
+fn naive_authorize(
     authorizer: &RequestAuthorizer<'_>,
     operation: AclOperation,
     resource: AclResource<'_>,
 ) -> bool {
     let (kind, name) = (resource.kind(), resource.name());
-    let on = |it: &&AccessControlEntryRecord| {
-        let fits = match it.pattern_type {
-            3 => it.resource_name == name || it.resource_name == "*",
-            _ => name.starts_with(&it.resource_name),
+    let matches_resource = |entry: &&AccessControlEntryRecord| {
+        let matches_name = match entry.pattern_type {
+            3 => entry.resource_name == name || entry.resource_name == "*",
+            _ => name.starts_with(&entry.resource_name),
         };
-        it.resource_type == kind && fits
+        entry.resource_type == kind && matches_name
     };
     let entries: Vec<&AccessControlEntryRecord> =
-        authorizer.image.acls().map(|it| &it.value).filter(on).collect();
-    let mine = |it: &&&AccessControlEntryRecord| {
-        let who = [&*authorizer.caller.principal, "User:*"].contains(&&*it.principal);
-        who && (it.host == "*" || it.host == authorizer.caller.host)
+        authorizer.image.acls().map(|entry| &entry.value).filter(matches_resource).collect();
+    let matches_caller = |entry: &&&AccessControlEntryRecord| {
+        let matches_principal =
+            [&*authorizer.caller.principal, "User:*"].contains(&&*entry.principal);
+        matches_principal && (entry.host == "*" || entry.host == authorizer.caller.host)
     };
-    let is = |entry: &AccessControlEntryRecord, codes: &[i8]| codes.contains(&entry.operation);
+    let has_operation =
+        |entry: &AccessControlEntryRecord, codes: &[i8]| codes.contains(&entry.operation);
     let code = operation as i8;
     let implied_by: &[i8] = match operation {
         AclOperation::Describe => &[2, 8, 3, 4, 6, 7],
         AclOperation::DescribeConfigs => &[2, 10, 11],
         _ => &[2, code],
     };
-    let mut denying = entries.iter().filter(mine).filter(|it| it.permission_type == 2);
-    if denying.any(|it| is(it, &[2, code])) {
+    let mut denying =
+        entries.iter().filter(matches_caller).filter(|entry| entry.permission_type == 2);
+    if denying.any(|entry| has_operation(entry, &[2, code])) {
         return false;
     }
-    let mut allowing = entries.iter().filter(mine).filter(|it| it.permission_type == 3);
-    allowing.any(|it| is(it, implied_by))
+    let mut allowing =
+        entries.iter().filter(matches_caller).filter(|entry| entry.permission_type == 3);
+    allowing.any(|entry| has_operation(entry, implied_by))
         || entries.is_empty() && authorizer.settings.allow_everyone_if_no_acl_found
 }
 
 /// Whether this may be done with some topic: one of all that could be.
 fn naive_some_topic(authorizer: &RequestAuthorizer<'_>, operation: AclOperation) -> bool {
-    let names = authorizer.image.acls().filter(|it| it.resource_type == 2).flat_map(|it| {
-        let longer = format!("{}zz", it.resource_name);
-        [Some(it.resource_name.clone()), (it.pattern_type == 4).then_some(longer)]
-    });
-    names
-        .flatten()
-        .chain(["zz".to_owned()])
-        .any(|it| it != "*" && naive(authorizer, operation, AclResource::Topic(&it)))
+    let names =
+        authorizer.image.acls().filter(|entry| entry.resource_type == 2).flat_map(|entry| {
+            let longer = format!("{}zz", entry.resource_name);
+            [Some(entry.resource_name.clone()), (entry.pattern_type == 4).then_some(longer)]
+        });
+    names.flatten().chain(["zz".to_owned()]).any(|name| {
+        name != "*" && naive_authorize(authorizer, operation, AclResource::Topic(&name))
+    })
 }
 
 #[test]
-fn the_index_answers_what_the_entries_say() {
+fn acl_index_matches_naive_scan() {
     for seed in 0..300 {
         let rng = RandomSource::seeded(seed);
         let pick = |list: &[&'static str]| list[rng.below(list.len())];
@@ -230,24 +236,24 @@ fn the_index_answers_what_the_entries_say() {
         for name in names.iter().chain(&["abcd", "", "ac", "é "]) {
             for resource in [AclResource::Topic(name), AclResource::Group(name)] {
                 for operation in OPERATIONS {
-                    let answer = authorizer.may(operation, resource);
-                    let expected = naive(&authorizer, operation, resource);
-                    assert_eq!(answer, expected, "seed {seed}, {operation:?} {resource:?}");
+                    let actual = authorizer.may(operation, resource);
+                    let expected = naive_authorize(&authorizer, operation, resource);
+                    assert_eq!(actual, expected, "seed {seed}, {operation:?} {resource:?}");
                 }
             }
         }
-        let some = authorizer.may_with_some_topic(AclOperation::Write);
+        let actual = authorizer.may_with_some_topic(AclOperation::Write);
         let expected = naive_some_topic(&authorizer, AclOperation::Write);
-        assert_eq!(some, expected, "seed {seed}");
+        assert_eq!(actual, expected, "seed {seed}");
     }
 }
 
 #[test]
-fn a_question_among_many_entries_takes_microseconds() {
-    let entries = (0..100_000).map(|it| match it % 3 {
-        0 => entry(&format!("A READ User:u{it} topic")),
-        1 => entry(&format!("A READ User:a topic-{it}")),
-        _ => entry(&format!("A READ User:a topic-{it}+")),
+fn authorization_is_fast_with_many_acls() {
+    let entries = (0..100_000).map(|i| match i % 3 {
+        0 => entry(&format!("A READ User:u{i} topic")),
+        1 => entry(&format!("A READ User:a topic-{i}")),
+        _ => entry(&format!("A READ User:a topic-{i}+")),
     });
     let mut fixture = fixture(entries);
     fixture.caller.principal = "User:a".into();
@@ -255,19 +261,19 @@ fn a_question_among_many_entries_takes_microseconds() {
     let ctx = fixture.ctx(0);
     let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
     let clock = crate::time_and_random::SystemClock::new();
-    let began = clock.ticks();
-    let asked = (0..1_000).filter(|it| {
-        let name = format!("topic-{}{}", it * 7, "x".repeat(200));
+    let start = clock.ticks();
+    let allowed = (0..1_000).filter(|i| {
+        let name = format!("topic-{}{}", i * 7, "x".repeat(200));
         authorizer.may(AclOperation::Read, AclResource::Topic(&name))
     });
-    assert!(asked.count() > 300);
+    assert!(allowed.count() > 300);
     // Over all entries it would take minutes.
-    let took_ms = clock.ticks().ms_since(began);
-    assert!(took_ms < 5_000, "{took_ms} ms");
+    let elapsed_ms = clock.ticks().ms_since(start);
+    assert!(elapsed_ms < 5_000, "{elapsed_ms} ms");
 }
 
 #[test]
-fn operations_are_the_bits_that_a_broker_sends() {
+fn authorized_operations_bits_match_broker() {
     let mut fixture = fixture([entry("A READ User:a t")].into_iter());
     let bits = |fixture: &TestCluster, resource| {
         RequestAuthorizer::of(&fixture.ctx(0), ApiKey::Metadata).operations(resource)
@@ -275,7 +281,8 @@ fn operations_are_the_bits_that_a_broker_sends() {
     fixture.caller.principal = "User:a".into();
     assert_eq!(bits(&fixture, AclResource::Topic("t")), 1 << 3 | 1 << 8);
     fixture.settings.authorizer_is_set = false;
-    let all = [AclResource::Topic("t"), AclResource::Cluster].map(|it| bits(&fixture, it));
+    let all =
+        [AclResource::Topic("t"), AclResource::Cluster].map(|resource| bits(&fixture, resource));
     assert_eq!(all, [3576, 8096]);
 }
 
@@ -287,7 +294,7 @@ fn the_audit_log_has_kafkas_lines() {
     let ctx = fixture.ctx(0);
     let line = |operation, resource| {
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::ElectLeaders);
-        let rule = authorizer.rule(operation, resource);
+        let rule = authorizer.find_rule(operation, resource);
         authorizer_log::AuthorizerLogLine { authorizer: &authorizer, operation, resource, rule }
             .to_string()
     };
@@ -311,9 +318,9 @@ fn the_audit_log_has_kafkas_lines() {
 
 /// Where the audit log goes.
 #[derive(Clone, Default)]
-struct Written(Arc<Mutex<Vec<u8>>>);
+struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl std::io::Write for Written {
+impl std::io::Write for LogBuffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -324,11 +331,11 @@ impl std::io::Write for Written {
 }
 
 #[test]
-fn a_request_that_names_much_writes_so_many_lines_and_all_of_it_is_counted() {
+fn large_request_caps_log_lines_but_counts_all() {
     let mut fixture = fixture([entry("A READ User:a t")].into_iter());
     fixture.caller.principal = "User:a".into();
-    let written = Written::default();
-    let writer = written.clone();
+    let output = LogBuffer::default();
+    let writer = output.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
     let ctx = fixture.ctx(0);
     tracing::subscriber::with_default(subscriber, || {
@@ -338,20 +345,20 @@ fn a_request_that_names_much_writes_so_many_lines_and_all_of_it_is_counted() {
             assert!(!authorizer.may(AclOperation::Delete, AclResource::Topic("t")));
         }
     });
-    let written = written.0.lock().unwrap();
-    let lines: Vec<&str> = std::str::from_utf8(&written).unwrap().lines().collect();
+    let output = output.0.lock().unwrap();
+    let lines: Vec<&str> = std::str::from_utf8(&output).unwrap().lines().collect();
     assert_eq!(lines.len(), authorizer_log::LINES_MAX as usize + 1);
     let (last, denied) = (lines.last().unwrap(), "User:a is Denied operation = DELETE");
     assert!(lines[lines.len() - 2].contains(denied), "{}", lines[lines.len() - 2]);
     assert!(last.contains("User:a has 99000 more answers for request = DeleteTopics"), "{last}");
-    let counted = &fixture.settings.authorizations;
-    assert_eq!((counted.allowed.get(), counted.denied.get()), (1, 100_000));
+    let metrics = &fixture.settings.authorizations;
+    assert_eq!((metrics.allowed.get(), metrics.denied.get()), (1, 100_000));
 }
 
 #[test]
 fn callers_on_a_trusted_listener_skip_authorization() {
     let mut fixture = fixture([entry("D ALL User:* *")].into_iter());
-    let may = |fixture: &TestCluster| {
+    let authorize = |fixture: &TestCluster| {
         let ctx = fixture.ctx(0);
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
         (
@@ -363,6 +370,6 @@ fn callers_on_a_trusted_listener_skip_authorization() {
         [("CONTROLLER", false), ("HTTP", false), ("http", true), ("node", true)]
     {
         fixture.caller.listener = listener.to_owned();
-        assert_eq!(may(&fixture), (expected, expected), "{listener}");
+        assert_eq!(authorize(&fixture), (expected, expected), "{listener}");
     }
 }

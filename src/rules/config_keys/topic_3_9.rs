@@ -2,16 +2,18 @@
 
 use std::sync::LazyLock;
 
-use super::{ConfigKey, ConfigValidator, LONG_MAX, TOPIC, boolean, int, list, long, same, string};
+use super::{
+    ConfigKey, ConfigValidator, LONG_MAX, TOPIC, boolean, int, list, long, string, synonym,
+};
 use crate::features::METADATA_VERSIONS;
 use crate::features::gate::KAFKA_3_9;
 
 /// Keys of topics in Kafka 3.9, by name.
 pub static TOPIC_3_9: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| {
     let is_same = |key: &&ConfigKey| {
-        !ADDED_LATER.contains(&key.name) && DIFFERENT.iter().all(|other| other.name != key.name)
+        !ADDED_LATER.contains(&key.name) && CHANGED_KEYS.iter().all(|other| other.name != key.name)
     };
-    let mut keys: Vec<_> = TOPIC.iter().filter(is_same).chain(DIFFERENT).copied().collect();
+    let mut keys: Vec<_> = TOPIC.iter().filter(is_same).chain(CHANGED_KEYS).copied().collect();
     keys.sort_unstable_by_key(|key| key.name);
     keys
 });
@@ -25,22 +27,22 @@ const ADDED_LATER: &[&str] = &[
 ];
 
 /// Keys that later releases have removed or changed.
-const DIFFERENT: &[ConfigKey] = &[
+const CHANGED_KEYS: &[ConfigKey] = &[
     list("cleanup.policy", "delete")
         .check(ConfigValidator::AnyOf(&["compact", "delete"]))
-        .behind(&[same("log.cleanup.policy")]),
+        .synonyms(&[synonym("log.cleanup.policy")]),
     boolean("message.downconversion.enable", "true")
-        .behind(&[same("log.message.downconversion.enable")]),
+        .synonyms(&[synonym("log.message.downconversion.enable")]),
     string("message.format.version", "3.0-IV1")
         .check(ConfigValidator::MessageFormat)
-        .behind(&[same("log.message.format.version")]),
+        .synonyms(&[synonym("log.message.format.version")]),
     long("message.timestamp.after.max.ms", LONG_MAX)
         .at_least(0)
-        .behind(&[same("log.message.timestamp.after.max.ms")]),
+        .synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
     long("message.timestamp.difference.max.ms", LONG_MAX)
         .at_least(0)
-        .behind(&[same("log.message.timestamp.difference.max.ms")]),
-    int("segment.bytes", "1073741824").at_least(14).behind(&[same("log.segment.bytes")]),
+        .synonyms(&[synonym("log.message.timestamp.difference.max.ms")]),
+    int("segment.bytes", "1073741824").at_least(14).synonyms(&[synonym("log.segment.bytes")]),
 ];
 
 /// The releases up to the first supported `metadata.version`, each with its number of `-IVn` versions.
@@ -56,10 +58,10 @@ const EARLY_RELEASES: &[(&str, u8)] = &[
 pub fn is_message_format(text: &str) -> bool {
     let parts = if text.starts_with("0.") { 3 } else { 2 };
     let patch = text.trim_end_matches('.').match_indices('.').nth(parts - 1);
-    let name = patch.map_or(text, |(at, _)| &text[..at]);
+    let name = patch.map_or(text, |(index, _)| &text[..index]);
     let is_named = |release: &str, iv: u8| name == release || name == format!("{release}-IV{iv}");
-    let mut later = METADATA_VERSIONS.iter().filter(|it| it.level <= KAFKA_3_9);
-    later.any(|it| is_named(it.release, it.iv))
+    let mut versions = METADATA_VERSIONS.iter().filter(|version| version.level <= KAFKA_3_9);
+    versions.any(|version| is_named(version.release, version.iv))
         || EARLY_RELEASES
             .iter()
             .any(|(release, ivs)| name == *release || (0..*ivs).any(|iv| is_named(release, iv)))

@@ -40,10 +40,10 @@ pub fn records(
     layers: &ConfigLayers<'_>,
     is_new: bool,
 ) -> Result<Vec<Record>, Refusal> {
-    let written = written(resource, existing, changes);
+    let entries = changed_entries(resource, existing, changes);
     let elr = ctx.image.features().elr_enabled();
-    let mut resulting = known(resource.kind, existing);
-    for (key, value) in &written {
+    let mut resulting = known_configs(resource.kind, existing);
+    for (key, value) in &entries {
         check_key(ctx, resource, existing, key, *value, elr)?;
         match value {
             Some(value) => resulting.insert(key, value),
@@ -63,12 +63,12 @@ pub fn records(
         })
     };
     // Each record repeats the resource name, so all records of a large request might not fit into memory.
-    Ok(written.into_iter().take(RECORDS_PER_DECISION_MAX + 1).map(record).collect())
+    Ok(entries.into_iter().take(RECORDS_PER_DECISION_MAX + 1).map(record).collect())
 }
 
 /// The existing configuration without unknown keys. Old logs can contain keys that were removed from Kafka,
 /// and those must not prevent other changes (`SupportedConfigChecker`, 4.3.1).
-fn known<'a>(kind: ConfigKind, existing: &Overrides<'a>) -> Overrides<'a> {
+fn known_configs<'a>(kind: ConfigKind, existing: &Overrides<'a>) -> Overrides<'a> {
     let is_known = |key: &str| {
         kind == ConfigKind::Broker || config_keys::find(config_keys::of(kind), key).is_some()
     };
@@ -77,7 +77,7 @@ fn known<'a>(kind: ConfigKind, existing: &Overrides<'a>) -> Overrides<'a> {
 
 /// Key and value of each record. Unchanged values are skipped, except for brokers, which reload a key even if
 /// its value stays the same (KAFKA-14136).
-fn written<'a>(
+fn changed_entries<'a>(
     resource: &ConfigResource,
     existing: &Overrides<'_>,
     changes: &'a ConfigChanges<'_>,
@@ -86,12 +86,12 @@ fn written<'a>(
     let is_change = |(key, value): &(&str, Option<&str>)| {
         resource.kind == ConfigKind::Broker || existing.get(key).copied() != *value
     };
-    let is_kept = |key: &str| {
+    let is_protected = |key: &str| {
         is_managed_key(resource, key)
             || is_policy_key(resource, key)
             || broker_of_key(resource, key).is_some()
     };
-    let unnamed = changes.unnamed.iter().filter(|key| !is_kept(key));
+    let unnamed = changes.unnamed.iter().filter(|key| !is_protected(key));
     let unnamed = unnamed.map(|key| (*key, None));
     named.filter(is_change).chain(unnamed).collect()
 }
@@ -213,14 +213,14 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn no_more_records_are_made_than_it_takes_to_refuse_them() {
+    fn record_generation_stops_after_limit() {
         let fixture = TestCluster::new().brokers(1);
         let keys: Vec<String> = (0..20_000).map(|key| key.to_string()).collect();
         let named = keys.iter().map(|key| (key.as_str(), None)).collect();
-        let (changes, none) = (ConfigChanges { named, unnamed: Vec::new() }, Overrides::new());
+        let (changes, empty) = (ConfigChanges { named, unnamed: Vec::new() }, Overrides::new());
         let broker = ConfigResource::broker(BrokerId(1));
-        let made =
-            records(&fixture.ctx(1), &broker, &none, &changes, &ConfigLayers::default(), false);
-        assert_eq!(made.unwrap().len(), RECORDS_PER_DECISION_MAX + 1);
+        let result =
+            records(&fixture.ctx(1), &broker, &empty, &changes, &ConfigLayers::default(), false);
+        assert_eq!(result.unwrap().len(), RECORDS_PER_DECISION_MAX + 1);
     }
 }

@@ -25,13 +25,13 @@ pub struct TopicDefaults {
 impl TopicDefaults {
     /// The values in these layers.
     pub fn of(layers: &ConfigLayers<'_>) -> Self {
-        let shown = layers.topic_keys().iter().filter(|key| !key.internal);
-        let list: Vec<_> = shown.map(|key| entry(key, layers.resolve(key))).collect();
+        let keys = layers.topic_keys().iter().filter(|key| !key.internal);
+        let list: Vec<_> = keys.map(|key| entry(key, layers.resolve(key))).collect();
         let mut encoded = BytesMut::new();
         put_length(&mut encoded, list.len());
         for config in &list {
-            let written = config.encode(&mut encoded, CONFIGS_SINCE_VERSION);
-            written.expect("names and values are shorter than the protocol's longest string");
+            let result = config.encode(&mut encoded, CONFIGS_SINCE_VERSION);
+            result.expect("names and values are shorter than the protocol's longest string");
         }
         Self { list, encoded: encoded.freeze() }
     }
@@ -47,9 +47,9 @@ pub fn of_topic(
     layers: &ConfigLayers<'_>,
     overrides: &Overrides<'_>,
 ) -> Vec<CreatableTopicConfigs> {
-    let shown =
+    let keys =
         layers.topic_keys().iter().filter(|key| !key.internal || overrides.contains_key(key.name));
-    shown.map(|key| entry(key, layers.topic(key, overrides))).collect()
+    keys.map(|key| entry(key, layers.topic(key, overrides))).collect()
 }
 
 fn entry(key: &ConfigKey, resolved: ResolvedConfig<'_>) -> CreatableTopicConfigs {
@@ -75,10 +75,10 @@ pub struct LayerMarks {
 impl LayerMarks {
     /// The marks of the layers that [`ConfigLayers::of`] returns for this view.
     pub fn of(view: &ReadContext<'_>) -> Self {
-        let changed = |resource| Some(view.image.config(&resource)?.stamp());
+        let last_change = |resource| Some(view.image.config(&resource)?.stamp());
         Self {
-            node: changed(ConfigResource::broker(view.settings.node_id)),
-            cluster: changed(ConfigResource::cluster()),
+            node: last_change(ConfigResource::broker(view.settings.node_id)),
+            cluster: last_change(ConfigResource::cluster()),
             is_kafka_3_9: kafka_3_9::is_every_broker(view.image),
         }
     }

@@ -22,7 +22,7 @@ pub fn resource(
 ) -> Result<(), Refusal> {
     match kind {
         ConfigKind::Topic => topic::check(name, existing, resulting, layers),
-        ConfigKind::Broker => broker_name(name),
+        ConfigKind::Broker => check_broker_name(name),
         ConfigKind::ClientMetrics => client_metrics::check(name, resulting),
         ConfigKind::Group => group::check(name, resulting, layers),
     }
@@ -33,7 +33,7 @@ pub fn resource(
 const BROKER_NAME_BYTES_MAX: usize = 32;
 
 /// Checks the resource name of a broker: its id, or empty for the cluster-wide defaults.
-fn broker_name(name: &str) -> Result<(), Refusal> {
+fn check_broker_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
         return Ok(());
     }
@@ -44,24 +44,24 @@ fn broker_name(name: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Parses every value. `unknown` creates the refusal for a key that is not in the table.
-fn each_value(
+/// Parses every value. `unknown_key_error` creates the refusal for a key that is not in the table.
+fn check_values(
     table: &'static [ConfigKey],
     resulting: &Overrides<'_>,
-    unknown: impl Fn(String) -> Refusal,
+    unknown_key_error: impl Fn(String) -> Refusal,
 ) -> Result<(), Refusal> {
-    let known = |(name, text)| find(table, name).map(|key| (key, text)).ok_or(name);
-    if let Some(key) = resulting.iter().find_map(|(name, text)| known((*name, *text)).err()) {
-        return Err(unknown(key.to_owned()));
+    let lookup = |(name, text)| find(table, name).map(|key| (key, text)).ok_or(name);
+    if let Some(key) = resulting.iter().find_map(|(name, text)| lookup((*name, *text)).err()) {
+        return Err(unknown_key_error(key.to_owned()));
     }
-    for (key, text) in resulting.iter().filter_map(|(name, text)| known((*name, *text)).ok()) {
+    for (key, text) in resulting.iter().filter_map(|(name, text)| lookup((*name, *text)).ok()) {
         parse(key, text).map_err(invalid_config)?;
     }
     Ok(())
 }
 
 /// The number that a key has after the change; its default if the value of a lower layer is not a number.
-fn number_of(
+fn resolve_number(
     table: &'static [ConfigKey],
     name: &str,
     resulting: &Overrides<'_>,
@@ -70,16 +70,21 @@ fn number_of(
     let Some(key) = find(table, name) else {
         return 0;
     };
-    let set = resulting.get(name).map(|text| (*text).into()).or_else(|| layers.resolve(key).value);
-    as_number(key, set.as_deref()).or_else(|| as_number(key, key.default)).unwrap_or_default()
+    let configured =
+        resulting.get(name).map(|text| (*text).into()).or_else(|| layers.resolve(key).value);
+    as_number(key, configured.as_deref())
+        .or_else(|| as_number(key, key.default))
+        .unwrap_or_default()
 }
 
 fn broker_number(name: &str, layers: &ConfigLayers<'_>) -> i64 {
     let Some(key) = find(BROKER, name) else {
         return 0;
     };
-    let set = layers.broker(name);
-    as_number(key, set.as_deref()).or_else(|| as_number(key, key.default)).unwrap_or_default()
+    let configured = layers.broker(name);
+    as_number(key, configured.as_deref())
+        .or_else(|| as_number(key, key.default))
+        .unwrap_or_default()
 }
 
 fn as_number(key: &ConfigKey, text: Option<&str>) -> Option<i64> {

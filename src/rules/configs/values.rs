@@ -22,9 +22,11 @@ pub enum ConfigValue {
 
 /// Parses `text` as a value of `key`. The error is a sentence that names both.
 pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
-    let value = by_type(key.kind, trim(text)).ok_or_else(|| match key.kind {
-        ConfigType::Boolean => fault(key, text, "Expected value to be either true or false"),
-        kind => fault(key, text, &format!("Not a number of type {}", name_of(kind))),
+    let value = parse_type(key.kind, trim(text)).ok_or_else(|| match key.kind {
+        ConfigType::Boolean => {
+            invalid_value(key, text, "Expected value to be either true or false")
+        }
+        kind => invalid_value(key, text, &format!("Not a number of type {}", type_name(kind))),
     })?;
     check(key, text, &value)?;
     Ok(value)
@@ -32,13 +34,13 @@ pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
 
 /// The value as Kafka prints it after parsing; unchanged if it cannot be parsed.
 pub fn canonical(key: &ConfigKey, text: &str) -> String {
-    match by_type(key.kind, trim(text)) {
+    match parse_type(key.kind, trim(text)) {
         Some(value) => value.to_string(),
         None => text.to_owned(),
     }
 }
 
-fn by_type(kind: ConfigType, text: &str) -> Option<ConfigValue> {
+fn parse_type(kind: ConfigType, text: &str) -> Option<ConfigValue> {
     match kind {
         ConfigType::Boolean if text.eq_ignore_ascii_case("true") => {
             Some(ConfigValue::Boolean(true))
@@ -68,10 +70,10 @@ fn parse_double(text: &str) -> Option<f64> {
         return parse_hexadecimal(hex.trim_end_matches(['d', 'f']));
     }
     let text = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
-    let words = text.trim_start_matches(['+', '-']);
-    let is_number = !words.contains(|it: char| it.is_alphabetic() && !"eE".contains(it));
-    let is_word = matches!(words, "NaN" | "Infinity");
-    (is_number || is_word).then(|| text.parse().ok()).flatten()
+    let unsigned = text.trim_start_matches(['+', '-']);
+    let is_number = !unsigned.contains(|c: char| c.is_alphabetic() && !"eE".contains(c));
+    let is_special = matches!(unsigned, "NaN" | "Infinity");
+    (is_number || is_special).then(|| text.parse().ok()).flatten()
 }
 
 /// Parses `1.8p-3`: hexadecimal digits and a power of 2.
@@ -92,49 +94,49 @@ fn elements(text: &str) -> Vec<String> {
 
 fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String> {
     match (key.check, value) {
-        (ConfigValidator::AtLeast(least), ConfigValue::Number(number)) if *number < least => {
-            Err(fault(key, text, &format!("Value must be at least {least}")))
+        (ConfigValidator::AtLeast(min), ConfigValue::Number(number)) if *number < min => {
+            Err(invalid_value(key, text, &format!("Value must be at least {min}")))
         }
-        (ConfigValidator::Between(least, _), ConfigValue::Number(number)) if *number < least => {
-            Err(fault(key, text, &format!("Value must be at least {least}")))
+        (ConfigValidator::Between(min, _), ConfigValue::Number(number)) if *number < min => {
+            Err(invalid_value(key, text, &format!("Value must be at least {min}")))
         }
-        (ConfigValidator::Between(_, most), ConfigValue::Number(number)) if *number > most => {
-            Err(fault(key, text, &format!("Value must be no more than {most}")))
+        (ConfigValidator::Between(_, max), ConfigValue::Number(number)) if *number > max => {
+            Err(invalid_value(key, text, &format!("Value must be no more than {max}")))
         }
-        (ConfigValidator::Between(least, most), ConfigValue::Double(number))
-            if !(least as f64..=most as f64).contains(number) =>
+        (ConfigValidator::Between(min, max), ConfigValue::Double(number))
+            if !(min as f64..=max as f64).contains(number) =>
         {
-            let wanted = match number.partial_cmp(&(least as f64)) {
-                Some(Ordering::Less) => format!("at least {least}"),
-                Some(_) => format!("no more than {most}"),
-                None => format!("between {least} and {most}"),
+            let requirement = match number.partial_cmp(&(min as f64)) {
+                Some(Ordering::Less) => format!("at least {min}"),
+                Some(_) => format!("no more than {max}"),
+                None => format!("between {min} and {max}"),
             };
-            Err(fault(key, text, &format!("Value must be {wanted}")))
+            Err(invalid_value(key, text, &format!("Value must be {requirement}")))
         }
         (ConfigValidator::GzipLevel, ConfigValue::Number(number))
             if *number != -1 && !(1..=9).contains(number) =>
         {
-            Err(fault(key, text, "Value must be between 1 and 9 or equal to -1"))
+            Err(invalid_value(key, text, "Value must be between 1 and 9 or equal to -1"))
         }
-        (ConfigValidator::OneOf(allowed), ConfigValue::Text(chosen))
-            if !allowed.contains(&chosen.as_str()) =>
+        (ConfigValidator::OneOf(allowed), ConfigValue::Text(selected))
+            if !allowed.contains(&selected.as_str()) =>
         {
-            Err(fault(key, text, &format!("String must be one of: {}", allowed.join(", "))))
+            Err(invalid_value(key, text, &format!("String must be one of: {}", allowed.join(", "))))
         }
-        (ConfigValidator::EachOf(allowed), ConfigValue::List(chosen)) => {
-            distinct(key, chosen)?;
-            any_of(key, allowed, chosen)
+        (ConfigValidator::EachOf(allowed), ConfigValue::List(selected)) => {
+            check_distinct(key, selected)?;
+            check_allowed(key, allowed, selected)
         }
-        (ConfigValidator::AnyOf(allowed), ConfigValue::List(chosen)) => {
-            any_of(key, allowed, chosen)
+        (ConfigValidator::AnyOf(allowed), ConfigValue::List(selected)) => {
+            check_allowed(key, allowed, selected)
         }
         // Brokers read this value without trimming it.
         (ConfigValidator::MessageFormat, _) if !is_message_format(text) => {
-            Err(fault(key, text, &format!("Version {text} is not a valid version")))
+            Err(invalid_value(key, text, &format!("Version {text} is not a valid version")))
         }
-        (ConfigValidator::Distinct, ConfigValue::List(chosen)) => distinct(key, chosen),
-        (ConfigValidator::Replicas, ConfigValue::List(chosen)) if !is_replicas(chosen) => {
-            Err(fault(
+        (ConfigValidator::Distinct, ConfigValue::List(selected)) => check_distinct(key, selected),
+        (ConfigValidator::Replicas, ConfigValue::List(selected)) if !is_replicas(selected) => {
+            Err(invalid_value(
                 key,
                 text,
                 &format!(
@@ -144,8 +146,10 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
                 ),
             ))
         }
-        (ConfigValidator::OffsetReset, ConfigValue::Text(chosen)) if !is_offset_reset(chosen) => {
-            Err(fault(
+        (ConfigValidator::OffsetReset, ConfigValue::Text(selected))
+            if !is_offset_reset(selected) =>
+        {
+            Err(invalid_value(
                 key,
                 text,
                 "The value must be either 'earliest', 'latest' or of the format \
@@ -156,29 +160,31 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
     }
 }
 
-fn any_of(key: &ConfigKey, allowed: &[&str], chosen: &[String]) -> Result<(), String> {
-    match chosen.iter().find(|one| !allowed.contains(&one.as_str())) {
-        Some(unknown) => {
-            Err(fault(key, unknown, &format!("String must be one of: {}", allowed.join(", "))))
-        }
+fn check_allowed(key: &ConfigKey, allowed: &[&str], selected: &[String]) -> Result<(), String> {
+    match selected.iter().find(|element| !allowed.contains(&element.as_str())) {
+        Some(unknown) => Err(invalid_value(
+            key,
+            unknown,
+            &format!("String must be one of: {}", allowed.join(", ")),
+        )),
         None => Ok(()),
     }
 }
 
-fn distinct(key: &ConfigKey, chosen: &[String]) -> Result<(), String> {
-    let mut sorted: Vec<&String> = chosen.iter().collect();
+fn check_distinct(key: &ConfigKey, selected: &[String]) -> Result<(), String> {
+    let mut sorted: Vec<&String> = selected.iter().collect();
     sorted.sort_unstable();
     if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(format!("Configuration '{}' values must not be duplicated.", key.name));
     }
-    if chosen.iter().any(String::is_empty) {
+    if selected.iter().any(String::is_empty) {
         return Err(format!("Configuration '{}' values must not be empty.", key.name));
     }
     Ok(())
 }
 
 /// `*`, or elements that are empty or `digits:digits`.
-fn is_replicas(chosen: &[String]) -> bool {
+fn is_replicas(selected: &[String]) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_replica = |element: &String| {
         element.is_empty()
@@ -186,7 +192,7 @@ fn is_replicas(chosen: &[String]) -> bool {
                 .split_once(':')
                 .is_some_and(|(partition, broker)| is_number(partition) && is_number(broker))
     };
-    chosen.iter().all(is_replica) || chosen.concat() == "*"
+    selected.iter().all(is_replica) || selected.concat() == "*"
 }
 
 fn is_offset_reset(text: &str) -> bool {
@@ -205,24 +211,24 @@ fn is_positive_duration(text: &str) -> bool {
         None => (rest, None),
     };
     let mut fields = 0;
-    let days_left = take_field(days, 'D', false, &mut fields);
-    let time_left = match time {
+    let days_rest = take_field(days, 'D', false, &mut fields);
+    let time_rest = match time {
         None => Some(""),
         Some(time) => {
             let before = fields;
-            let left = take_field(time, 'H', false, &mut fields)
-                .and_then(|left| take_field(left, 'M', false, &mut fields))
-                .and_then(|left| take_field(left, 'S', true, &mut fields));
-            if fields == before { None } else { left }
+            let rest = take_field(time, 'H', false, &mut fields)
+                .and_then(|rest| take_field(rest, 'M', false, &mut fields))
+                .and_then(|rest| take_field(rest, 'S', true, &mut fields));
+            if fields == before { None } else { rest }
         }
     };
-    fields > 0 && days_left == Some("") && time_left == Some("")
+    fields > 0 && days_rest == Some("") && time_rest == Some("")
 }
 
 /// The rest of `text` after a field like `12D`, or all of it if it does not begin with such a field. `None`
 /// if the field is invalid.
 fn take_field<'a>(text: &'a str, unit: char, fraction: bool, fields: &mut u32) -> Option<&'a str> {
-    let Some((number, left)) = text.split_once(unit) else {
+    let Some((number, rest)) = text.split_once(unit) else {
         return Some(text);
     };
     let (whole, part) = match number.split_once(['.', ',']) {
@@ -231,10 +237,11 @@ fn take_field<'a>(text: &'a str, unit: char, fraction: bool, fields: &mut u32) -
         None => (number, ""),
     };
     let digits = whole.strip_prefix('+').unwrap_or(whole);
-    let fits = digits.bytes().all(|byte| byte.is_ascii_digit()) && digits.parse::<i64>().is_ok();
-    let part_fits = part.len() <= 9 && part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_valid =
+        digits.bytes().all(|byte| byte.is_ascii_digit()) && digits.parse::<i64>().is_ok();
+    let is_fraction_valid = part.len() <= 9 && part.bytes().all(|byte| byte.is_ascii_digit());
     *fields += 1;
-    (fits && part_fits).then_some(left)
+    (is_valid && is_fraction_valid).then_some(rest)
 }
 
 /// Java's `trim`: removes all characters up to and including the space.
@@ -242,12 +249,12 @@ fn trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }
 
-fn fault(key: &ConfigKey, value: &str, why: &str) -> String {
-    let shown = if key.is_sensitive() { "[hidden]" } else { value };
-    format!("Invalid value {shown} for configuration {}: {why}", key.name)
+fn invalid_value(key: &ConfigKey, value: &str, reason: &str) -> String {
+    let display_value = if key.is_sensitive() { "[hidden]" } else { value };
+    format!("Invalid value {display_value} for configuration {}: {reason}", key.name)
 }
 
-fn name_of(kind: ConfigType) -> &'static str {
+fn type_name(kind: ConfigType) -> &'static str {
     match kind {
         ConfigType::Boolean => "BOOLEAN",
         ConfigType::String => "STRING",
@@ -291,9 +298,8 @@ mod tests {
     use crate::rules::config_keys::{BROKER, CLIENT_METRICS, GROUP, TOPIC, find};
 
     fn key(name: &str) -> &'static ConfigKey {
-        let mut found =
-            [TOPIC, GROUP, CLIENT_METRICS, BROKER].iter().map(|table| find(table, name));
-        found.find_map(|row| row).expect(name)
+        let mut rows = [TOPIC, GROUP, CLIENT_METRICS, BROKER].iter().map(|table| find(table, name));
+        rows.find_map(|row| row).expect(name)
     }
 
     #[test]
@@ -323,15 +329,15 @@ mod tests {
             ("share.auto.offset.reset", "by_duration:p2dt3m", "by_duration:p2dt3m"),
             ("metrics", "", ""),
         ] {
-            let value = parse(key(name), text).unwrap_or_else(|fault| panic!("{fault}"));
+            let value = parse(key(name), text).unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(value.to_string(), printed, "{name}={text}");
             assert_eq!(canonical(key(name), text), printed);
         }
     }
 
     #[test]
-    fn faults() {
-        for (name, text, fault) in [
+    fn invalid_values_report_kafka_errors() {
+        for (name, text, expected) in [
             (
                 "retention.ms",
                 "abc",
@@ -363,16 +369,16 @@ mod tests {
             ("share.auto.offset.reset", "by_duration:PT-1S", "must be either"),
             ("share.auto.offset.reset", "by_duration:P", "must be either"),
         ] {
-            let found = parse(key(name), text).unwrap_err();
-            assert!(found.contains(fault), "{name}={text}: {found}");
+            let error = parse(key(name), text).unwrap_err();
+            assert!(error.contains(expected), "{name}={text}: {error}");
         }
     }
 
     #[test]
-    fn every_default_is_legal_and_printed_as_it_stands() {
+    fn every_default_is_valid_and_canonical() {
         for row in [TOPIC, GROUP, CLIENT_METRICS, BROKER].into_iter().flatten() {
             let Some(default) = row.default else { continue };
-            let value = parse(row, default).unwrap_or_else(|fault| panic!("{fault}"));
+            let value = parse(row, default).unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(value.to_string(), default, "{}", row.name);
         }
     }

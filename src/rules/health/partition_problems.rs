@@ -31,44 +31,44 @@ pub(super) struct PartitionProblems {
 #[derive(Default)]
 pub(super) struct NamedPartitions {
     count: usize,
-    named: Vec<String>,
+    names: Vec<String>,
 }
 
 impl PartitionProblems {
     /// Looks at all partitions if any has a problem. That takes some 20 ms for a million of them.
-    pub(super) fn of(view: &ReadContext<'_>) -> Self {
-        let mut found = Self::default();
+    pub(super) fn from_context(view: &ReadContext<'_>) -> Self {
+        let mut problems = Self::default();
         let counts = view.image.counts();
         if counts.leaderless == 0 && counts.under_replicated == 0 {
-            return found;
+            return problems;
         }
         let layers = ConfigLayers::of(view);
         // The partitions of a topic mostly follow each other.
         let mut last: Option<(&str, i32)> = None;
         let mut min_isr = |topic| {
-            let known = last.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
-                let own = overrides(view.image, &ConfigResource::topic(topic));
-                (topic, layers.min_insync_replicas(&own))
+            let entry = last.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
+                let topic_config = overrides(view.image, &ConfigResource::topic(topic));
+                (topic, layers.min_insync_replicas(&topic_config))
             });
-            last.insert(known).1
+            last.insert(entry).1
         };
         for partition in view.image.partitions() {
             if partition.leader().is_none() {
-                found.offline.add(partition);
+                problems.offline.add(partition);
             }
             for (broker, id) in offline_replicas(view.image, partition) {
-                found.failed_dirs.entry(broker).or_default().insert(id);
+                problems.failed_dirs.entry(broker).or_default().insert(id);
             }
             if partition.is_under_replicated() {
-                found.under_replicated.add(partition);
+                problems.under_replicated.add(partition);
                 if partition.leader().is_some()
                     && is_under_min_isr(partition, min_isr(partition.topic_name()))
                 {
-                    found.under_min_isr.add(partition);
+                    problems.under_min_isr.add(partition);
                 }
             }
         }
-        found
+        problems
     }
 }
 
@@ -77,38 +77,38 @@ pub(super) fn failed_dirs_hint(
     dirs: &FailedLogDirs,
     paths: &BTreeMap<BrokerId, Vec<String>>,
 ) -> String {
-    let name_id = |id: &Uuid| match *id {
+    let format_id = |id: &Uuid| match *id {
         directory::LOST => "a directory that failed before the broker started".to_owned(),
         id => format!("directory.id {}", base64(id)),
     };
-    let of_broker = |(broker, ids): (&BrokerId, &BTreeSet<Uuid>)| {
+    let format_broker = |(broker, ids): (&BrokerId, &BTreeSet<Uuid>)| {
         let names: Vec<_> = match paths.get(broker) {
             Some(paths) => {
-                paths.iter().take(NAMED_MAX).map(|it| escape_line(it).into_owned()).collect()
+                paths.iter().take(NAMED_MAX).map(|path| escape_line(path).into_owned()).collect()
             }
-            None => ids.iter().take(NAMED_MAX).map(name_id).collect(),
+            None => ids.iter().take(NAMED_MAX).map(format_id).collect(),
         };
         format!("Broker {}: {}. ", broker.0, names.join(", "))
     };
-    dirs.iter().take(NAMED_MAX).map(of_broker).collect::<String>()
+    dirs.iter().take(NAMED_MAX).map(format_broker).collect::<String>()
         + "Replace the disk and restart the broker, or move the replicas to other brokers with `yakt rebalance`."
 }
 
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
-fn is_under_min_isr(partition: PartitionView<'_>, wanted: i32) -> bool {
-    let wanted = usize::try_from(wanted).unwrap_or(0).min(partition.replica_count());
-    partition.isr_count() < wanted
+fn is_under_min_isr(partition: PartitionView<'_>, min_isr: i32) -> bool {
+    let min_isr = usize::try_from(min_isr).unwrap_or(0).min(partition.replica_count());
+    partition.isr_count() < min_isr
 }
 
 impl NamedPartitions {
     fn add(&mut self, partition: PartitionView<'_>) {
         self.count += 1;
-        if self.named.len() < NAMED_MAX {
-            self.named.push(format!("{}-{}", partition.topic_name(), partition.index()));
+        if self.names.len() < NAMED_MAX {
+            self.names.push(format!("{}-{}", partition.topic_name(), partition.index()));
         }
     }
 
     pub(super) fn problem(self, name: &str) -> Option<HealthProblem> {
-        HealthProblem::new(name, self.count, self.named)
+        HealthProblem::new(name, self.count, self.names)
     }
 }

@@ -35,23 +35,23 @@ struct KnownState {
 /// The problems of this cluster, in which all voters have just fetched everything, after an edit.
 fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<HealthProblem> {
     let now = cluster.now;
-    let mut known = KnownState {
-        replicas: cluster.quorum.voters.iter().map(|it| replica(it, now, now)).collect(),
+    let mut state = KnownState {
+        replicas: cluster.quorum.voters.iter().map(|voter| replica(voter, now, now)).collect(),
         diverged_brokers: Vec::new(),
         refused_brokers: Vec::new(),
         leading_ms: 0,
         divergence: None,
         nodes: vec![NodeCondition { node_id: 3000, ..NodeCondition::default() }],
     };
-    edit(&mut known);
+    edit(&mut state);
     evaluate(&ClusterCondition {
         view: cluster.ctx(0).view,
-        replicas: &known.replicas,
-        diverged_brokers: &known.diverged_brokers,
-        refused_brokers: &known.refused_brokers,
-        leading_ms: known.leading_ms,
-        divergence: known.divergence,
-        nodes: &known.nodes,
+        replicas: &state.replicas,
+        diverged_brokers: &state.diverged_brokers,
+        refused_brokers: &state.refused_brokers,
+        leading_ms: state.leading_ms,
+        divergence: state.divergence,
+        nodes: &state.nodes,
         now,
     })
     .problems
@@ -69,32 +69,34 @@ fn replica(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis) -> R
 }
 
 /// Name, count and objects of each problem.
-fn short(problems: &[HealthProblem]) -> Vec<String> {
-    let line = |it: &HealthProblem| format!("{} {}: {}", it.name, it.count, it.objects.join(" "));
+fn format_problems(problems: &[HealthProblem]) -> Vec<String> {
+    let line = |problem: &HealthProblem| {
+        format!("{} {}: {}", problem.name, problem.count, problem.objects.join(" "))
+    };
     problems.iter().map(line).collect()
 }
 
 #[test]
-fn a_healthy_cluster_has_no_problems() {
+fn healthy_cluster_has_no_problems() {
     assert_eq!(check(&healthy(), |_| {}), []);
 }
 
 #[test]
-fn partitions_and_brokers() {
+fn partition_and_broker_problems_are_reported() {
     let cluster = healthy()
         .fenced(&[3])
         .partition("a-b", 0, &[1, 2], 1, &[])
         .partition("a-b", 1, &[2], 2, &[])
         .partition("c", 0, &[3], -1, &[]);
-    let found = check(&cluster, |_| {});
+    let problems = check(&cluster, |_| {});
     let expected = [
         "offline_partitions 1: c-0",
         "under_min_isr_partitions 1: a-b-1",
         "under_replicated_partitions 2: a-b-0 a-b-1",
         "fenced_brokers 1: 3",
     ];
-    assert_eq!(short(&found), expected);
-    let summaries: Vec<_> = found.iter().map(|it| it.summary.as_str()).collect();
+    assert_eq!(format_problems(&problems), expected);
+    let summaries: Vec<_> = problems.iter().map(|problem| problem.summary.as_str()).collect();
     let expected = [
         "1 partition is offline (no leader)",
         "1 partition is below min.insync.replicas",
@@ -105,14 +107,17 @@ fn partitions_and_brokers() {
 }
 
 #[test]
-fn a_failed_log_directory_is_named_by_its_id_or_its_path() {
+fn failed_log_dir_is_named_by_id_or_path() {
     let mut cluster = healthy().partition("a-b", 0, &[1, 3], 1, &[]);
     let change =
         crate::rules::broker_changes::change_of(cluster.image.broker(BrokerId(2)).unwrap());
     let log_dirs = vec![Uuid::from_u128(777)];
     cluster.write([crate::records::BrokerRegistrationChangeRecord { log_dirs, ..change }]);
     let problems = check(&cluster, |_| {});
-    assert_eq!(short(&problems), ["failed_log_dirs 1: 2", "under_replicated_partitions 1: a-b-0"]);
+    assert_eq!(
+        format_problems(&problems),
+        ["failed_log_dirs 1: 2", "under_replicated_partitions 1: a-b-0"]
+    );
     let id = crate::rules::test_cluster::directory_id(2);
     assert!(
         problems[0]
@@ -124,7 +129,11 @@ fn a_failed_log_directory_is_named_by_its_id_or_its_path() {
     health.add_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
     assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. Replace"));
     // A broker that starts with new disks has not assigned its replicas to them yet.
-    assert!(check(&cluster.fenced(&[2]), |_| {}).iter().all(|it| it.name != "failed_log_dirs"));
+    assert!(
+        check(&cluster.fenced(&[2]), |_| {})
+            .iter()
+            .all(|problem| problem.name != "failed_log_dirs")
+    );
 }
 
 #[test]
@@ -133,7 +142,7 @@ fn only_blocked_moves_are_a_problem() {
         let mut health = ClusterHealth::default();
         let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };
         health.add_moves(&report, &[OperationKind::Decommission]);
-        (health.moves.unwrap(), short(&health.problems))
+        (health.moves.unwrap(), format_problems(&health.problems))
     };
     assert_eq!(
         health_in(MoveState::Moving),
@@ -143,12 +152,12 @@ fn only_blocked_moves_are_a_problem() {
 }
 
 #[test]
-fn the_names_of_topics_need_a_permission() {
+fn topic_names_require_describe_permission() {
     let mut cluster = healthy().partition("a-b", 0, &[1], 1, &[]).partition("c", 0, &[3], -1, &[]);
     let problems = check(&cluster, |_| {});
     let mut health = ClusterHealth { problems, ..ClusterHealth::default() };
     health.hide_topics(&cluster.ctx(0).view);
-    assert_eq!(short(&health.problems)[0], "offline_partitions 1: c-0");
+    assert_eq!(format_problems(&health.problems)[0], "offline_partitions 1: c-0");
     cluster.settings.authorizer_is_set = true;
     health.hide_topics(&cluster.ctx(0).view);
     let expected = [
@@ -156,11 +165,11 @@ fn the_names_of_topics_need_a_permission() {
         "under_min_isr_partitions 1: ",
         "under_replicated_partitions 1: ",
     ];
-    assert_eq!(short(&health.problems), expected);
+    assert_eq!(format_problems(&health.problems), expected);
 }
 
 #[test]
-fn brokers_that_are_refused_or_read_no_metadata() {
+fn refused_and_non_fetching_brokers_are_reported() {
     let cluster = healthy();
     let now = cluster.now;
     let row = |id: i32, last_caught_up_ms| ReplicaState {
@@ -170,19 +179,22 @@ fn brokers_that_are_refused_or_read_no_metadata() {
         last_fetch_ms: now,
         last_caught_up_ms,
     };
-    let found = check(&cluster, |it| {
-        it.replicas.extend([row(1, now), row(2, now - MINUTE_MS)]);
-        it.leading_ms = MINUTE_MS;
-        it.refused_brokers.push((BrokerId(4), "It needs metadata.version 30.".to_owned()));
+    let problems = check(&cluster, |state| {
+        state.replicas.extend([row(1, now), row(2, now - MINUTE_MS)]);
+        state.leading_ms = MINUTE_MS;
+        state.refused_brokers.push((BrokerId(4), "It needs metadata.version 30.".to_owned()));
     });
-    assert_eq!(short(&found), ["refused_brokers 1: 4", "brokers_without_metadata 2: 2 3"]);
-    assert_eq!(found[0].hint, "Broker 4: It needs metadata.version 30.");
-    let new_leader = check(&cluster, |it| it.leading_ms = BROKER_SILENT_MS);
+    assert_eq!(
+        format_problems(&problems),
+        ["refused_brokers 1: 4", "brokers_without_metadata 2: 2 3"]
+    );
+    assert_eq!(problems[0].hint, "Broker 4: It needs metadata.version 30.");
+    let new_leader = check(&cluster, |state| state.leading_ms = BROKER_FETCH_TIMEOUT_MS);
     assert_eq!(new_leader, [], "brokers look for a new leader first");
 }
 
 #[test]
-fn controllers_that_are_silent_or_behind() {
+fn offline_and_lagging_controllers_are_reported() {
     let cluster = healthy();
     let (now, voters) = (cluster.now, cluster.quorum.voters.clone());
     let rows = [
@@ -190,70 +202,80 @@ fn controllers_that_are_silent_or_behind() {
         replica(&voters[1], now - MINUTE_MS, now - MINUTE_MS),
         replica(&voters[2], now, now - MINUTE_MS),
     ];
-    let found = check(&cluster, |it| {
-        it.replicas = rows.to_vec();
-        it.leading_ms = VOTER_SILENT_MS + 1;
+    let problems = check(&cluster, |state| {
+        state.replicas = rows.to_vec();
+        state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
-    assert_eq!(short(&found), ["offline_controllers 1: 3001", "lagging_controllers 1: 3002"]);
-    let new_leader = check(&cluster, |it| it.replicas = rows[..1].to_vec());
+    assert_eq!(
+        format_problems(&problems),
+        ["offline_controllers 1: 3001", "lagging_controllers 1: 3002"]
+    );
+    let new_leader = check(&cluster, |state| state.replicas = rows[..1].to_vec());
     assert_eq!(new_leader, [], "a new leader has not heard from all");
-    let unknown = check(&cluster, |it| {
-        it.replicas = rows[..1].to_vec();
-        it.leading_ms = VOTER_SILENT_MS + 1;
+    let unknown = check(&cluster, |state| {
+        state.replicas = rows[..1].to_vec();
+        state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
-    assert_eq!(short(&unknown), ["offline_controllers 2: 3001 3002"]);
+    assert_eq!(format_problems(&unknown), ["offline_controllers 2: 3001 3002"]);
 
     let mut follower = healthy();
     follower.quorum.active = false;
-    assert_eq!(check(&follower, |it| it.replicas.clear()), [], "only the leader knows the others");
+    assert_eq!(
+        check(&follower, |state| state.replicas.clear()),
+        [],
+        "only the leader knows the others"
+    );
     follower.quorum.leader = None;
-    assert_eq!(short(&check(&follower, |it| it.replicas.clear())), ["no_leader 1: "]);
+    assert_eq!(
+        format_problems(&check(&follower, |state| state.replicas.clear())),
+        ["no_leader 1: "]
+    );
 }
 
 #[test]
-fn what_a_node_sees_alone() {
+fn node_local_problems_are_reported() {
     let cluster = healthy();
     let nodes = [
         NodeCondition {
             node_id: 3000,
             disk_free_bytes: Some(DISK_LOW_BYTES),
             disk_size_bytes: None,
-            certificate_ends_ms: cluster.now + CERTIFICATE_LEFT_MS,
+            certificate_ends_ms: cluster.now + CERTIFICATE_WARNING_MS,
             old_controller_leads: false,
         },
         NodeCondition {
             node_id: 3001,
             disk_free_bytes: Some(DISK_LOW_BYTES - 1),
-            disk_size_bytes: Some(DISK_LOW_BYTES * DISK_LOW_PART),
-            certificate_ends_ms: cluster.now + CERTIFICATE_LEFT_MS - 1,
+            disk_size_bytes: Some(DISK_LOW_BYTES * DISK_LOW_DIVISOR),
+            certificate_ends_ms: cluster.now + CERTIFICATE_WARNING_MS - 1,
             old_controller_leads: true,
         },
     ];
-    assert_eq!(check(&cluster, |it| it.nodes = nodes[..1].to_vec()), []);
-    let found = check(&cluster, |it| it.nodes = nodes.to_vec());
+    assert_eq!(check(&cluster, |state| state.nodes = nodes[..1].to_vec()), []);
+    let problems = check(&cluster, |state| state.nodes = nodes.to_vec());
     let expected =
         ["old_controllers_active 1: ", "low_disk_space 1: 3001", "expiring_certificates 1: 3001"];
-    assert_eq!(short(&found), expected);
+    assert_eq!(format_problems(&problems), expected);
     let small = DISK_LOW_BYTES / 2;
-    assert_eq!(low_disk_bytes(Some(small)), small / DISK_LOW_PART, "of a small disk a tenth");
+    assert_eq!(low_disk_bytes(Some(small)), small / DISK_LOW_DIVISOR, "of a small disk a tenth");
 }
 
 #[test]
-fn topics_that_block_an_upgrade_are_named_to_those_who_may_describe_them() {
-    let mut cluster = kafka_3_9::tests::cluster_of(&[21]).config(
+fn upgrade_blocking_topic_names_require_describe() {
+    let mut cluster = kafka_3_9::tests::cluster_with_levels(&[21]).config(
         ConfigResource::topic("t"),
         "segment.bytes",
         "14",
     );
     let mut health = ClusterHealth { problems: check(&cluster, |_| {}), ..Default::default() };
-    assert_eq!(short(&health.problems), ["topics_block_upgrade 1: t"]);
+    assert_eq!(format_problems(&health.problems), ["topics_block_upgrade 1: t"]);
     cluster.settings.authorizer_is_set = true;
     health.hide_topics(&cluster.ctx(0).view);
-    assert_eq!(short(&health.problems), ["topics_block_upgrade 1: "]);
+    assert_eq!(format_problems(&health.problems), ["topics_block_upgrade 1: "]);
 }
 
 #[test]
-fn diverged_logs() {
+fn diverged_logs_are_reported() {
     let diverged = DivergedBroker {
         broker: BrokerId(2),
         directory_id: Uuid::from_u128(2),
@@ -261,19 +283,19 @@ fn diverged_logs() {
         last_epoch: 7,
         divergence_offset: 5,
     };
-    let found = check(&healthy(), |it| {
-        it.diverged_brokers.push(diverged);
-        it.divergence = Some("Controller 3002 has another metadata log");
+    let problems = check(&healthy(), |state| {
+        state.diverged_brokers.push(diverged);
+        state.divergence = Some("Controller 3002 has another metadata log");
     });
-    assert_eq!(short(&found), ["diverged_controllers 1: ", "diverged_brokers 1: 2"]);
-    assert_eq!(found[0].summary, "Controller 3002 has another metadata log");
+    assert_eq!(format_problems(&problems), ["diverged_controllers 1: ", "diverged_brokers 1: 2"]);
+    assert_eq!(problems[0].summary, "Controller 3002 has another metadata log");
 }
 
 #[test]
-fn every_name_is_used_once_and_fits_a_label() {
+fn problem_names_are_unique_valid_labels() {
     let names: Vec<_> = known_problems().map(|(name, _)| name).collect();
     let distinct: BTreeSet<_> = names.iter().collect();
     assert_eq!(distinct.len(), names.len());
-    let is_letter = |letter: char| letter.is_ascii_lowercase() || letter == '_';
-    assert!(names.iter().all(|name| name.chars().all(is_letter)), "{names:?}");
+    let is_label_char = |c: char| c.is_ascii_lowercase() || c == '_';
+    assert!(names.iter().all(|name| name.chars().all(is_label_char)), "{names:?}");
 }

@@ -12,9 +12,9 @@ use crate::rules::configs::{ConfigLayers, overrides};
 use crate::rules::test_cluster::TestCluster;
 
 /// A cluster at 3.9-IV0 with topic `t`, and a broker for each of these highest levels of `metadata.version`.
-pub(crate) fn cluster_of(levels: &[i16]) -> TestCluster {
+pub(crate) fn cluster_with_levels(levels: &[i16]) -> TestCluster {
     let brokers = i32::try_from(levels.len()).unwrap();
-    let mut cluster = TestCluster::at(gate::KAFKA_3_9).brokers(brokers).topic("t", &[&[1]]);
+    let mut cluster = TestCluster::at_version(gate::KAFKA_3_9).brokers(brokers).topic("t", &[&[1]]);
     for (id, level) in (1..).zip(levels) {
         register(&mut cluster, id, *level);
     }
@@ -23,14 +23,15 @@ pub(crate) fn cluster_of(levels: &[i16]) -> TestCluster {
 
 fn register(cluster: &mut TestCluster, id: i32, level: i16) {
     let mut record = cluster.image.broker(BrokerId(id)).unwrap().to_record();
-    let feature = record.features.iter_mut().find(|it| it.name == METADATA_VERSION);
+    let feature = record.features.iter_mut().find(|feature| feature.name == METADATA_VERSION);
     feature.unwrap().max_supported_version = level;
     cluster.write([record]);
 }
 
 /// Sets `key=value` of topic `t`, or deletes `key`. Returns the reason of a refusal.
 fn refusal(cluster: &TestCluster, setting: &str) -> Option<String> {
-    let (key, value) = setting.split_once('=').map_or((setting, None), |it| (it.0, Some(it.1)));
+    let (key, value) =
+        setting.split_once('=').map_or((setting, None), |pair| (pair.0, Some(pair.1)));
     let named = [(key, value.map(str::to_owned))].into();
     let changes = ConfigChanges { named, unnamed: Vec::new() };
     let (ctx, topic) = (cluster.ctx(1), ConfigResource::topic("t"));
@@ -40,19 +41,19 @@ fn refusal(cluster: &TestCluster, setting: &str) -> Option<String> {
 }
 
 #[test]
-fn the_release_follows_from_the_registrations() {
+fn release_is_derived_from_registrations() {
     for (levels, any, every) in
         [(&[21, 21][..], true, true), (&[21, 25], true, false), (&[25, 33], false, false)]
     {
-        let image = cluster_of(levels).image;
+        let image = cluster_with_levels(levels).image;
         assert_eq!((is_any_broker(&image), is_every_broker(&image)), (any, every), "{levels:?}");
     }
-    assert!(!is_every_broker(&TestCluster::at(gate::KAFKA_3_9).image));
+    assert!(!is_every_broker(&TestCluster::at_version(gate::KAFKA_3_9).image));
 }
 
 #[test]
 fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
-    let (old, mixed) = (cluster_of(&[21, 21]), cluster_of(&[21, 33]));
+    let (old, mixed) = (cluster_with_levels(&[21, 21]), cluster_with_levels(&[21, 33]));
     for setting in [
         "segment.bytes=14",
         "cleanup.policy=compact,compact",
@@ -89,7 +90,7 @@ fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
 #[test]
 fn stored_values_do_not_block_changes_of_other_keys() {
     let topic = || ConfigResource::topic("t");
-    let cluster = cluster_of(&[33])
+    let cluster = cluster_with_levels(&[33])
         .config(topic(), "segment.bytes", "10000")
         .config(topic(), "cleanup.policy", "compact,compact")
         .config(topic(), "message.format.version", "0.10.2")
@@ -123,7 +124,7 @@ fn stored_values_do_not_block_changes_of_other_keys() {
 #[test]
 fn responses_have_the_keys_and_defaults_of_the_brokers() {
     const AFTER: &str = "message.timestamp.after.max.ms";
-    let mut cluster = cluster_of(&[21]);
+    let mut cluster = cluster_with_levels(&[21]);
     for (level, keys, default) in [(21, 36, "9223372036854775807"), (33, 37, "3600000")] {
         register(&mut cluster, 1, level);
         let topic = CreatableTopic::default()
@@ -132,7 +133,7 @@ fn responses_have_the_keys_and_defaults_of_the_brokers() {
             .with_replication_factor(1);
         let created = cluster.send(&CreateTopicsRequest::default().with_topics(vec![topic]), 7);
         let configs = created.topics[0].configs.as_ref().unwrap();
-        let after = configs.iter().find(|it| it.name.as_str() == AFTER).unwrap();
+        let after = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
         assert_eq!((configs.len(), after.value.as_deref()), (keys, Some(default)));
 
         let resource = DescribeConfigsResource::default()
@@ -142,16 +143,16 @@ fn responses_have_the_keys_and_defaults_of_the_brokers() {
             .with_resources(vec![resource])
             .with_include_synonyms(true);
         let configs = request.answer(&cluster.ctx(4).view).results.remove(0).configs;
-        let after = configs.iter().find(|it| it.name.as_str() == AFTER).unwrap();
+        let after = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
         assert_eq!((configs.len(), after.value.as_deref()), (keys, Some(default)));
         assert_eq!(after.synonyms[0].value.as_deref(), Some(default));
     }
 }
 
 #[test]
-fn topics_with_small_segments_are_named() {
+fn upgrade_warning_lists_small_segment_topics() {
     let mut cluster =
-        cluster_of(&[21]).config(ConfigResource::topic("t"), SEGMENT_BYTES, "1048576");
+        cluster_with_levels(&[21]).config(ConfigResource::topic("t"), SEGMENT_BYTES, "1048576");
     assert_eq!(upgrade_warning(&cluster.image), None);
     for name in ('a'..='l').map(String::from) {
         let topic = ConfigResource::topic(&name);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::demotions::{DEMOTION_FEATURE, DemotionState, Demotions};
-use super::leader_transfer::{awaits_return, successor};
+use super::leader_transfer::{is_displaced_preferred_leader, next_leader};
 use super::stop_check::{StopReport, nodes_text};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionCursor;
@@ -60,7 +60,7 @@ impl DemotionReport {
                 nodes_text("controller", &ids)
             )
         });
-        let row = |id: &BrokerId| BrokerDemotion::of(view, *id, demotions.state(*id), &demoted);
+        let row = |id: &BrokerId| BrokerDemotion::new(view, *id, demotions.state(*id), &demoted);
         Self {
             brokers: brokers.iter().map(row).collect(),
             demoted: demoted.iter().map(|id| id.0).collect(),
@@ -71,18 +71,20 @@ impl DemotionReport {
 
     /// The check that has refused the demotion, if one has.
     pub fn refusal(&self) -> Option<&StopReport> {
-        self.stop_check.as_ref().filter(|it| !it.can_stop)
+        self.stop_check.as_ref().filter(|check| !check.can_stop)
     }
 
     /// Whether all leaderships have moved that can move off demoted brokers, and all have returned to the others.
     pub fn is_settled(&self) -> bool {
-        self.brokers.iter().all(|it| it.state != DemotionState::Returning && it.moving_count == 0)
+        self.brokers
+            .iter()
+            .all(|broker| broker.state != DemotionState::Returning && broker.moving_count == 0)
     }
 }
 
 impl BrokerDemotion {
     /// `demoted` is sorted.
-    fn of(
+    fn new(
         view: &ReadContext<'_>,
         id: BrokerId,
         state: DemotionState,
@@ -92,7 +94,7 @@ impl BrokerDemotion {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         let is_candidate = |other| {
             demoted.binary_search(&other).is_err()
-                && image.broker(other).is_some_and(|it| it.is_active())
+                && image.broker(other).is_some_and(|broker| broker.is_active())
         };
         let mut row = Self {
             id: id.0,
@@ -106,9 +108,9 @@ impl BrokerDemotion {
             let can_move = match state {
                 DemotionState::None => break,
                 DemotionState::Demoted if partition.leader() == Some(id) => {
-                    successor(image, partition, is_candidate).is_some()
+                    next_leader(image, partition, is_candidate).is_some()
                 }
-                DemotionState::Returning if awaits_return(image, partition, id) => {
+                DemotionState::Returning if is_displaced_preferred_leader(image, partition, id) => {
                     partition.is_in_sync(id) && is_candidate(id)
                 }
                 _ => continue,

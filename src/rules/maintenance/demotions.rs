@@ -58,7 +58,9 @@ impl<'a> Demotions<'a> {
     /// Those of this image.
     pub fn of(image: &'a Image) -> Self {
         let config = image.config(&ConfigResource::cluster());
-        Self { config: config.filter(|it| it.with_prefix(DEMOTION_PREFIX).next().is_some()) }
+        Self {
+            config: config.filter(|config| config.with_prefix(DEMOTION_PREFIX).next().is_some()),
+        }
     }
 
     /// The state of this broker.
@@ -78,7 +80,7 @@ impl<'a> Demotions<'a> {
 
     /// The brokers that are demoted or returning, in the order of their ids.
     pub fn brokers(self) -> Vec<BrokerId> {
-        let keys = self.config.into_iter().flat_map(|it| it.with_prefix(DEMOTION_PREFIX));
+        let keys = self.config.into_iter().flat_map(|config| config.with_prefix(DEMOTION_PREFIX));
         let mut brokers: Vec<_> = keys.filter_map(|(key, _)| parse_key(key)).collect();
         brokers.sort_unstable();
         brokers
@@ -86,17 +88,17 @@ impl<'a> Demotions<'a> {
 
     /// The demoted brokers, in the order of their ids.
     pub fn demoted(self) -> Vec<BrokerId> {
-        self.brokers().into_iter().filter(|it| self.is_demoted(*it)).collect()
+        self.brokers().into_iter().filter(|id| self.is_demoted(*id)).collect()
     }
 
     /// The first of these replicas that is not demoted, or else the first one.
     pub fn first_choice(self, replicas: &[BrokerId]) -> Option<BrokerId> {
-        replicas.iter().find(|it| !self.is_demoted(**it)).or_else(|| replicas.first()).copied()
+        replicas.iter().find(|id| !self.is_demoted(**id)).or_else(|| replicas.first()).copied()
     }
 
     /// A broker that has read this offset knows all demotions and cancellations.
     pub(super) fn last_change_offset(self) -> Offset {
-        self.config.map_or(0, |it| it.stamp().offset)
+        self.config.map_or(0, |config| config.stamp().offset)
     }
 
     /// The record that demotes a broker, unless it is demoted.
@@ -127,7 +129,7 @@ pub fn broker_of_key(resource: &ConfigResource, key: &str) -> Option<BrokerId> {
 
 /// Whether this record may change a demotion.
 pub fn is_demotion_record(record: &Record) -> bool {
-    matches!(record, Record::Config(it) if it.name.starts_with(DEMOTION_PREFIX))
+    matches!(record, Record::Config(config) if config.name.starts_with(DEMOTION_PREFIX))
 }
 
 fn key(broker: BrokerId) -> String {

@@ -18,7 +18,7 @@ use crate::rules::{Decision, DecisionContext};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransferCursor {
     broker: i32,
-    at: PartitionCursor,
+    position: PartitionCursor,
     /// Whether an earlier partition still waits for this broker to return.
     is_waiting: bool,
 }
@@ -37,7 +37,7 @@ pub fn transfer_leaders(
     let eligibility = LeaderEligibility::of(ctx);
     let is_candidate = |id| !demotions.is_demoted(id) && is_responsive(ctx, demotions, id);
     let (mut records, mut checked) = (Vec::new(), 0);
-    for broker in demotions.brokers().into_iter().filter(|it| it.0 >= from.broker) {
+    for broker in demotions.brokers().into_iter().filter(|id| id.0 >= from.broker) {
         let is_returning = demotions.state(broker) == DemotionState::Returning;
         if is_returning && image.broker(broker).is_none() {
             records.extend(demotions.remove(broker));
@@ -50,23 +50,24 @@ pub fn transfer_leaders(
         }
         let first = TransferCursor { broker: broker.0, ..TransferCursor::default() };
         let mut cursor = if broker.0 == from.broker { from } else { first };
-        for partition in image.partitions_on_broker(broker, cursor.at) {
+        for partition in image.partitions_on_broker(broker, cursor.position) {
             if records.len() >= ELECTIONS_PER_RUN_MAX || checked >= PARTITIONS_PER_SLICE_MAX {
                 return Decision::write(records, Some(cursor));
             }
             checked += 1;
-            cursor.at = partition.next();
+            cursor.position = partition.next();
             let elect = |leader| {
                 eligibility.change(partition.topic(), &partition.to_owned(), |change| {
                     change.election = Election::Replica(leader);
                 })
             };
-            let change = if is_returning && awaits_return(image, partition, broker) {
+            let change = if is_returning && is_displaced_preferred_leader(image, partition, broker)
+            {
                 let change = partition.is_in_sync(broker).then(|| elect(broker)).flatten();
                 cursor.is_waiting |= change.is_none();
                 change
             } else if !is_returning && partition.leader() == Some(broker) {
-                successor(image, partition, is_candidate).and_then(elect)
+                next_leader(image, partition, is_candidate).and_then(elect)
             } else {
                 None
             };
@@ -80,7 +81,7 @@ pub fn transfer_leaders(
 }
 
 /// The first other replica that is in sync and a candidate.
-pub(super) fn successor(
+pub(super) fn next_leader(
     image: &Image,
     partition: PartitionView<'_>,
     is_candidate: impl Fn(BrokerId) -> bool,
@@ -95,7 +96,11 @@ pub(super) fn successor(
 
 /// Whether this broker is the preferred leader, and does not lead. A replica that a reassignment is still copying, or whose
 /// directory has failed, is not waited for.
-pub(super) fn awaits_return(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
+pub(super) fn is_displaced_preferred_leader(
+    image: &Image,
+    partition: PartitionView<'_>,
+    broker: BrokerId,
+) -> bool {
     partition.leader() != Some(broker)
         && partition.preferred_leader() == Some(broker)
         && !partition.adding().contains(&broker)
@@ -103,7 +108,9 @@ pub(super) fn awaits_return(image: &Image, partition: PartitionView<'_>, broker:
 }
 
 fn has_online_directory(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
-    let place = partition.replicas().iter().position(|it| *it == broker);
-    let directory = place.and_then(|place| partition.directories().get(place).copied());
-    image.broker(broker).is_some_and(|it| directory.is_none_or(|id| is_online(it, id)))
+    let index = partition.replicas().iter().position(|id| *id == broker);
+    let directory = index.and_then(|index| partition.directories().get(index).copied());
+    image
+        .broker(broker)
+        .is_some_and(|registration| directory.is_none_or(|id| is_online(registration, id)))
 }

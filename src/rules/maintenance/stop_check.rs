@@ -18,7 +18,7 @@ use crate::rules::configs::{ConfigLayers, overrides};
 /// Most partitions that a report lists.
 pub const AFFECTED_LISTED_MAX: usize = 1_000;
 /// If the brokers have more replicas than this part of all partitions, it is faster to read all partitions in their order.
-const FULL_SCAN_PART: usize = 4;
+const FULL_SCAN_DIVISOR: usize = 4;
 
 /// Whether nodes can be stopped now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -90,7 +90,7 @@ struct StopImpact {
     blocking: AffectedPartitions,
     unavoidable: AffectedPartitions,
     /// The brokers that count as stopped and are in the ISR of a blocking partition.
-    discounted: BTreeSet<BrokerId>,
+    assumed_stopped: BTreeSet<BrokerId>,
 }
 
 #[derive(Default)]
@@ -105,9 +105,9 @@ impl StopCheck<'_> {
     pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
-        let StopImpact { blocking, unavoidable, discounted } = self.impact(view, &brokers);
+        let StopImpact { blocking, unavoidable, assumed_stopped } = self.impact(view, &brokers);
         let mut report = StopReport {
-            brokers: numbers(&brokers),
+            brokers: raw_ids(&brokers),
             controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
             blocking_count: blocking.offline + blocking.under_min_isr,
             unavoidable_count: unavoidable.offline + unavoidable.under_min_isr,
@@ -119,15 +119,15 @@ impl StopCheck<'_> {
                 id.0
             ));
         }
-        report.reasons.extend(blocking.sentences("", ""));
-        let (demoted, silent): (Vec<_>, Vec<_>) =
-            discounted.into_iter().partition(|id| self.demoted.contains(id));
-        for (ids, cause) in [(demoted, "demoted"), (silent, "no recent heartbeat")] {
+        report.reasons.extend(blocking.messages("", ""));
+        let (demoted, unresponsive): (Vec<_>, Vec<_>) =
+            assumed_stopped.into_iter().partition(|id| self.demoted.contains(id));
+        for (ids, cause) in [(demoted, "demoted"), (unresponsive, "no recent heartbeat")] {
             let text = format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids));
             report.reasons.extend((!ids.is_empty()).then_some(text));
         }
         report.warnings =
-            unavoidable.sentences(": only one replica", ": no more replicas than the minimum");
+            unavoidable.messages(": only one replica", ": no more replicas than the minimum");
         self.check_voters(view.quorum, &mut report);
         report.can_stop = report.reasons.is_empty();
         for mut partitions in [blocking.listed, unavoidable.listed] {
@@ -147,25 +147,26 @@ impl StopCheck<'_> {
 
     fn check_voters(&self, quorum: &QuorumView, report: &mut StopReport) {
         let is_running = |voter: &&Voter| {
-            let mut rows = quorum.replicas.iter().filter(|it| voter.is_replica(it));
-            voter.id == quorum.node_id || rows.any(|it| it.last_caught_up_ms >= self.began)
+            let mut rows = quorum.replicas.iter().filter(|replica| voter.is_replica(replica));
+            voter.id == quorum.node_id
+                || rows.any(|replica| replica.last_caught_up_ms >= self.began)
         };
-        let others = quorum.voters.iter().filter(|it| !self.nodes.contains(&it.id));
-        let (running, behind): (Vec<_>, Vec<_>) = others.partition(is_running);
-        let (voters, left) = (quorum.voters.len(), running.len());
+        let others = quorum.voters.iter().filter(|voter| !self.nodes.contains(&voter.id));
+        let (running, lagging): (Vec<_>, Vec<_>) = others.partition(is_running);
+        let (voters, remaining) = (quorum.voters.len(), running.len());
         let majority = voters / 2 + 1;
-        if left + behind.len() == voters || left >= majority {
+        if remaining + lagging.len() == voters || remaining >= majority {
             return;
         }
         let text = format!(
-            "Metadata writes would be unavailable: {left} of {voters} voters would remain, and a majority is {majority}"
+            "Metadata writes would be unavailable: {remaining} of {voters} voters would remain, and a majority is {majority}"
         );
-        if left + 1 == voters {
+        if remaining + 1 == voters {
             return report.warnings.push(text);
         }
         report.reasons.push(text);
-        if !behind.is_empty() {
-            let ids: Vec<_> = behind.iter().map(|it| it.id).collect();
+        if !lagging.is_empty() {
+            let ids: Vec<_> = lagging.iter().map(|voter| voter.id).collect();
             let ids = nodes_text("controller", &ids);
             report.reasons.push(format!("Counted as stopped (down or behind the leader): {ids}"));
         }
@@ -174,7 +175,7 @@ impl StopCheck<'_> {
     /// `brokers` is sorted.
     fn impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
         let image = view.image;
-        let is_named = |id: &BrokerId| brokers.binary_search(id).is_ok();
+        let is_requested = |id: &BrokerId| brokers.binary_search(id).is_ok();
         let mut stopped = [brokers, self.unresponsive, self.demoted].concat();
         stopped.sort_unstable();
         let remains = |id: &&BrokerId| stopped.binary_search(id).is_err();
@@ -187,36 +188,42 @@ impl StopCheck<'_> {
             let topic = partition.topic_name();
             last_topic.take_if(|(name, ..)| *name != topic);
             let (_, min_isr, is_visible) = last_topic.get_or_insert_with(|| {
-                let own = overrides(image, &ConfigResource::topic(topic));
-                (topic, usize::try_from(layers.min_insync_replicas(&own)).unwrap_or(1), None)
+                let topic_config = overrides(image, &ConfigResource::topic(topic));
+                (
+                    topic,
+                    usize::try_from(layers.min_insync_replicas(&topic_config)).unwrap_or(1),
+                    None,
+                )
             });
             let (isr, replica_count) = (partition.isr(), partition.replica_count());
             // `Partition.effectiveMinIsr`, 4.3.1.
             let min_isr = (*min_isr).min(replica_count).max(1);
-            let left = isr.iter().filter(remains).count();
-            if left >= min_isr || partition.leader().is_none() {
+            let remaining = isr.iter().filter(remains).count();
+            if remaining >= min_isr || partition.leader().is_none() {
                 continue;
             }
-            let is_blocking = left + 1 < replica_count;
-            impact.discounted.extend(isr.iter().filter(|id| !remains(id) && !is_named(id)));
-            let kind = if is_blocking { &mut impact.blocking } else { &mut impact.unavoidable };
-            let (effect, count) = match left {
-                0 => (StopEffect::Offline, &mut kind.offline),
-                _ => (StopEffect::UnderMinIsr, &mut kind.under_min_isr),
+            let is_blocking = remaining + 1 < replica_count;
+            impact
+                .assumed_stopped
+                .extend(isr.iter().filter(|id| !remains(id) && !is_requested(id)));
+            let affected = if is_blocking { &mut impact.blocking } else { &mut impact.unavoidable };
+            let (effect, count) = match remaining {
+                0 => (StopEffect::Offline, &mut affected.offline),
+                _ => (StopEffect::UnderMinIsr, &mut affected.under_min_isr),
             };
             *count += 1;
             let may_describe =
                 || authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
-            if kind.listed.len() < AFFECTED_LISTED_MAX
+            if affected.listed.len() < AFFECTED_LISTED_MAX
                 && *is_visible.get_or_insert_with(may_describe)
             {
-                kind.listed.push(AffectedPartition {
+                affected.listed.push(AffectedPartition {
                     topic: topic.to_owned(),
                     partition: partition.index(),
                     effect,
                     is_blocking,
-                    replicas: numbers(&partition.replicas()),
-                    isr: numbers(&isr),
+                    replicas: raw_ids(&partition.replicas()),
+                    isr: raw_ids(&isr),
                     isr_after: isr.iter().filter(remains).map(|id| id.0).collect(),
                     min_isr,
                 });
@@ -227,16 +234,16 @@ impl StopCheck<'_> {
 }
 
 impl AffectedPartitions {
-    fn sentences(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
+    fn messages(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
         let kinds = [
             (self.offline, "offline", offline_cause),
             (self.under_min_isr, "below min.insync.replicas", under_min_isr_cause),
         ];
-        let sentence = |(count, effect, cause)| {
+        let message = |(count, effect, cause)| {
             let plural = if count == 1 { "" } else { "s" };
             (count > 0).then(|| format!("{count} partition{plural} would be {effect}{cause}"))
         };
-        kinds.into_iter().filter_map(sentence).collect()
+        kinds.into_iter().filter_map(message).collect()
     }
 }
 
@@ -245,16 +252,18 @@ fn partitions_in_sync_on<'a>(
     image: &'a Image,
     brokers: &'a [BrokerId],
 ) -> Box<dyn Iterator<Item = PartitionView<'a>> + 'a> {
-    let first_named = move |partition: &PartitionView<'_>| {
+    let first_requested = move |partition: &PartitionView<'_>| {
         partition.isr().iter().copied().find(|id| brokers.binary_search(id).is_ok())
     };
     let replicas: usize = brokers.iter().map(|id| image.replica_count(*id)).sum();
-    if brokers.len() > 1 && replicas > image.counts().partitions / FULL_SCAN_PART {
-        return Box::new(image.partitions().filter(move |it| first_named(it).is_some()));
+    if brokers.len() > 1 && replicas > image.counts().partitions / FULL_SCAN_DIVISOR {
+        return Box::new(
+            image.partitions().filter(move |partition| first_requested(partition).is_some()),
+        );
     }
     Box::new(brokers.iter().flat_map(move |id| {
         let partitions = image.partitions_on_broker(*id, PartitionCursor::default());
-        partitions.filter(move |it| first_named(it) == Some(*id))
+        partitions.filter(move |partition| first_requested(partition) == Some(*id))
     }))
 }
 
@@ -274,6 +283,6 @@ pub fn nodes_text(noun: &str, ids: &[BrokerId]) -> String {
     format!("{noun}{} {}", if ids.len() == 1 { "" } else { "s" }, listed(ids.iter().copied()))
 }
 
-fn numbers(ids: &[BrokerId]) -> Vec<i32> {
+fn raw_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
 }

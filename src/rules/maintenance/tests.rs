@@ -26,9 +26,9 @@ use crate::rules::{
 
 const NONE: [&str; 0] = [];
 
-fn three() -> TestCluster {
+fn three_brokers() -> TestCluster {
     let cluster = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 3, 1], &[1, 3, 2]]);
-    cluster.config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").begin()
+    cluster.config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").clear_records()
 }
 
 fn request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
@@ -42,7 +42,7 @@ fn send(
 ) -> Result<YaktResponse, Refusal> {
     let decision = YaktRequest::Maintenance(request(nodes, action)).decide(&cluster.ctx(0))?;
     let response = cluster.apply(decision);
-    cluster.written();
+    cluster.take_records();
     Ok(response)
 }
 
@@ -63,10 +63,10 @@ fn transfer(cluster: &mut TestCluster) -> Vec<String> {
         assert!(decision.records.len() <= ELECTIONS_PER_RUN_MAX + 1);
         next = cluster.apply(decision);
     }
-    cluster.written().into_iter().filter(|it| !it.starts_with("Config")).collect()
+    cluster.take_records().into_iter().filter(|line| !line.starts_with("Config")).collect()
 }
 
-fn carry_out(
+fn run_plan(
     cluster: &mut TestCluster,
     broker: i32,
     plan: fn(&BrokerRegistration) -> BrokerChangePlan,
@@ -74,7 +74,7 @@ fn carry_out(
     let plan = plan(cluster.image.broker(BrokerId(broker)).unwrap());
     let decision = broker_changes::add_plan(Decision::answer(()), &cluster.ctx(0), plan);
     cluster.apply(decision);
-    cluster.written()
+    cluster.take_records()
 }
 
 fn can_stop(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
@@ -86,7 +86,7 @@ fn can_stop(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
 }
 
 /// The reasons for a refusal of `--if-can-stop`.
-fn reserve(cluster: &mut TestCluster, broker: i32, request_id: u128) -> Vec<String> {
+fn demote_if_can_stop(cluster: &mut TestCluster, broker: i32, request_id: u128) -> Vec<String> {
     let action = MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(request_id));
     match send(cluster, &[broker], action).unwrap() {
         YaktResponse::StopCheck(report) => report.reasons,
@@ -95,28 +95,28 @@ fn reserve(cluster: &mut TestCluster, broker: i32, request_id: u128) -> Vec<Stri
 }
 
 #[test]
-fn only_the_leaders_change_and_a_partition_without_another_replica_in_sync_waits() {
-    let cluster = three().topic("b", &[&[1], &[1, 2]]).partition("b", 1, &[1], 1, &[2]);
+fn demotion_moves_leaders_only_within_isr() {
+    let cluster = three_brokers().topic("b", &[&[1], &[1, 2]]).partition("b", 1, &[1], 1, &[2]);
     let mut cluster = demoted(cluster, &[1]);
     let report = request(&[1], MaintenanceAction::Show).preview(&cluster.ctx(0)).unwrap();
     assert_eq!((report.brokers[0].moving_count, report.is_settled()), (2, false));
     assert_eq!(report.brokers[0].waiting, ["b-0", "b-1"]);
     assert_eq!(transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
     assert_eq!(transfer(&mut cluster), NONE, "a replica in the ELR is not elected");
-    let mut cluster = cluster.partition("b", 1, &[1, 2], 1, &[]).begin();
+    let mut cluster = cluster.partition("b", 1, &[1, 2], 1, &[]).clear_records();
     assert_eq!(transfer(&mut cluster), ["b-1 leader=2"]);
 }
 
 #[test]
 fn leadership_does_not_move_between_demoted_brokers() {
-    let mut cluster = demoted(three().topic("b", &[&[1, 2]]), &[1, 2]);
+    let mut cluster = demoted(three_brokers().topic("b", &[&[1, 2]]), &[1, 2]);
     assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3", "a-1 leader=3"]);
     assert_eq!(transfer(&mut cluster), NONE);
 }
 
 #[test]
-fn leadership_does_not_move_to_a_silent_or_crashed_broker() {
-    let mut cluster = demoted(three(), &[1]);
+fn leadership_skips_unresponsive_and_crashed_brokers() {
+    let mut cluster = demoted(three_brokers(), &[1]);
     cluster.advance_ms(4_501);
     cluster.receive_heartbeat(1);
     assert_eq!(transfer(&mut cluster), NONE, "both are silent, and not fenced yet");
@@ -124,14 +124,14 @@ fn leadership_does_not_move_to_a_silent_or_crashed_broker() {
     cluster.receive_heartbeat(3);
     let epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
     let crash = DisconnectedBroker { broker: BrokerId(2), epoch, at: cluster.ticks, refuses: true };
-    cluster.live.disconnect(&crash);
+    cluster.soft_state.disconnect(&crash);
     assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
 }
 
 #[test]
-fn a_new_controller_waits_for_heartbeats_and_continues() {
-    let mut cluster = demoted(three(), &[1]);
-    cluster.live = LeaderSoftState::begin(&cluster.image, cluster.ticks);
+fn new_controller_resumes_transfer_after_heartbeats() {
+    let mut cluster = demoted(three_brokers(), &[1]);
+    cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);
     assert_eq!(transfer(&mut cluster), NONE);
     assert!(!can_stop(&mut cluster, &[1]).can_stop);
     (2..=3).for_each(|id| cluster.receive_heartbeat(id));
@@ -141,9 +141,9 @@ fn a_new_controller_waits_for_heartbeats_and_continues() {
 
 /// After a recovery from a backup, the stored ISR may name replicas that lack records.
 #[test]
-fn no_leader_moves_while_the_log_of_a_broker_has_diverged() {
-    let mut cluster = demoted(three(), &[1]);
-    cluster.live.broker_logs.diverged.push(DivergedBroker {
+fn diverged_broker_log_blocks_leader_transfer() {
+    let mut cluster = demoted(three_brokers(), &[1]);
+    cluster.soft_state.broker_logs.diverged.push(DivergedBroker {
         broker: BrokerId(1),
         directory_id: Uuid::from_u128(1),
         end_offset: 900,
@@ -154,35 +154,36 @@ fn no_leader_moves_while_the_log_of_a_broker_has_diverged() {
 }
 
 #[test]
-fn a_demoted_broker_comes_last_in_the_isr_and_before_any_other_candidate() {
+fn demoted_broker_is_last_isr_candidate() {
     for elr in [0, 1] {
         let cluster = TestCluster::new().feature(ELR_VERSION, elr).brokers(3);
         let mut cluster = demoted(cluster.topic("a", &[&[1, 2, 3]]), &[2]);
         let fence = BrokerChangePlan::fence;
-        assert_eq!(carry_out(&mut cluster, 1, fence)[0], "a-0 isr=[2, 3] leader=3");
-        assert_eq!(carry_out(&mut cluster, 3, fence)[0], "a-0 isr=[2] leader=2");
+        assert_eq!(run_plan(&mut cluster, 1, fence)[0], "a-0 isr=[2, 3] leader=3");
+        assert_eq!(run_plan(&mut cluster, 3, fence)[0], "a-0 isr=[2] leader=2");
     }
-    let cluster = three().partition("a", 0, &[2, 1], 2, &[]).partition("a", 2, &[1], 1, &[3]);
+    let cluster =
+        three_brokers().partition("a", 0, &[2, 1], 2, &[]).partition("a", 2, &[1], 1, &[3]);
     let mut cluster = demoted(cluster, &[1]);
-    let written = carry_out(&mut cluster, 2, BrokerChangePlan::shut_down);
+    let written = run_plan(&mut cluster, 2, BrokerChangePlan::shut_down);
     assert_eq!(written[1], "a-0 isr=[1] leader=1 elr=[2]");
     assert_eq!(transfer(&mut cluster), NONE);
 }
 
 #[test]
 fn preferred_elections_do_not_elect_a_demoted_broker() {
-    let mut cluster = demoted(three().partition("a", 1, &[2, 3, 1], 3, &[]), &[1]);
+    let mut cluster = demoted(three_brokers().partition("a", 1, &[2, 3, 1], 3, &[]), &[1]);
     transfer(&mut cluster);
     let response = cluster.send(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
     let results = &response.replica_election_results[0].partition_result;
-    assert_eq!(results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [80, 0, 80]);
-    assert_eq!(cluster.written(), ["a-1 leader=2"]);
+    assert_eq!(results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [80, 0, 80]);
+    assert_eq!(cluster.take_records(), ["a-1 leader=2"]);
     assert!(elect_preferred(&cluster.ctx(0), PartitionCursor::default()).records.is_empty());
 }
 
 #[test]
-fn a_new_partition_keeps_its_order_and_gets_another_leader() {
-    let cluster = demoted(three(), &[1]).fenced(&[3]);
+fn new_partition_avoids_demoted_leader() {
+    let cluster = demoted(three_brokers(), &[1]).fenced(&[3]);
     let leader = |replicas: &[i32]| {
         let record = new_partitions::record(&cluster.ctx(0), topic_id("a"), 9, ids(replicas));
         let record = record.unwrap();
@@ -193,8 +194,8 @@ fn a_new_partition_keeps_its_order_and_gets_another_leader() {
 }
 
 #[test]
-fn the_end_of_a_reassignment_does_not_elect_a_demoted_broker() {
-    let mut cluster = demoted(three(), &[3]);
+fn completed_reassignment_does_not_elect_demoted_broker() {
+    let mut cluster = demoted(three_brokers(), &[3]);
     let (ctx, view) = (cluster.ctx(0), cluster.image.partition(topic_id("a"), 0).unwrap());
     let record =
         LeaderEligibility::of(&ctx).reassign(view.topic(), &view.to_owned(), &ids(&[3, 2]));
@@ -203,7 +204,7 @@ fn the_end_of_a_reassignment_does_not_elect_a_demoted_broker() {
 }
 
 #[test]
-fn a_rebalance_ends_and_gives_a_demoted_broker_no_leader() {
+fn rebalance_gives_demoted_broker_no_leadership() {
     let replicas: Vec<&[i32]> = [vec![&[2, 1, 3][..]; 8], vec![&[1, 2, 3][..]]].concat();
     let mut cluster = demoted(TestCluster::new().brokers(3).topic("a", &replicas), &[1]);
     transfer(&mut cluster);
@@ -226,20 +227,20 @@ fn a_rebalance_ends_and_gives_a_demoted_broker_no_leader() {
 }
 
 #[test]
-fn leaders_return_after_a_heartbeat_and_as_they_get_in_sync() {
-    let mut cluster = demoted(three(), &[1]);
+fn leadership_returns_after_heartbeat_and_isr_rejoin() {
+    let mut cluster = demoted(three_brokers(), &[1]);
     transfer(&mut cluster);
     let mut cluster = cluster.partition("a", 2, &[3, 2], 3, &[]);
     send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
     assert_eq!(transfer(&mut cluster), NONE, "its process may have been killed");
     assert_eq!(
-        reserve(&mut cluster, 2, 1)[1],
+        demote_if_can_stop(&mut cluster, 2, 1)[1],
         "Counted as stopped (no recent heartbeat): broker 1"
     );
     cluster.receive_heartbeat(1);
     assert_eq!(transfer(&mut cluster), ["a-0 leader=1"]);
     assert_eq!(state(&cluster, 1), DemotionState::Returning);
-    let mut cluster = cluster.partition("a", 2, &[3, 2, 1], 3, &[]).begin();
+    let mut cluster = cluster.partition("a", 2, &[3, 2, 1], 3, &[]).clear_records();
     assert_eq!(transfer(&mut cluster), ["a-2 leader=1"]);
     assert_eq!(state(&cluster, 1), DemotionState::None);
 }
@@ -258,9 +259,9 @@ fn many_leaders_move_and_return_in_several_runs() {
 }
 
 #[test]
-fn a_demotion_ends_with_the_registration() {
-    let mut cluster = demoted(three(), &[1, 2]);
-    carry_out(&mut cluster, 1, BrokerChangePlan::unregister);
+fn unregistration_removes_demotion() {
+    let mut cluster = demoted(three_brokers(), &[1, 2]);
+    run_plan(&mut cluster, 1, BrokerChangePlan::unregister);
     assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(2)]);
     // An older release leaves the key.
     let mut cluster = cluster.config(ConfigResource::cluster(), "yakt.demoted.1", "true");
@@ -269,8 +270,8 @@ fn a_demotion_ends_with_the_registration() {
 }
 
 #[test]
-fn a_broker_cannot_stop_while_another_replica_is_out_of_sync() {
-    let mut cluster = three();
+fn out_of_sync_replica_blocks_broker_stop() {
+    let mut cluster = three_brokers();
     assert!(can_stop(&mut cluster, &[1]).can_stop);
     let both = can_stop(&mut cluster, &[1, 2]);
     assert_eq!(both.reasons, ["3 partitions would be below min.insync.replicas"]);
@@ -288,8 +289,8 @@ fn a_broker_cannot_stop_while_another_replica_is_out_of_sync() {
 }
 
 #[test]
-fn a_silent_broker_counts_as_stopped() {
-    let mut cluster = three();
+fn unresponsive_broker_counts_as_stopped() {
+    let mut cluster = three_brokers();
     cluster.advance_ms(4_501);
     (1..=2).for_each(|id| cluster.receive_heartbeat(id));
     let reasons = can_stop(&mut cluster, &[1]).reasons;
@@ -298,8 +299,8 @@ fn a_silent_broker_counts_as_stopped() {
 }
 
 #[test]
-fn what_any_stop_causes_is_only_a_warning() {
-    let mut cluster = three().topic("one", &[&[1]]).topic("two", &[&[1, 2]]);
+fn unavoidable_impact_is_only_a_warning() {
+    let mut cluster = three_brokers().topic("one", &[&[1]]).topic("two", &[&[1, 2]]);
     let report = can_stop(&mut cluster, &[1]);
     let warnings = [
         "1 partition would be offline: only one replica",
@@ -312,7 +313,7 @@ fn what_any_stop_causes_is_only_a_warning() {
 }
 
 #[test]
-fn each_partition_is_counted_once_and_the_list_is_limited() {
+fn partitions_count_once_and_list_is_capped() {
     let count = AFFECTED_LISTED_MAX + 1;
     for others in [0, 8 * count] {
         let cluster = TestCluster::new().brokers(3).topic("a", &vec![&[2, 1][..]; count]);
@@ -322,8 +323,8 @@ fn each_partition_is_counted_once_and_the_list_is_limited() {
 }
 
 #[test]
-fn topics_that_the_caller_may_not_describe_are_counted_and_not_named() {
-    let mut cluster = demoted(three().topic("one", &[&[1]]), &[1]);
+fn unauthorized_topics_are_counted_but_not_named() {
+    let mut cluster = demoted(three_brokers().topic("one", &[&[1]]), &[1]);
     cluster.settings.authorizer_is_set = true;
     let report = can_stop(&mut cluster, &[1, 2]);
     assert_eq!((report.blocking_count, report.partitions.len()), (3, 0));
@@ -335,28 +336,28 @@ fn topics_that_the_caller_may_not_describe_are_counted_and_not_named() {
 }
 
 #[test]
-fn only_one_request_gets_a_yes_and_it_can_be_repeated() {
-    let mut cluster = three();
-    assert_eq!(reserve(&mut cluster, 1, 7), NONE);
-    assert_eq!(reserve(&mut cluster, 2, 8)[1], "Counted as stopped (demoted): broker 1");
-    assert!(reserve(&mut cluster, 1, 8)[0].starts_with("Broker 1 is demoted already"));
+fn conditional_demotion_is_exclusive_and_idempotent() {
+    let mut cluster = three_brokers();
+    assert_eq!(demote_if_can_stop(&mut cluster, 1, 7), NONE);
+    assert_eq!(demote_if_can_stop(&mut cluster, 2, 8)[1], "Counted as stopped (demoted): broker 1");
+    assert!(demote_if_can_stop(&mut cluster, 1, 8)[0].starts_with("Broker 1 is demoted already"));
     assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(1)]);
     let mut cluster = demoted(cluster, &[1]);
-    assert_eq!(reserve(&mut cluster, 1, 7), NONE);
+    assert_eq!(demote_if_can_stop(&mut cluster, 1, 7), NONE);
 }
 
 #[test]
-fn a_controller_can_stop_if_a_majority_has_responded_since_the_request() {
-    let mut cluster = three();
-    let alone = can_stop(&mut cluster, &[NODE.0]);
-    assert!(alone.can_stop && alone.warnings[0].contains("0 of 1 voters"), "{alone:?}");
+fn controller_stop_requires_caught_up_majority() {
+    let mut cluster = three_brokers();
+    let report = can_stop(&mut cluster, &[NODE.0]);
+    assert!(report.can_stop && report.warnings[0].contains("0 of 1 voters"), "{report:?}");
     let voter = |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
-    let row = |id, at| ReplicaState {
+    let row = |id, caught_up_ms| ReplicaState {
         id: BrokerId(id),
         directory_id: Uuid::nil(),
         end_offset: 0,
         last_fetch_ms: cluster.now,
-        last_caught_up_ms: at,
+        last_caught_up_ms: caught_up_ms,
     };
     cluster.quorum.voters = [3000, 3001, 3002].map(voter).to_vec().into();
     cluster.quorum.replicas = vec![row(3001, cluster.now), row(3002, cluster.now - 1)].into();
@@ -372,8 +373,8 @@ fn a_controller_can_stop_if_a_majority_has_responded_since_the_request() {
 }
 
 #[test]
-fn an_unknown_id_changes_nothing() {
-    let mut cluster = three();
+fn unknown_node_id_is_rejected() {
+    let mut cluster = three_brokers();
     for (nodes, action, expected) in [
         (&[1, 9][..], MaintenanceAction::Demote, "Broker 9 is not registered."),
         (&[9], MaintenanceAction::Cancel, "Broker 9 is not registered."),

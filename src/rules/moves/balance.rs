@@ -9,11 +9,11 @@ use std::cell::OnceCell;
 use std::collections::BinaryHeap;
 
 use super::balance_leaders::balance_leaders;
-use super::balance_topics::even_out_topics;
+use super::balance_topics::balance_topics;
 use super::model::{ClusterModel, Measure};
 
 /// A load may differ from the mean by the mean divided by this.
-const TOLERANCE_PART: u64 = 20;
+const TOLERANCE_DIVISOR: u64 = 20;
 /// A smaller difference of bytes is no reason to move.
 const TOLERANCE_BYTES_MIN: u64 = 1_000_000;
 /// Most passes over all measures. A pass without a move ends the plan earlier.
@@ -24,7 +24,7 @@ const TRIES_MAX: usize = 8;
 /// Most partitions of a topic that are examined for one exchange.
 const EXCHANGES_MAX: usize = 128;
 /// 2^32 divided by the golden ratio. Its multiples are spread evenly over the range of `u32`.
-const GOLDEN: u32 = 0x9E37_79B9;
+const GOLDEN_RATIO: u32 = 0x9E37_79B9;
 
 /// The loads that need no correction.
 #[derive(Clone, Copy)]
@@ -36,12 +36,14 @@ pub(super) struct LoadBand {
 }
 
 impl LoadBand {
-    pub(super) fn of(model: &ClusterModel<'_>, measure: Measure) -> Self {
-        let sum =
-            model.destinations().map(|it| model.load(it, measure)).fold(0, u64::saturating_add);
+    pub(super) fn new(model: &ClusterModel<'_>, measure: Measure) -> Self {
+        let sum = model
+            .destinations()
+            .map(|broker| model.load(broker, measure))
+            .fold(0, u64::saturating_add);
         let count = model.destinations().count().max(1) as u64;
-        let least = if measure == Measure::Bytes { TOLERANCE_BYTES_MIN } else { 0 };
-        let tolerance = (sum / count / TOLERANCE_PART).max(least);
+        let tolerance_min = if measure == Measure::Bytes { TOLERANCE_BYTES_MIN } else { 0 };
+        let tolerance = (sum / count / TOLERANCE_DIVISOR).max(tolerance_min);
         let high = sum.div_ceil(count).saturating_add(tolerance);
         Self { low: (sum / count).saturating_sub(tolerance), high, tolerance }
     }
@@ -49,8 +51,8 @@ impl LoadBand {
     /// The load below which a broker should take `weight` from one with this load. The two come closer by at least a
     /// quarter of the weight.
     pub(super) fn limit(self, load: u64, weight: u64) -> u64 {
-        let closer = load.saturating_sub(self.tolerance.max(weight + weight / 8));
-        if load > self.high { closer } else { closer.min(self.low) }
+        let threshold = load.saturating_sub(self.tolerance.max(weight + weight / 8));
+        if load > self.high { threshold } else { threshold.min(self.low) }
     }
 
     /// Whether this load needs no correction.
@@ -71,7 +73,7 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
     // A full broker keeps the lowest load, and would be tried for every replica.
     let space_min = model.mean_bytes().max(1);
     for _ in 0..PASSES_MAX {
-        let has_evened_topics = even_out_topics(model);
+        let has_balanced_topics = balance_topics(model);
         // Replicas first: taken from all topics, they bring most of the bytes along. Brokers below the band come
         // first, because a move from above the band to one of them corrects two brokers.
         let steps =
@@ -79,8 +81,8 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
         let has_moved = steps
             .as_flattened()
             .iter()
-            .map(|(measure, fills)| even_out_replicas(model, *measure, *fills, space_min));
-        if has_moved.filter(|it| *it).count() == 0 && !has_evened_topics {
+            .map(|(measure, fill_only)| balance_replicas(model, *measure, *fill_only, space_min));
+        if has_moved.filter(|moved| *moved).count() == 0 && !has_balanced_topics {
             break;
         }
     }
@@ -93,57 +95,64 @@ fn spread_over_racks(model: &mut ClusterModel<'_>) {
     for partition in 0..model.partitions.len() as u32 {
         // Each move improves the spread, so the number of replicas limits them.
         for _ in 0..model.replicas(partition).len() {
-            let Some((from, to)) = rack_repair(model, partition) else { break };
+            let Some((from, to)) = find_rack_move(model, partition) else { break };
             model.move_replica(partition, from, to);
         }
     }
 }
 
-fn rack_repair(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
-    let crowding = |it: u32| model.others_in_rack(partition, it, model.broker(it).rack);
-    let racked = model.replicas(partition).iter().copied().filter(|it| model.broker(*it).has_rack);
-    let crowded = racked.filter(|it| crowding(*it) > 0);
-    let from = crowded.max_by_key(|it| (crowding(*it), model.load(*it, Measure::Replicas)))?;
-    let mut levels = 0..if model.partition(partition).is_movable { crowding(from) } else { 0 };
+fn find_rack_move(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
+    let same_rack_count =
+        |broker: u32| model.others_in_rack(partition, broker, model.broker(broker).rack);
+    let with_rack =
+        model.replicas(partition).iter().copied().filter(|broker| model.broker(*broker).has_rack);
+    let sharing_rack = with_rack.filter(|broker| same_rack_count(*broker) > 0);
+    let from = sharing_rack
+        .max_by_key(|broker| (same_rack_count(*broker), model.load(*broker, Measure::Replicas)))?;
+    let mut levels =
+        0..if model.partition(partition).is_movable { same_rack_count(from) } else { 0 };
     let to = levels.find_map(|level| {
         let is_allowed = |rack| model.others_in_rack(partition, from, rack) == level;
-        model.lightest(partition, u64::MAX, usize::MAX, is_allowed, |it| model.broker(it).has_rack)
+        model.least_loaded(partition, u64::MAX, usize::MAX, is_allowed, |broker| {
+            model.broker(broker).has_rack
+        })
     });
     Some((from, to?))
 }
 
-/// One pass for the number of replicas or for bytes. If it `fills`, only brokers below the band get
+/// One pass for the number of replicas or for bytes. With `fill_only`, only brokers below the band get
 /// replicas. Returns whether anything moved.
-fn even_out_replicas(
+fn balance_replicas(
     model: &mut ClusterModel<'_>,
     measure: Measure,
-    fills: bool,
+    fill_only: bool,
     space_min: u64,
 ) -> bool {
-    let (band, bytes_band) = (LoadBand::of(model, measure), LoadBand::of(model, Measure::Bytes));
-    let band = if fills { LoadBand { high: u64::MAX, ..band } } else { band };
+    let (band, bytes_band) = (LoadBand::new(model, measure), LoadBand::new(model, Measure::Bytes));
+    let band = if fill_only { LoadBand { high: u64::MAX, ..band } } else { band };
     model.rank_by(measure, space_min);
     let mut has_moved = false;
-    each_offer(model, measure, band, |model, partition, from| {
+    for_each_candidate(model, measure, band, |model, partition, from| {
         let (bytes, topic) = (model.partition(partition).bytes, model.partition(partition).topic);
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
         let limit = if weight == 0 { 0 } else { band.limit(model.load(from, measure), weight) };
-        let held = OnceCell::new();
+        let source_count = OnceCell::new();
         let is_allowed = |to| {
             let load = |broker| model.load(broker, Measure::Bytes);
-            let held = || *held.get_or_init(|| model.topic_replicas(topic, from));
+            let source_count = || *source_count.get_or_init(|| model.topic_replicas(topic, from));
             (measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes))
-                && model.topic_replicas(topic, to) < held()
+                && model.topic_replicas(topic, to) < source_count()
         };
         let keeps_spread = |rack| model.keeps_spread(partition, from, rack);
-        let found = match model.lightest(partition, limit, TRIES_MAX, keeps_spread, is_allowed) {
+        let target = match model.least_loaded(partition, limit, TRIES_MAX, keeps_spread, is_allowed)
+        {
             Some(to) => Some((to, None)),
             None if measure == Measure::Bytes => {
                 find_exchange(model, band, partition, from).map(|(to, other)| (to, Some(other)))
             }
             None => None,
         };
-        let Some((to, other)) = found else { return false };
+        let Some((to, other)) = target else { return false };
         model.move_replica(partition, from, to);
         other.inspect(|other| model.move_replica(*other, to, from));
         has_moved = true;
@@ -174,48 +183,51 @@ fn find_exchange(
     // The candidates are spread over the topic, and differ for each partition.
     let step = topic.partitions.len().div_ceil(EXCHANGES_MAX);
     let others = topic.partitions.clone().skip(partition as usize % step).step_by(step);
-    let is_smaller =
-        |it: &u32| model.partition(*it).is_movable && model.partition(*it).bytes < smaller_max;
-    let replicas =
-        others.filter(is_smaller).flat_map(|it| model.replicas(it).iter().map(move |to| (*to, it)));
-    let helps = |(to, other): &(u32, u32)| {
-        model.broker(*to).accepts
+    let is_smaller = |other: &u32| {
+        model.partition(*other).is_movable && model.partition(*other).bytes < smaller_max
+    };
+    let replicas = others
+        .filter(is_smaller)
+        .flat_map(|other| model.replicas(other).iter().map(move |to| (*to, other)));
+    let improves = |(to, other): &(u32, u32)| {
+        model.broker(*to).accepts_replicas
             && model.load(*to, Measure::Bytes)
                 < band.limit(load, bytes - model.partition(*other).bytes)
             && can_take(partition, from, *to)
             && can_take(*other, *to, from)
     };
     replicas
-        .filter(helps)
+        .filter(improves)
         .min_by_key(|(to, other)| (model.load(*to, Measure::Bytes), model.partition(*other).bytes))
 }
 
-/// Lets the broker with the highest load offer its replicas until `take` takes one, again and again. Each replica is
+/// Lets the broker with the highest load offer its replicas until `try_move` takes one, again and again. Each replica is
 /// offered once.
-pub(super) fn each_offer(
+pub(super) fn for_each_candidate(
     model: &mut ClusterModel<'_>,
     measure: Measure,
     band: LoadBand,
-    mut take: impl FnMut(&mut ClusterModel<'_>, u32, u32) -> bool,
+    mut try_move: impl FnMut(&mut ClusterModel<'_>, u32, u32) -> bool,
 ) {
     let mut sources: BinaryHeap<(u64, u32, usize)> =
-        model.destinations().map(|it| (model.load(it, measure), it, 0)).collect();
+        model.destinations().map(|broker| (model.load(broker, measure), broker, 0)).collect();
     while let Some((load, from, mut next)) = sources.pop() {
-        let takes_none = |lowest: Option<u64>| lowest.is_none_or(|it| it >= band.limit(load, 1));
-        if takes_none(model.lowest_load()) {
+        let has_no_destination =
+            |lowest: Option<u64>| lowest.is_none_or(|lowest| lowest >= band.limit(load, 1));
+        if has_no_destination(model.lowest_load()) {
             return;
         }
-        if measure != Measure::Leaders && takes_none(model.lowest_reachable_load(from)) {
+        if measure != Measure::Leaders && has_no_destination(model.lowest_reachable_load(from)) {
             continue;
         }
         if next == 0 {
-            alternate_topics(model, from);
+            interleave_topics(model, from);
         }
         while let Some(&partition) = model.broker(from).partitions.get(next) {
             next += 1;
             if model.partition(partition).is_movable
                 && model.replicas(partition).contains(&from)
-                && take(model, partition, from)
+                && try_move(model, partition, from)
             {
                 sources.push((model.load(from, measure), from, next));
                 break;
@@ -225,13 +237,15 @@ pub(super) fn each_offer(
 }
 
 /// Orders the partitions of a broker so that each part of the list has an equal share of every topic.
-fn alternate_topics(model: &mut ClusterModel<'_>, broker: u32) {
+fn interleave_topics(model: &mut ClusterModel<'_>, broker: u32) {
     let mut partitions = std::mem::take(&mut model.brokers[broker as usize].partitions);
-    partitions.sort_unstable_by_key(|it| offer_order(broker, *it));
+    partitions.sort_unstable_by_key(|partition| candidate_order(broker, *partition));
     model.brokers[broker as usize].partitions = partitions;
 }
 
 /// The key by which a broker offers its partitions. It separates consecutive ones, and each broker begins elsewhere.
-pub(super) fn offer_order(broker: u32, partition: u32) -> u32 {
-    partition.wrapping_mul(GOLDEN).wrapping_add(broker.wrapping_mul(GOLDEN).rotate_left(16))
+pub(super) fn candidate_order(broker: u32, partition: u32) -> u32 {
+    partition
+        .wrapping_mul(GOLDEN_RATIO)
+        .wrapping_add(broker.wrapping_mul(GOLDEN_RATIO).rotate_left(16))
 }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::balance::{LoadBand, PASSES_MAX, each_offer};
+use super::balance::{LoadBand, PASSES_MAX, for_each_candidate};
 use super::balance_topics::TopicSpread;
 use super::model::{ClusterModel, Measure};
 
@@ -12,46 +12,47 @@ use super::model::{ClusterModel, Measure};
 const CHAIN_STEPS_MAX: usize = 64;
 
 pub(super) fn balance_leaders(model: &mut ClusterModel<'_>) {
-    let band = LoadBand::of(model, Measure::Leaders);
+    let band = LoadBand::new(model, Measure::Leaders);
     model.rank_by(Measure::Leaders, 0);
     let mut counts = TopicSpread::new(model);
     for topic in 0..model.topics.len() as u32 {
-        even_out_topic(model, &mut counts, topic);
+        balance_topic_leaders(model, &mut counts, topic);
     }
     for _ in 0..PASSES_MAX {
-        if !even_out_sums(model, band, false) && !even_out_sums(model, band, true) {
+        if !balance_total_leaders(model, band, false) && !balance_total_leaders(model, band, true) {
             break;
         }
     }
 }
 
-fn even_out_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) {
+fn balance_topic_leaders(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) {
     let partitions = model.topics[topic as usize].partitions.clone();
-    if !partitions.clone().any(|it| model.partition(it).is_movable) {
+    if !partitions.clone().any(|partition| model.partition(partition).is_movable) {
         return;
     }
     let mut has_changed = true;
     for _ in 0..PASSES_MAX {
         counts.count(model, topic, Measure::Leaders);
-        let crowded = counts.crowded(model);
-        if crowded.is_empty() {
+        let overloaded = counts.overloaded_brokers(model);
+        if overloaded.is_empty() {
             return;
         }
         if !std::mem::take(&mut has_changed) {
-            return shift_along_chains(model, counts, topic, crowded);
+            return shift_along_chains(model, counts, topic, overloaded);
         }
         let gap_max = counts.gap_max();
         for partition in partitions.clone() {
             let Some(&from) = model.replicas(partition).first() else { continue };
-            let limit = counts.of(from).saturating_sub(gap_max);
+            let limit = counts.get(from).saturating_sub(gap_max);
             if limit == 0 {
                 continue;
             }
-            let takers = followers(model, partition, from).filter(|it| counts.of(*it) < limit);
-            if let Some(to) =
-                takers.min_by_key(|it| (counts.of(*it), model.load(*it, Measure::Leaders)))
+            let candidates =
+                followers(model, partition, from).filter(|broker| counts.get(*broker) < limit);
+            if let Some(to) = candidates
+                .min_by_key(|broker| (counts.get(*broker), model.load(*broker, Measure::Leaders)))
             {
-                shift(model, counts, partition, to);
+                move_leader(model, counts, partition, to);
                 has_changed = true;
             }
         }
@@ -64,29 +65,29 @@ fn shift_along_chains(
     model: &mut ClusterModel<'_>,
     counts: &mut TopicSpread,
     topic: u32,
-    crowded: Vec<u32>,
+    overloaded: Vec<u32>,
 ) {
     let partitions = model.topics[topic as usize].partitions.clone();
     let mut steps_left = partitions.len() * CHAIN_STEPS_MAX;
-    let leader_of = |it: u32| Some((*model.replicas(it).first()?, it));
-    let mut led: BTreeSet<(u32, u32)> = partitions.filter_map(leader_of).collect();
+    let leader_of = |partition: u32| Some((*model.replicas(partition).first()?, partition));
+    let mut leaderships: BTreeSet<(u32, u32)> = partitions.filter_map(leader_of).collect();
     // No chain from these brokers reaches one with fewer, so none from a broker with a lower count needs them.
-    let mut dead_ends = BTreeSet::new();
+    let mut exhausted = BTreeSet::new();
     let mut sources: BTreeSet<_> =
-        crowded.into_iter().map(|it| (Reverse(counts.of(it)), it)).collect();
+        overloaded.into_iter().map(|broker| (Reverse(counts.get(broker)), broker)).collect();
     while let Some((_, from)) = sources.pop_first().filter(|_| steps_left > 0) {
-        let limit = counts.of(from).saturating_sub(counts.gap_max());
+        let limit = counts.get(from).saturating_sub(counts.gap_max());
         // Each broker that the search has reached, with the partition that it would take.
-        let mut reached = BTreeMap::<u32, u32>::new();
+        let mut visited = BTreeMap::<u32, u32>::new();
         let (mut queue, mut end) = (VecDeque::from([from]), None);
         while let Some(leader) = queue.pop_front().filter(|_| end.is_none() && limit > 0) {
-            for (_, partition) in led.range((leader, 0)..=(leader, u32::MAX)) {
+            for (_, partition) in leaderships.range((leader, 0)..=(leader, u32::MAX)) {
                 steps_left = steps_left.saturating_sub(1);
                 for next in followers(model, *partition, leader) {
-                    if next != from && !dead_ends.contains(&next) && !reached.contains_key(&next) {
-                        reached.insert(next, *partition);
+                    if next != from && !exhausted.contains(&next) && !visited.contains_key(&next) {
+                        visited.insert(next, *partition);
                         queue.push_back(next);
-                        end = end.or_else(|| (counts.of(next) < limit).then_some(next));
+                        end = end.or_else(|| (counts.get(next) < limit).then_some(next));
                     }
                 }
                 if end.is_some() {
@@ -95,35 +96,35 @@ fn shift_along_chains(
             }
         }
         let Some(mut to) = end else {
-            dead_ends.extend(reached.into_keys().chain([from]));
+            exhausted.extend(visited.into_keys().chain([from]));
             continue;
         };
-        while let Some(&partition) = reached.get(&to) {
+        while let Some(&partition) = visited.get(&to) {
             let leader = model.replicas(partition)[0];
-            shift(model, counts, partition, to);
-            led.remove(&(leader, partition));
-            led.insert((to, partition));
+            move_leader(model, counts, partition, to);
+            leaderships.remove(&(leader, partition));
+            leaderships.insert((to, partition));
             to = leader;
         }
-        sources.insert((Reverse(counts.of(from)), from));
+        sources.insert((Reverse(counts.get(from)), from));
     }
 }
 
-fn shift(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, partition: u32, to: u32) {
+fn move_leader(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, partition: u32, to: u32) {
     counts.remove(model, model.replicas(partition)[0]);
     counts.add(to);
-    model.prefer(partition, to);
+    model.set_preferred_leader(partition, to);
 }
 
-/// One pass for the sums. With `relays`, a follower that leads enough takes a partition if it can pass another one on.
+/// One pass for the sums. With `allow_relay`, a follower that leads enough takes a partition if it can pass another one on.
 /// Returns whether anything changed.
-fn even_out_sums(model: &mut ClusterModel<'_>, band: LoadBand, relays: bool) -> bool {
+fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_relay: bool) -> bool {
     let (mut has_changed, mut cannot_relay) = (false, BTreeSet::new());
-    each_offer(model, Measure::Leaders, band, |model, partition, from| {
+    for_each_candidate(model, Measure::Leaders, band, |model, partition, from| {
         let limit = band.limit(model.load(from, Measure::Leaders), 1);
-        let mut step = taker(model, partition, from, from, limit).map(|to| (to, None));
+        let mut step = find_new_leader(model, partition, from, from, limit).map(|to| (to, None));
         let topic = model.partition(partition).topic;
-        for to in followers(model, partition, from).filter(|_| relays) {
+        for to in followers(model, partition, from).filter(|_| allow_relay) {
             if step.is_some() {
                 break;
             }
@@ -137,39 +138,39 @@ fn even_out_sums(model: &mut ClusterModel<'_>, band: LoadBand, relays: bool) -> 
                 continue;
             }
             let relay = |other: u32| {
-                let giver = if model.partition(other).topic == topic { from } else { to };
-                Some((other, taker(model, other, to, giver, limit)?))
+                let source = if model.partition(other).topic == topic { from } else { to };
+                Some((other, find_new_leader(model, other, to, source, limit)?))
             };
-            let found = match only_topic {
+            let relayed = match only_topic {
                 Some(topic) => model.topics[topic as usize].partitions.clone().find_map(relay),
                 None => model.broker(to).partitions.iter().copied().find_map(relay),
             };
-            match found {
-                Some(_) => step = Some((to, found)),
+            match relayed {
+                Some(_) => step = Some((to, relayed)),
                 None => _ = cannot_relay.insert((to, only_topic)),
             }
         }
         let Some((to, relay)) = step else { return false };
-        relay.inspect(|(other, next)| model.prefer(*other, *next));
-        model.prefer(partition, to);
+        relay.inspect(|(other, next)| model.set_preferred_leader(*other, *next));
+        model.set_preferred_leader(partition, to);
         has_changed = true;
         true
     });
     has_changed
 }
 
-/// The follower with the lowest sum below `limit` that leads less of the topic than `giver`, which ends with one fewer.
-fn taker(
+/// The follower with the lowest sum below `limit` that leads less of the topic than `source`, which ends with one fewer.
+fn find_new_leader(
     model: &ClusterModel<'_>,
     partition: u32,
     leader: u32,
-    giver: u32,
+    source: u32,
     limit: u64,
 ) -> Option<u32> {
-    let sum = |it: &u32| model.load(*it, Measure::Leaders);
-    let of_topic = |it| model.topic_leaders(model.partition(partition).topic, it);
-    let lighter = followers(model, partition, leader).filter(|it| sum(it) < limit);
-    lighter.filter(|it| of_topic(*it) < of_topic(giver)).min_by_key(sum)
+    let sum = |broker: &u32| model.load(*broker, Measure::Leaders);
+    let topic_leaders = |broker| model.topic_leaders(model.partition(partition).topic, broker);
+    let candidates = followers(model, partition, leader).filter(|broker| sum(broker) < limit);
+    candidates.filter(|broker| topic_leaders(*broker) < topic_leaders(source)).min_by_key(sum)
 }
 
 /// The followers that can become the preferred leader of this partition, if `leader` is that now.
@@ -182,12 +183,12 @@ fn followers<'a>(
         [first, others @ ..]
             if *first == leader
                 && model.partition(partition).is_movable
-                && model.broker(leader).accepts =>
+                && model.broker(leader).accepts_replicas =>
         {
             others
         }
         _ => &[],
     };
     let brokers = &model.brokers;
-    followers.iter().copied().filter(move |it| brokers[*it as usize].accepts)
+    followers.iter().copied().filter(move |broker| brokers[*broker as usize].accepts_replicas)
 }

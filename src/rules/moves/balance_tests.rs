@@ -10,13 +10,13 @@ use super::planner::{self, MovePlan};
 use super::report::MoveState;
 use super::scheduler::MoveScheduler;
 use super::summary::MoveSummary;
-use super::tests::{MB, Operation, measure};
+use super::tests::{MB, Operation, reported_sizes};
 use super::{MoveContext, has_operation, removal_records};
 use crate::api::yakt_only::MovesAction;
 use crate::ids::{BrokerId, ConfigResource, Uuid};
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 use crate::rules::broker_changes::change_of;
-use crate::rules::test_cluster::{TestCluster, directory_id, numbers, topic_id};
+use crate::rules::test_cluster::{TestCluster, directory_id, raw_ids, topic_id};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -28,31 +28,35 @@ struct TopicLayouts {
 }
 
 impl TopicLayouts {
-    fn after(&self, intent: &MoveIntent) -> (Self, MovePlan) {
+    fn apply_plan(&self, intent: &MoveIntent) -> (Self, MovePlan) {
         let mut cluster = TestCluster::new().racks(&self.racks);
         for (name, partitions) in NAMES.iter().zip(&self.topics) {
-            cluster =
-                cluster.topic(name, &partitions.iter().map(|(it, _)| &it[..]).collect::<Vec<_>>());
+            cluster = cluster.topic(
+                name,
+                &partitions.iter().map(|(replicas, _)| &replicas[..]).collect::<Vec<_>>(),
+            );
         }
-        let position = |name: &str| NAMES.iter().position(|it| *it == name).unwrap();
+        let position = |name: &str| NAMES.iter().position(|other| *other == name).unwrap();
         let size = |name: &str, index: i32| self.topics[position(name)][index as usize].1;
-        let sizes = measure(&cluster, size, |_| vec![1 << 50]);
+        let sizes = reported_sizes(&cluster, size, |_| vec![1 << 50]);
         let ctx =
             MoveContext { view: cluster.ctx(0).view, intent, sizes: &sizes, now: cluster.now };
         let (mut after, plan) = (self.clone(), planner::plan(&ctx, &BTreeSet::new()));
-        for it in &plan.moves {
-            let topic = position(cluster.image.topic(it.partition.0).unwrap().name());
-            after.topics[topic][it.partition.1 as usize].0 = numbers(&it.to);
+        for planned in &plan.moves {
+            let topic = position(cluster.image.topic(planned.partition.0).unwrap().name());
+            after.topics[topic][planned.partition.1 as usize].0 = raw_ids(&planned.to);
         }
         (after, plan)
     }
 
-    /// For each broker, how often it is among the first `places` replicas of a partition of these topics.
-    fn counts(&self, topics: std::ops::Range<usize>, places: usize) -> Vec<usize> {
-        let replicas =
-            self.topics[topics].iter().flatten().flat_map(|(it, _)| it.iter().take(places));
+    /// For each broker, how often it is among the first `depth` replicas of a partition of these topics.
+    fn counts(&self, topics: std::ops::Range<usize>, depth: usize) -> Vec<usize> {
+        let replicas = self.topics[topics]
+            .iter()
+            .flatten()
+            .flat_map(|(replicas, _)| replicas.iter().take(depth));
         (1..=self.racks.len() as i32)
-            .map(|id| replicas.clone().filter(|it| **it == id).count())
+            .map(|id| replicas.clone().filter(|replica| **replica == id).count())
             .collect()
     }
 
@@ -78,7 +82,7 @@ fn layouts(used: i32, racks: &'static [&'static str]) -> impl Strategy<Value = T
     let topic = (1..=3usize).prop_flat_map(move |factor| {
         let replicas =
             prop::sample::subsequence((1..=used).collect::<Vec<_>>(), factor).prop_shuffle();
-        prop::collection::vec((replicas, (0..40u64).prop_map(|it| it * it * MB)), 1..25)
+        prop::collection::vec((replicas, (0..40u64).prop_map(|size| size * size * MB)), 1..25)
     });
     prop::collection::vec(topic, 1..=NAMES.len())
         .prop_map(|topics| TopicLayouts { racks: racks.to_vec(), topics })
@@ -86,48 +90,49 @@ fn layouts(used: i32, racks: &'static [&'static str]) -> impl Strategy<Value = T
 
 /// An assignment that is as even as Kafka's own.
 fn striped(brokers: i32, partitions: i32, factor: i32, bytes: u64) -> Vec<(Vec<i32>, u64)> {
-    let shift = |index: i32, place: i32| {
-        if place == 0 { 0 } else { 1 + (index / brokers + place - 1) % (brokers - 1) }
+    let shift = |index: i32, position: i32| {
+        if position == 0 { 0 } else { 1 + (index / brokers + position - 1) % (brokers - 1) }
     };
-    let replicas =
-        |index| (0..factor).map(|place| 1 + (index + shift(index, place)) % brokers).collect();
+    let replicas = |index| {
+        (0..factor).map(|position| 1 + (index + shift(index, position)) % brokers).collect()
+    };
     (0..partitions).map(|index| (replicas(index), bytes)).collect()
 }
 
 fn rebalance(is_leaders_only: bool, excluded: &[&str]) -> MoveIntent {
-    let excluded = excluded.iter().map(|it| (*it).to_owned()).collect();
+    let excluded = excluded.iter().map(|topic| (*topic).to_owned()).collect();
     let rebalance_limits = RebalanceLimits { is_leaders_only, excluded };
     MoveIntent { rebalance: Some(BTreeSet::new()), rebalance_limits, ..MoveIntent::default() }
 }
 
 fn has_note(plan: &MovePlan, start: &str) -> bool {
-    plan.notes.iter().any(|it| it.starts_with(start))
+    plan.notes.iter().any(|note| note.starts_with(start))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
 
     #[test]
-    fn a_rebalance_evens_out_replicas_and_leaders_of_every_topic(layout in layouts(4, &["a"; 6])) {
-        let (after, plan) = layout.after(&rebalance(false, &[]));
+    fn rebalance_evens_replicas_and_leaders_per_topic(layout in layouts(4, &["a"; 6])) {
+        let (after, plan) = layout.apply_plan(&rebalance(false, &[]));
         for topic in 0..layout.topics.len() {
             prop_assert!(gap(&after.replicas(topic)) <= 1, "{:?}", after.replicas(topic));
             prop_assert!(gap(&after.leaders(topic)) <= 1, "{:?}", after.leaders(topic));
         }
         prop_assert!(gap(&after.all_leaders()) <= 1 || has_note(&plan, "Leaders stay uneven"), "{:?}", after.all_leaders());
         prop_assert!(gap(&after.all_leaders()) <= 3, "{:?}", after.all_leaders());
-        prop_assert_eq!(after.after(&rebalance(false, &[])).1.moves, vec![]);
+        prop_assert_eq!(after.apply_plan(&rebalance(false, &[])).1.moves, vec![]);
     }
 
     #[test]
-    fn a_rebalance_never_makes_a_topic_less_even(layout in layouts(5, &["a", "b", "c", "a", "a", "b"])) {
+    fn rebalance_never_makes_topic_less_even(layout in layouts(5, &["a", "b", "c", "a", "a", "b"])) {
         // Racks come before topics, so the rebalance starts from partitions that are spread.
-        let (mut spread, _) = layout.after(&rebalance(false, &[]));
+        let (mut spread, _) = layout.apply_plan(&rebalance(false, &[]));
         spread.racks.push("c");
         let sizes = spread.topics.iter_mut().flatten().map(|(_, bytes)| bytes);
-        sizes.enumerate().for_each(|(at, bytes)| *bytes *= at as u64 % 5);
-        let (after, plan) = spread.after(&rebalance(false, &[]));
-        let squares = |counts: Vec<usize>| counts.iter().map(|it| it * it).sum::<usize>();
+        sizes.enumerate().for_each(|(index, bytes)| *bytes *= index as u64 % 5);
+        let (after, plan) = spread.apply_plan(&rebalance(false, &[]));
+        let squares = |counts: Vec<usize>| counts.iter().map(|count| count * count).sum::<usize>();
         for topic in 0..layout.topics.len() {
             prop_assert!(squares(after.replicas(topic)) <= squares(spread.replicas(topic)));
             prop_assert!(gap(&after.replicas(topic)) <= gap(&spread.replicas(topic)));
@@ -137,11 +142,11 @@ proptest! {
     }
 
     #[test]
-    fn a_rebalance_of_leaders_copies_nothing_and_leaves_excluded_topics(layout in layouts(4, &["a"; 4])) {
-        let (after, plan) = layout.after(&rebalance(true, &["a"]));
-        prop_assert!(plan.moves.iter().all(|it| it.is_leader_change()));
+    fn leader_rebalance_copies_nothing_and_skips_excluded(layout in layouts(4, &["a"; 4])) {
+        let (after, plan) = layout.apply_plan(&rebalance(true, &["a"]));
+        prop_assert!(plan.moves.iter().all(|planned| planned.is_leader_change()));
         prop_assert_eq!(&after.topics[0], &layout.topics[0]);
-        prop_assert_eq!(&layout.after(&rebalance(false, &["a"])).0.topics[0], &layout.topics[0]);
+        prop_assert_eq!(&layout.apply_plan(&rebalance(false, &["a"])).0.topics[0], &layout.topics[0]);
         for topic in 1..layout.topics.len() {
             prop_assert!(gap(&after.leaders(topic)) <= gap(&layout.leaders(topic)));
             prop_assert!(gap(&after.leaders(topic)) <= 1 || has_note(&plan, "Leaders of"));
@@ -149,43 +154,47 @@ proptest! {
     }
 
     #[test]
-    fn a_decommission_of_an_even_cluster_ends_with_even_leaders(
+    fn decommission_keeps_leaders_balanced(
         brokers in 4..8i32,
         topics in prop::collection::vec((1..5i32, 2..=3i32, 1..50u64), 1..5),
     ) {
         let topic = |(rounds, factor, size)| striped(brokers, rounds * brokers, factor, size * MB);
         let layout = TopicLayouts { racks: vec!["a"; brokers as usize], topics: topics.into_iter().map(topic).collect() };
         let decommissions = [(BrokerId(1), Decommission::default())].into();
-        let (after, plan) = layout.after(&MoveIntent { decommissions, ..MoveIntent::default() });
-        prop_assert!(plan.moves.iter().all(|it| it.from.contains(&BrokerId(1))));
+        let (after, plan) = layout.apply_plan(&MoveIntent { decommissions, ..MoveIntent::default() });
+        prop_assert!(plan.moves.iter().all(|planned| planned.from.contains(&BrokerId(1))));
         let leaders = after.all_leaders().split_off(1);
         prop_assert!(gap(&leaders) <= 2, "{leaders:?}");
     }
 }
 
 #[test]
-fn a_new_broker_gets_its_share_of_each_topic() {
+fn new_broker_gets_share_of_each_topic() {
     let topics =
         vec![striped(3, 12, 3, 8_000 * MB), striped(3, 12, 2, 16_000 * MB), striped(3, 3, 1, MB)];
-    let (after, plan) = TopicLayouts { racks: vec!["a"; 4], topics }.after(&rebalance(false, &[]));
+    let (after, plan) =
+        TopicLayouts { racks: vec!["a"; 4], topics }.apply_plan(&rebalance(false, &[]));
     assert_eq!((after.replicas(0), after.leaders(0)), (vec![9; 4], vec![3; 4]));
     assert_eq!((after.replicas(1), after.leaders(1)), (vec![6; 4], vec![3; 4]));
     assert_eq!((gap(&after.replicas(2)), plan.notes), (1, vec![]));
 }
 
 #[test]
-fn leaders_of_each_topic_are_evened_out_although_the_sums_are_even() {
-    let topics = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| vec![(it.to_vec(), MB); 50]).to_vec();
-    let (after, _) = TopicLayouts { racks: vec!["a"; 3], topics }.after(&rebalance(false, &[]));
+fn topic_leaders_are_balanced_despite_even_totals() {
+    let topics = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
+        .map(|replicas| vec![(replicas.to_vec(), MB); 50])
+        .to_vec();
+    let (after, _) =
+        TopicLayouts { racks: vec!["a"; 3], topics }.apply_plan(&rebalance(false, &[]));
     assert_eq!([0, 1, 2].map(|topic| gap(&after.leaders(topic))), [1; 3]);
     assert!(gap(&after.all_leaders()) <= 2, "{:?}", after.all_leaders());
 }
 
 #[test]
-fn a_plan_says_what_stays_uneven() {
+fn plan_reports_remaining_imbalance() {
     let notes = |racks: &[&'static str], partitions| {
         TopicLayouts { racks: racks.to_vec(), topics: vec![partitions] }
-            .after(&rebalance(false, &[]))
+            .apply_plan(&rebalance(false, &[]))
             .1
             .notes
     };
@@ -220,101 +229,105 @@ fn with_failed_directory(brokers: i32, offline: i32) -> Operation {
             ..Default::default()
         }]);
     }
-    let mut it = Operation::of(cluster);
-    it.ask(MovesAction::Rebalance(Vec::new()), None);
-    it
+    let mut op = Operation::new(cluster);
+    op.request(MovesAction::Rebalance(Vec::new()), None);
+    op
 }
 
 #[test]
-fn a_rebalance_replaces_the_replicas_of_a_failed_log_directory() {
-    let mut it = with_failed_directory(4, 3);
-    let notes = it.round().notes;
+fn rebalance_replaces_replicas_in_failed_log_dir() {
+    let mut op = with_failed_directory(4, 3);
+    let notes = op.round().notes;
     assert!(
-        notes.iter().any(|it| it.ends_with("3. The plan replaces 3 of 3 replicas there")),
+        notes.iter().any(|note| note.ends_with("3. The plan replaces 3 of 3 replicas there")),
         "{notes:?}"
     );
     assert_eq!(
-        (it.finish().state, it.cluster.image.counts().under_replicated),
+        (op.finish().state, op.cluster.image.counts().under_replicated),
         (MoveState::Idle, 0)
     );
-    assert!((0..3).all(|index| !it.replicas(index).contains(&3)));
+    assert!((0..3).all(|index| !op.replicas(index).contains(&3)));
 
     let last = with_failed_directory(3, 2).finish().last.unwrap();
     assert!(
         last.notes
             .iter()
-            .any(|it| it.starts_with("Replicas stay offline in a failed log directory (a-0, a-1)")),
+            .any(|note| note
+                .starts_with("Replicas stay offline in a failed log directory (a-0, a-1)")),
         "{last:?}"
     );
 }
 
 #[test]
-fn an_older_release_does_not_see_a_rebalance_with_options() {
+fn limited_rebalance_is_hidden_from_older_releases() {
     let cluster =
         TestCluster::new().brokers(3).topic("a", &[&[1, 2][..]; 4]).topic("b", &[&[1, 2][..]; 4]);
-    let mut it = Operation::of(cluster);
-    it.ask(MovesAction::Rebalance(Vec::new()), None);
-    it.round();
-    assert!(it.moving() > 0);
-    it.ask(MovesAction::rebalance(Vec::new(), vec!["a".to_owned()], true), None);
-    assert!(it.configs().contains(&"yakt.rebalance.limited=*;leaders-only;exclude=a".to_owned()));
-    assert_eq!(it.cluster.image.config_value(&ConfigResource::cluster(), "yakt.rebalance"), None);
-    assert_eq!(it.round().operations, ["rebalance of leaders except a"]);
-    assert_eq!((it.finish().state, it.configs()), (MoveState::Idle, vec![]));
-    let image = &it.cluster.image;
-    assert_eq!((it.replicas(0), image.replica_count(BrokerId(3))), (vec![1, 2], 0));
-    let of_b = image.topic_by_name("b").unwrap().partitions();
-    assert_eq!(of_b.filter(|it| it.leader() == Some(BrokerId(2))).count(), 2);
+    let mut op = Operation::new(cluster);
+    op.request(MovesAction::Rebalance(Vec::new()), None);
+    op.round();
+    assert!(op.moving_count() > 0);
+    op.request(MovesAction::rebalance(Vec::new(), vec!["a".to_owned()], true), None);
+    assert!(op.configs().contains(&"yakt.rebalance.limited=*;leaders-only;exclude=a".to_owned()));
+    assert_eq!(op.cluster.image.config_value(&ConfigResource::cluster(), "yakt.rebalance"), None);
+    assert_eq!(op.round().operations, ["rebalance of leaders except a"]);
+    assert_eq!((op.finish().state, op.configs()), (MoveState::Idle, vec![]));
+    let image = &op.cluster.image;
+    assert_eq!((op.replicas(0), image.replica_count(BrokerId(3))), (vec![1, 2], 0));
+    let topic_b = image.topic_by_name("b").unwrap().partitions();
+    assert_eq!(topic_b.filter(|partition| partition.leader() == Some(BrokerId(2))).count(), 2);
 }
 
 #[test]
-fn a_decommission_elects_the_leaders_of_its_plan_also_under_another_controller() {
+fn decommission_elects_planned_leaders_after_failover() {
     let replicas = striped(4, 12, 3, 0);
     let cluster = TestCluster::new()
         .brokers(4)
-        .topic("a", &replicas.iter().map(|(it, _)| &it[..]).collect::<Vec<_>>());
-    let mut it = Operation::of(cluster).decommission(&[2]);
-    let planned: Vec<_> = it.round().brokers.iter().map(|it| it.leaders_after).collect();
-    it.scheduler = MoveScheduler::default();
-    let report = it.finish();
-    let leaders: Vec<_> = report.brokers.iter().map(|it| it.leaders).collect();
+        .topic("a", &replicas.iter().map(|(replicas, _)| &replicas[..]).collect::<Vec<_>>());
+    let mut op = Operation::new(cluster).decommission(&[2]);
+    let planned: Vec<_> = op.round().brokers.iter().map(|broker| broker.leaders_after).collect();
+    op.scheduler = MoveScheduler::default();
+    let report = op.finish();
+    let leaders: Vec<_> = report.brokers.iter().map(|broker| broker.leaders).collect();
     assert_eq!((planned, leaders), (vec![4, 0, 4, 4], vec![4, 0, 4, 4]));
     assert!(report.last.unwrap().is_partial);
 }
 
 #[test]
-fn a_running_move_is_shown_as_it_was_planned_and_a_second_plan_includes_it() {
+fn second_plan_includes_running_moves() {
     let cluster = TestCluster::new().brokers(5).topic("a", &[&[1, 2, 3][..]; 4]);
-    let mut it = Operation::of(cluster).decommission(&[1]);
-    it.round();
+    let mut op = Operation::new(cluster).decommission(&[1]);
+    op.round();
     assert!(
-        it.round().moves.iter().all(|it| it.state == MoveState::Moving && it.from == [1, 2, 3])
+        op.round()
+            .moves
+            .iter()
+            .all(|planned| planned.state == MoveState::Moving && planned.from == [1, 2, 3])
     );
-    let mut it = it.decommission(&[2]);
-    let report = it.round();
-    let after: Vec<_> = report.brokers.iter().map(|it| it.replicas_after).collect();
+    let mut op = op.decommission(&[2]);
+    let report = op.round();
+    let after: Vec<_> = report.brokers.iter().map(|broker| broker.replicas_after).collect();
     assert_eq!((after, report.reasons), (vec![0, 0, 4, 4, 4], vec![]));
-    assert_eq!(report.brokers.iter().map(|it| it.leaders_after).sum::<usize>(), 4);
-    assert_eq!(it.finish().state, MoveState::Empty);
+    assert_eq!(report.brokers.iter().map(|broker| broker.leaders_after).sum::<usize>(), 4);
+    assert_eq!(op.finish().state, MoveState::Empty);
 }
 
 #[test]
-fn no_time_is_estimated_while_the_copies_come_no_closer() {
-    let mut it = Operation::emptying(1);
-    it.volumes = Some(|_| vec![10_000 * MB]);
-    it.round();
-    assert_eq!(it.round().seconds_left, Some(2));
-    it.cluster.advance_ms(10_000);
-    assert_eq!(it.round().seconds_left, None);
+fn no_time_estimate_without_copy_progress() {
+    let mut op = Operation::decommissioning(1);
+    op.volumes = Some(|_| vec![10_000 * MB]);
+    op.round();
+    assert_eq!(op.round().seconds_left, Some(2));
+    op.cluster.advance_ms(10_000);
+    assert_eq!(op.round().seconds_left, None);
 }
 
 #[test]
-fn the_summary_is_stored_for_other_controllers_and_not_for_kafkas() {
-    let mut it = Operation::of(TestCluster::new().brokers(2).topic("a", &[&[1][..]; 4]));
-    it.volumes = Some(|_| vec![10_000 * MB]);
-    it.round();
-    it.ask(MovesAction::Rebalance(Vec::new()), None);
-    let last = it.finish().last.unwrap();
+fn summary_survives_failover_but_not_kafka_migration() {
+    let mut op = Operation::new(TestCluster::new().brokers(2).topic("a", &[&[1][..]; 4]));
+    op.volumes = Some(|_| vec![10_000 * MB]);
+    op.round();
+    op.request(MovesAction::Rebalance(Vec::new()), None);
+    let last = op.finish().last.unwrap();
     let expected = MoveSummary {
         operation: "rebalance".to_owned(),
         partitions_moved: 2,
@@ -323,17 +336,17 @@ fn the_summary_is_stored_for_other_controllers_and_not_for_kafkas() {
         seconds: 1,
         ..MoveSummary::default()
     };
-    assert!(it.scheduler.is_idle(&it.cluster.image));
-    it.scheduler = MoveScheduler::default();
-    assert_eq!(it.round().last, Some(expected));
+    assert!(op.scheduler.is_idle(&op.cluster.image));
+    op.scheduler = MoveScheduler::default();
+    assert_eq!(op.round().last, Some(expected));
 
-    let mut it = it.decommission(&[2]);
-    assert_eq!(it.round().bytes_done, Some(0), "the bytes of the rebalance do not count");
-    it.ask(MovesAction::CancelDecommission(vec![2]), None);
-    it.finish();
-    let last = MoveSummary::of(&it.cluster.image).unwrap();
+    let mut op = op.decommission(&[2]);
+    assert_eq!(op.round().bytes_done, Some(0), "the bytes of the rebalance do not count");
+    op.request(MovesAction::CancelDecommission(vec![2]), None);
+    op.finish();
+    let last = MoveSummary::of(&op.cluster.image).unwrap();
     assert_eq!((&*last.operation, last.is_cancelled), ("decommission of broker 2", true));
-    assert!(!has_operation(&it.cluster.image));
-    it.cluster.write(removal_records(&it.cluster.image));
-    assert_eq!(MoveSummary::of(&it.cluster.image), None);
+    assert!(!has_operation(&op.cluster.image));
+    op.cluster.write(removal_records(&op.cluster.image));
+    assert_eq!(MoveSummary::of(&op.cluster.image), None);
 }

@@ -5,13 +5,13 @@
 
 use std::collections::BinaryHeap;
 
-use super::balance::offer_order;
+use super::balance::candidate_order;
 use super::model::{ClusterModel, Measure};
 
 /// From this number on, one replica or leader is so small a part of its topic that a difference of two is accepted.
 const LARGE_TOPIC_MIN: u32 = 200;
 /// A difference of the mean divided by this is accepted.
-const GAP_PART: u32 = 10;
+const GAP_DIVISOR: u32 = 10;
 
 /// The replicas or the preferred leaders of one topic on each broker. Counting a topic takes time for its partitions
 /// only, not for all brokers.
@@ -19,7 +19,7 @@ pub(super) struct TopicSpread {
     /// By broker.
     counts: Vec<u32>,
     /// The brokers whose count is or was above zero.
-    holders: Vec<u32>,
+    brokers: Vec<u32>,
     /// By rack: no ranked destination there has a lower count.
     floors: Vec<u32>,
     /// The racks whose floor is or was above zero.
@@ -32,7 +32,7 @@ impl TopicSpread {
     pub(super) fn new(model: &ClusterModel<'_>) -> Self {
         Self {
             counts: vec![0; model.brokers.len()],
-            holders: Vec::new(),
+            brokers: Vec::new(),
             floors: vec![0; model.brokers.len()],
             raised_floors: Vec::new(),
             sum: 0,
@@ -42,22 +42,22 @@ impl TopicSpread {
 
     /// Begins again with this topic.
     pub(super) fn count(&mut self, model: &ClusterModel<'_>, topic: u32, measure: Measure) {
-        self.holders.drain(..).for_each(|it| self.counts[it as usize] = 0);
-        self.raised_floors.drain(..).for_each(|it| self.floors[it] = 0);
+        self.brokers.drain(..).for_each(|broker| self.counts[broker as usize] = 0);
+        self.raised_floors.drain(..).for_each(|rack| self.floors[rack] = 0);
         self.sum = 0;
-        let counted = if measure == Measure::Leaders { 1 } else { usize::MAX };
+        let depth = if measure == Measure::Leaders { 1 } else { usize::MAX };
         for partition in model.topics[topic as usize].partitions.clone() {
-            model.replicas(partition).iter().take(counted).for_each(|it| self.add(*it));
+            model.replicas(partition).iter().take(depth).for_each(|broker| self.add(*broker));
         }
     }
 
-    pub(super) fn of(&self, broker: u32) -> u32 {
+    pub(super) fn get(&self, broker: u32) -> u32 {
         self.counts[broker as usize]
     }
 
     pub(super) fn add(&mut self, broker: u32) {
-        if self.of(broker) == 0 {
-            self.holders.push(broker);
+        if self.get(broker) == 0 {
+            self.brokers.push(broker);
         }
         self.counts[broker as usize] += 1;
         self.sum += 1;
@@ -73,23 +73,26 @@ impl TopicSpread {
     /// The largest difference between two brokers at which the topic counts as even.
     pub(super) fn gap_max(&self) -> u32 {
         (1 + u32::from(self.sum >= LARGE_TOPIC_MIN))
-            .max(self.sum / self.destinations.max(1) / GAP_PART)
+            .max(self.sum / self.destinations.max(1) / GAP_DIVISOR)
     }
 
     /// The destinations that have too many, compared with the one that has the fewest. Call it right after [`Self::count`].
-    pub(super) fn crowded(&self, model: &ClusterModel<'_>) -> Vec<u32> {
-        let holders = || self.holders.iter().copied().filter(|it| model.broker(*it).accepts);
-        let is_on_all = self.holders.len() >= self.destinations as usize
-            && holders().count() == self.destinations as usize;
-        let fewest = if is_on_all { holders().map(|it| self.of(it)).min().unwrap_or(0) } else { 0 };
-        let count_max = fewest + self.gap_max();
-        let crowded = self.holders.iter().copied().filter(|it| self.of(*it) > count_max);
-        crowded.filter(|it| model.broker(*it).accepts).collect()
+    pub(super) fn overloaded_brokers(&self, model: &ClusterModel<'_>) -> Vec<u32> {
+        let brokers =
+            || self.brokers.iter().copied().filter(|broker| model.broker(*broker).accepts_replicas);
+        let is_on_all = self.brokers.len() >= self.destinations as usize
+            && brokers().count() == self.destinations as usize;
+        let min_count =
+            if is_on_all { brokers().map(|broker| self.get(broker)).min().unwrap_or(0) } else { 0 };
+        let count_max = min_count + self.gap_max();
+        let overloaded =
+            self.brokers.iter().copied().filter(|broker| self.get(*broker) > count_max);
+        overloaded.filter(|broker| model.broker(*broker).accepts_replicas).collect()
     }
 
     /// The ranked destination with the lowest count below `limit` that is not among the `replicas`, and has the space
     /// for the partition. Among equal ones, that with the lowest load.
-    pub(super) fn emptiest(
+    pub(super) fn find_destination(
         &mut self,
         model: &ClusterModel<'_>,
         partition: u32,
@@ -97,7 +100,7 @@ impl TopicSpread {
         limit: u32,
         is_rack_allowed: impl Fn(usize) -> bool,
     ) -> Option<u32> {
-        let (mut best, mut found) = ((limit, 0), None);
+        let (mut best, mut destination) = ((limit, 0), None);
         for (rack, members) in model.ranked_racks() {
             let (floor, head) = (self.floors[rack], members.first().map_or(0, |(load, _)| *load));
             if (0, head) >= best {
@@ -106,64 +109,77 @@ impl TopicSpread {
             if (floor, head) >= best || !is_rack_allowed(rack) {
                 continue;
             }
-            let mut fewest = u32::MAX;
+            let mut min_count = u32::MAX;
             for (load, broker) in members {
                 if (floor, *load) >= best {
-                    fewest = floor;
+                    min_count = floor;
                     break;
                 }
-                let count = self.of(*broker);
-                fewest = fewest.min(count);
+                let count = self.get(*broker);
+                min_count = min_count.min(count);
                 if (count, *load) < best
                     && !replicas.contains(broker)
                     && model.fits(partition, *broker)
                 {
-                    (best, found) = ((count, *load), Some(*broker));
+                    (best, destination) = ((count, *load), Some(*broker));
                 }
             }
-            if floor == 0 && fewest > 0 {
+            if floor == 0 && min_count > 0 {
                 self.raised_floors.push(rack);
             }
-            self.floors[rack] = fewest;
+            self.floors[rack] = min_count;
         }
-        found
+        destination
     }
 }
 
 /// One pass over all topics. Returns whether anything moved.
-pub(super) fn even_out_topics(model: &mut ClusterModel<'_>) -> bool {
+pub(super) fn balance_topics(model: &mut ClusterModel<'_>) -> bool {
     model.rank_by(Measure::Replicas, 1);
     let mut counts = TopicSpread::new(model);
     let topics = 0..model.topics.len() as u32;
-    topics.filter(|topic| even_out_topic(model, &mut counts, *topic)).count() > 0
+    topics.filter(|topic| balance_topic(model, &mut counts, *topic)).count() > 0
 }
 
 /// Each replica of a crowded broker is offered once.
-fn even_out_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) -> bool {
+fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) -> bool {
     counts.count(model, topic, Measure::Replicas);
-    let (crowded, gap_max) = (counts.crowded(model), counts.gap_max());
-    let Some(crowded_min) = crowded.iter().map(|it| counts.of(*it)).min() else { return false };
-    let mut offers = Vec::new();
-    let partitions = model.topics[topic as usize].partitions.clone();
-    for partition in partitions.filter(|it| model.partition(*it).is_movable) {
-        let brokers = model.replicas(partition).iter().filter(|it| counts.of(**it) >= crowded_min);
-        offers.extend(brokers.map(|it| (*it, offer_order(*it, partition), partition)));
-    }
-    offers.sort_unstable();
-    let source = |broker: u32| {
-        let first = offers.partition_point(|(it, ..)| *it < broker);
-        (counts.of(broker), model.load(broker, Measure::Replicas), broker, first)
+    let (overloaded, gap_max) = (counts.overloaded_brokers(model), counts.gap_max());
+    let Some(overloaded_min) = overloaded.iter().map(|broker| counts.get(*broker)).min() else {
+        return false;
     };
-    let mut sources: BinaryHeap<_> = crowded.into_iter().map(source).collect();
+    let mut candidates = Vec::new();
+    let partitions = model.topics[topic as usize].partitions.clone();
+    for partition in partitions.filter(|partition| model.partition(*partition).is_movable) {
+        let brokers = model
+            .replicas(partition)
+            .iter()
+            .filter(|broker| counts.get(**broker) >= overloaded_min);
+        candidates.extend(
+            brokers.map(|broker| (*broker, candidate_order(*broker, partition), partition)),
+        );
+    }
+    candidates.sort_unstable();
+    let source = |broker: u32| {
+        let first = candidates.partition_point(|(other, ..)| *other < broker);
+        (counts.get(broker), model.load(broker, Measure::Replicas), broker, first)
+    };
+    let mut sources: BinaryHeap<_> = overloaded.into_iter().map(source).collect();
     let mut has_moved = false;
     while let Some((count, _, from, mut next)) = sources.pop() {
         let limit = count.saturating_sub(gap_max);
-        while let Some(&(.., partition)) = offers.get(next).filter(|it| it.0 == from && limit > 0) {
+        while let Some(&(.., partition)) =
+            candidates.get(next).filter(|candidate| candidate.0 == from && limit > 0)
+        {
             next += 1;
             let keeps_spread = |rack| model.keeps_spread(partition, from, rack);
-            if let Some(to) =
-                counts.emptiest(model, partition, model.replicas(partition), limit, keeps_spread)
-            {
+            if let Some(to) = counts.find_destination(
+                model,
+                partition,
+                model.replicas(partition),
+                limit,
+                keeps_spread,
+            ) {
                 model.move_replica(partition, from, to);
                 counts.remove(model, from);
                 counts.add(to);

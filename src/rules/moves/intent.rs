@@ -121,7 +121,7 @@ impl MoveIntent {
         if self.is_leaving(broker) {
             return;
         }
-        if is_gone(image, broker) {
+        if is_removed(image, broker) {
             self.gone.insert(broker);
         } else if current_epoch(image, broker) != epoch {
             self.decommissions.insert(broker, Decommission::default());
@@ -137,7 +137,7 @@ impl MoveIntent {
     }
 
     /// Counts a decommissioned broker as gone.
-    pub(super) fn set_gone(&mut self, broker: BrokerId) {
+    pub(super) fn mark_removed(&mut self, broker: BrokerId) {
         self.decommissions.remove(&broker);
         self.gone.insert(broker);
     }
@@ -159,7 +159,7 @@ impl MoveIntent {
 
     /// Whether the rebalance counts this topic in the load of the brokers.
     pub(super) fn counts_in_rebalance(&self, topic: &str) -> bool {
-        self.rebalance.as_ref().is_some_and(|it| it.is_empty() || it.contains(topic))
+        self.rebalance.as_ref().is_some_and(|topics| topics.is_empty() || topics.contains(topic))
     }
 
     /// Whether a rebalance is requested, and waits for no other operation.
@@ -169,7 +169,7 @@ impl MoveIntent {
 
     /// The requested replication factor of this topic.
     pub(super) fn factor_of(&self, topic: TopicView<'_>) -> Option<FactorChange> {
-        self.factors.get(topic.name()).copied().filter(|it| it.topic_id == topic.id())
+        self.factors.get(topic.name()).copied().filter(|change| change.topic_id == topic.id())
     }
 
     /// Whether a change of replication factors is requested, and all partitions have theirs or are deleted.
@@ -177,7 +177,9 @@ impl MoveIntent {
         let is_reached = |change: &FactorChange| {
             let mut partitions =
                 image.topic(change.topic_id).into_iter().flat_map(TopicView::partitions);
-            partitions.all(|it| !it.is_reassigning() && it.replica_count() == change.factor)
+            partitions.all(|partition| {
+                !partition.is_reassigning() && partition.replica_count() == change.factor
+            })
         };
         !self.factors.is_empty() && self.factors.values().all(is_reached)
     }
@@ -208,7 +210,10 @@ impl MoveIntent {
             (THROTTLE, self.throttle.filter(|_| !self.is_idle()).map(|rate| rate.to_string())),
         ];
         let cluster = ConfigResource::cluster();
-        values.into_iter().filter_map(|(key, it)| config_change(image, &cluster, key, it)).collect()
+        values
+            .into_iter()
+            .filter_map(|(key, value)| config_change(image, &cluster, key, value))
+            .collect()
     }
 }
 
@@ -223,12 +228,12 @@ pub fn stored_epochs(image: &Image) -> &str {
 }
 
 /// Whether this broker is unregistered and has no replicas.
-pub(super) fn is_gone(image: &Image, broker: BrokerId) -> bool {
+pub(super) fn is_removed(image: &Image, broker: BrokerId) -> bool {
     image.broker(broker).is_none() && image.replica_count(broker) == 0
 }
 
 fn current_epoch(image: &Image, broker: BrokerId) -> BrokerEpoch {
-    image.broker(broker).map_or(NOT_REGISTERED, |it| it.epoch)
+    image.broker(broker).map_or(NOT_REGISTERED, |broker| broker.epoch)
 }
 
 /// Whether only the controller may change this key. Otherwise AlterConfigs on the cluster would suffice to move
@@ -277,7 +282,7 @@ fn format_entry((broker, options): (&BrokerId, &Decommission)) -> String {
 
 /// `None` if an option is unknown: without it, the rebalance might move what it must not.
 fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
-    let names = |text| list(text).filter(|it| *it != ALL_TOPICS).map(str::to_owned).collect();
+    let names = |text| list(text).filter(|name| *name != ALL_TOPICS).map(str::to_owned).collect();
     let mut parts = text.split(';');
     let (topics, mut limits) = (names(parts.next()?), RebalanceLimits::default());
     for part in parts {
@@ -290,7 +295,8 @@ fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
 }
 
 fn format_rebalance(topics: &BTreeSet<String>, limits: &RebalanceLimits) -> String {
-    let names = |it: &BTreeSet<String>| it.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+    let names =
+        |topics: &BTreeSet<String>| topics.iter().map(String::as_str).collect::<Vec<_>>().join(",");
     let mut parts = vec![if topics.is_empty() { ALL_TOPICS.to_owned() } else { names(topics) }];
     parts.extend(limits.is_leaders_only.then(|| LEADERS_ONLY.to_owned()));
     parts.extend(
@@ -302,11 +308,15 @@ fn format_rebalance(topics: &BTreeSet<String>, limits: &RebalanceLimits) -> Stri
 fn parse_factor(entry: &str) -> Option<(String, FactorChange)> {
     let mut parts = entry.split(':');
     let name = parts.next()?.to_owned();
-    let factor = parts.next()?.parse().ok().filter(|it| *it > 0)?;
+    let factor = parts.next()?.parse().ok().filter(|factor| *factor > 0)?;
     let topic_id = parts.next()?.parse().ok()?;
     Some((
         name,
-        FactorChange { topic_id, factor, allows_fewer_racks: parts.any(|it| it == FEWER_RACKS) },
+        FactorChange {
+            topic_id,
+            factor,
+            allows_fewer_racks: parts.any(|option| option == FEWER_RACKS),
+        },
     ))
 }
 

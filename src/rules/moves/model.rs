@@ -13,14 +13,14 @@ use rustc_hash::FxBuildHasher;
 
 use super::rack_spread::{self, RackLoss, ReplicaLocation};
 use super::sizes::FreeSpace;
-use super::{MoveContext, PartitionKey, key_of};
+use super::{MoveContext, PartitionKey, partition_key};
 use crate::ids::{BrokerId, PartitionIndex};
 use crate::image::{PartitionView, TopicView};
 use crate::rules::new_partitions::has_uncordoned_dirs;
 use ranking::Ranking;
 
 /// A place in the list of replicas that is kept free for a higher replication factor.
-const FREE_PLACE: u32 = u32::MAX;
+const FREE_SLOT: u32 = u32::MAX;
 /// A topic with this many replicas for each broker has a table of its counts. Smaller ones are counted when needed, so
 /// the tables take less memory than the replicas.
 const TABLE_REPLICAS_MIN: usize = 2;
@@ -40,7 +40,7 @@ pub(super) struct ModelBroker {
     pub(super) rack: usize,
     pub(super) has_rack: bool,
     /// Whether it can get replicas.
-    pub(super) accepts: bool,
+    pub(super) accepts_replicas: bool,
     /// What is left after all planned copies. Replicas that leave free nothing, because brokers delete them later.
     pub(super) space: FreeSpace,
     /// Whether each of its partitions has one replica in every rack, so that none can move to another rack.
@@ -68,7 +68,7 @@ pub(super) struct ModelTopic<'a> {
     /// The size of its smallest partition.
     pub(super) bytes_min: u64,
     /// The places of its replicas.
-    places: Range<usize>,
+    slots: Range<usize>,
     /// The replicas and preferred leaders of each broker; empty for a small topic.
     counts: Vec<[u32; 2]>,
 }
@@ -88,23 +88,23 @@ pub(super) struct ClusterModel<'a> {
 
 impl<'a> ClusterModel<'a> {
     /// The model of these topics.
-    pub(super) fn of(
+    pub(super) fn new(
         ctx: &MoveContext<'a>,
         topics: impl Iterator<Item = TopicView<'a>>,
         mut is_movable: impl FnMut(PartitionView<'a>) -> bool,
     ) -> Self {
-        let mut model = Self::of_brokers(ctx);
+        let mut model = Self::from_brokers(ctx);
         topics.for_each(|topic| model.add_topic(ctx, topic, &mut is_movable));
         for partition in ctx.view.image.reassigning() {
             for broker in partition.adding() {
                 let position = model.position(*broker);
-                model.reserve(position, ctx.sizes.bytes_to_copy(key_of(partition), *broker));
+                model.reserve(position, ctx.sizes.bytes_to_copy(partition_key(partition), *broker));
             }
         }
         model
     }
 
-    fn of_brokers(ctx: &MoveContext<'a>) -> Self {
+    fn from_brokers(ctx: &MoveContext<'a>) -> Self {
         let image = ctx.view.image;
         let mut model = Self {
             brokers: Vec::new(),
@@ -112,7 +112,7 @@ impl<'a> ClusterModel<'a> {
             topics: Vec::new(),
             locations: Vec::new(),
             replicas: Vec::with_capacity(
-                image.brokers().map(|it| image.replica_count(it.id)).sum(),
+                image.brokers().map(|broker| image.replica_count(broker.id)).sum(),
             ),
             positions: HashMap::default(),
             rack_count: 0,
@@ -122,19 +122,20 @@ impl<'a> ClusterModel<'a> {
         for registration in image.brokers() {
             let (id, percent) = (registration.id, ctx.view.settings.yakt_moves_disk_max_percent);
             let position = model.position(id) as usize;
-            model.locations[position] = ReplicaLocation::of(image, id);
+            model.locations[position] = ReplicaLocation::new(image, id);
             let broker = &mut model.brokers[position];
             // Brokers without a rack share one, as in Kafka's placement.
             broker.rack = *racks.entry(registration.rack.as_deref()).or_insert(position);
             broker.has_rack = registration.rack.is_some();
-            broker.accepts = registration.is_active()
+            broker.accepts_replicas = registration.is_active()
                 && has_uncordoned_dirs(registration)
                 && !image.is_sessionless(id)
                 && !ctx.intent.is_leaving(id);
             broker.space = ctx.sizes.free_space(id, percent).unwrap_or(broker.space);
             broker.partitions.reserve(image.replica_count(id));
         }
-        let racks: BTreeSet<_> = model.destinations().map(|it| model.broker(it).rack).collect();
+        let racks: BTreeSet<_> =
+            model.destinations().map(|broker| model.broker(broker).rack).collect();
         model.rack_count = racks.len();
         model
     }
@@ -145,25 +146,26 @@ impl<'a> ClusterModel<'a> {
         view: TopicView<'a>,
         is_movable: &mut impl FnMut(PartitionView<'a>) -> bool,
     ) {
-        let (first, first_place) = (self.partitions.len() as u32, self.replicas.len());
+        let (first, first_slot) = (self.partitions.len() as u32, self.replicas.len());
         let (bytes, mut bytes_min) = (ctx.sizes.of_topic(view.id()), u64::MAX);
         // A partition cannot have more replicas than there are brokers.
-        let factor = ctx.intent.factor_of(view).map_or(0, |it| it.factor.min(self.brokers.len()));
+        let factor =
+            ctx.intent.factor_of(view).map_or(0, |change| change.factor.min(self.brokers.len()));
         for partition in view.partitions() {
             let (size, end) = (bytes(partition.index()), self.replicas.len() + factor);
             self.add_partition(partition, size, is_movable(partition));
-            self.replicas.resize(end.max(self.replicas.len()), FREE_PLACE);
+            self.replicas.resize(end.max(self.replicas.len()), FREE_SLOT);
             bytes_min = bytes_min.min(size);
         }
-        let (partitions, places) =
-            (first..self.partitions.len() as u32, first_place..self.replicas.len());
-        let has_table = places.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
+        let (partitions, slots) =
+            (first..self.partitions.len() as u32, first_slot..self.replicas.len());
+        let has_table = slots.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
         let counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
         self.topics.push(ModelTopic {
             view,
             partitions: partitions.clone(),
             bytes_min,
-            places,
+            slots,
             counts,
         });
         partitions.filter(|_| has_table).for_each(|partition| self.count_in_topic(partition, 1));
@@ -195,39 +197,41 @@ impl<'a> ClusterModel<'a> {
     }
 
     fn is_once_in_every_rack(&self, partition: u32) -> bool {
-        let is_alone = |it: &u32| {
-            let broker = self.broker(*it);
-            broker.accepts && self.others_in_rack(partition, *it, broker.rack) == 0
+        let is_only_in_rack = |replica: &u32| {
+            let broker = self.broker(*replica);
+            broker.accepts_replicas && self.others_in_rack(partition, *replica, broker.rack) == 0
         };
         let replicas = self.replicas(partition);
-        replicas.len() == self.rack_count && replicas.iter().all(is_alone)
+        replicas.len() == self.rack_count && replicas.iter().all(is_only_in_rack)
     }
 
     /// Keeps all partitions where they are that have a replica on one of these brokers.
     pub(super) fn pin_partitions_on(&mut self, is_pinned: impl Fn(BrokerId) -> bool) {
-        let pinned = self.brokers.iter().filter(|it| is_pinned(it.id));
-        for partition in pinned.flat_map(|it| &it.partitions) {
+        let pinned = self.brokers.iter().filter(|broker| is_pinned(broker.id));
+        for partition in pinned.flat_map(|broker| &broker.partitions) {
             self.partitions[*partition as usize].is_movable = false;
         }
     }
 
     /// Keeps all partitions as they are that the plan has not touched so far.
     pub(super) fn pin_unchanged(&mut self) {
-        self.partitions.iter_mut().for_each(|it| it.is_movable &= it.is_changed);
+        self.partitions
+            .iter_mut()
+            .for_each(|partition| partition.is_movable &= partition.is_changed);
         // Later passes over the brokers then take time only for the others.
-        self.brokers.iter_mut().for_each(|it| it.partitions.clear());
+        self.brokers.iter_mut().for_each(|broker| broker.partitions.clear());
         for partition in self.changed().collect::<Vec<_>>() {
-            for place in 0..self.replicas(partition).len() {
-                let broker = self.replicas(partition)[place];
+            for slot in 0..self.replicas(partition).len() {
+                let broker = self.replicas(partition)[slot];
                 self.brokers[broker as usize].partitions.push(partition);
             }
         }
     }
 
     /// Makes these brokers the last choice in their racks.
-    pub(super) fn avoid(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
-        let avoided = self.brokers.iter_mut().filter(|it| is_avoided(it.id));
-        avoided.for_each(|it| it.add([u64::MAX / 2, u64::MAX / 2, 0]));
+    pub(super) fn deprioritize(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
+        let avoided = self.brokers.iter_mut().filter(|broker| is_avoided(broker.id));
+        avoided.for_each(|broker| broker.add([u64::MAX / 2, u64::MAX / 2, 0]));
     }
 
     /// The position of a broker. One that is not registered is added, in a rack of its own.
@@ -240,7 +244,7 @@ impl<'a> ClusterModel<'a> {
                 id,
                 rack: self.brokers.len(),
                 has_rack: false,
-                accepts: false,
+                accepts_replicas: false,
                 space: FreeSpace { at_once: u64::MAX, in_all: u64::MAX },
                 is_rack_bound: true,
                 loads: [0; 3],
@@ -284,39 +288,44 @@ impl<'a> ClusterModel<'a> {
     /// The replicas that a broker has of a topic.
     pub(super) fn topic_replicas(&self, topic: u32, broker: u32) -> u32 {
         let topic = &self.topics[topic as usize];
-        let count =
-            || self.replicas[topic.places.clone()].iter().map(|it| u32::from(*it == broker)).sum();
-        topic.counts.get(broker as usize).map_or_else(count, |it| it[0])
+        let count = || {
+            self.replicas[topic.slots.clone()]
+                .iter()
+                .map(|replica| u32::from(*replica == broker))
+                .sum()
+        };
+        topic.counts.get(broker as usize).map_or_else(count, |counts| counts[0])
     }
 
     /// The partitions of a topic that prefer a broker as their leader.
     pub(super) fn topic_leaders(&self, topic: u32, broker: u32) -> u32 {
         let topic = &self.topics[topic as usize];
-        let leads = |it: &u32| self.replicas(*it).first() == Some(&broker);
+        let leads = |partition: &u32| self.replicas(*partition).first() == Some(&broker);
         let count = || topic.partitions.clone().filter(leads).count() as u32;
-        topic.counts.get(broker as usize).map_or_else(count, |it| it[1])
+        topic.counts.get(broker as usize).map_or_else(count, |counts| counts[1])
     }
 
     /// The brokers that can get replicas.
     pub(super) fn destinations(&self) -> impl Iterator<Item = u32> + '_ {
-        (0..self.brokers.len() as u32).filter(|broker| self.broker(*broker).accepts)
+        (0..self.brokers.len() as u32).filter(|broker| self.broker(*broker).accepts_replicas)
     }
 
     /// The mean size of a partition.
     pub(super) fn mean_bytes(&self) -> u64 {
-        let sum = self.partitions.iter().fold(0u64, |sum, it| sum.saturating_add(it.bytes));
+        let sum =
+            self.partitions.iter().fold(0u64, |sum, partition| sum.saturating_add(partition.bytes));
         sum / self.partitions.len().max(1) as u64
     }
 
     /// The partitions that the plan has touched. Some may be as before.
     pub(super) fn changed(&self) -> impl Iterator<Item = u32> + '_ {
-        (0..self.partitions.len() as u32).filter(|it| self.partition(*it).is_changed)
+        (0..self.partitions.len() as u32).filter(|partition| self.partition(*partition).is_changed)
     }
 
     /// The number of a partition's replicas in this rack, without the one on `except`.
     pub(super) fn others_in_rack(&self, partition: u32, except: u32, rack: usize) -> usize {
-        let others = self.replicas(partition).iter().filter(|it| **it != except);
-        others.filter(|it| self.broker(**it).rack == rack).count()
+        let others = self.replicas(partition).iter().filter(|replica| **replica != except);
+        others.filter(|replica| self.broker(**replica).rack == rack).count()
     }
 
     /// What the partition loses if its replica on `from` moves to an active broker of this rack.
@@ -324,8 +333,9 @@ impl<'a> ClusterModel<'a> {
         // A rack has the position of its first broker.
         let to = ReplicaLocation { is_active: true, ..self.locations[rack] };
         let (replicas, locate) =
-            (self.replicas(partition), |it: &u32| self.locations[*it as usize]);
-        let after = replicas.iter().map(|it| if *it == from { to } else { locate(it) });
+            (self.replicas(partition), |replica: &u32| self.locations[*replica as usize]);
+        let after =
+            replicas.iter().map(|replica| if *replica == from { to } else { locate(replica) });
         rack_spread::loss(replicas.iter().map(locate), after)
     }
 
@@ -347,12 +357,12 @@ impl<'a> ClusterModel<'a> {
 
     /// Moves a replica. The new one takes the place of the old one in the list.
     pub(super) fn move_replica(&mut self, partition: u32, from: u32, to: u32) {
-        let Some(place) = self.place(partition, from) else { return };
-        let it = &mut self.partitions[partition as usize];
-        it.is_changed = true;
-        let (bytes, is_first) = (it.bytes, place == it.first as usize);
+        let Some(slot) = self.replica_slot(partition, from) else { return };
+        let entry = &mut self.partitions[partition as usize];
+        entry.is_changed = true;
+        let (bytes, is_first) = (entry.bytes, slot == entry.first as usize);
         self.count_in_topic(partition, -1);
-        self.replicas[place] = to;
+        self.replicas[slot] = to;
         self.count_in_topic(partition, 1);
         let is_rack_bound = self.broker(from).is_rack_bound;
         self.brokers[to as usize].is_rack_bound &= is_rack_bound;
@@ -362,35 +372,35 @@ impl<'a> ClusterModel<'a> {
     }
 
     /// Makes this replica the preferred leader.
-    pub(super) fn prefer(&mut self, partition: u32, broker: u32) {
-        let Some(place) = self.place(partition, broker) else { return };
-        let it = &mut self.partitions[partition as usize];
-        it.is_changed = true;
-        let first = it.first as usize;
+    pub(super) fn set_preferred_leader(&mut self, partition: u32, broker: u32) {
+        let Some(slot) = self.replica_slot(partition, broker) else { return };
+        let entry = &mut self.partitions[partition as usize];
+        entry.is_changed = true;
+        let first = entry.first as usize;
         self.count_in_topic(partition, -1);
-        self.replicas.swap(first, place);
+        self.replicas.swap(first, slot);
         self.count_in_topic(partition, 1);
-        self.shift_loads(self.replicas[place], broker, [0, 0, 1]);
+        self.shift_loads(self.replicas[slot], broker, [0, 0, 1]);
     }
 
     /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
     pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
         let (before, bytes) = (self.replicas(partition).to_vec(), self.partition(partition).bytes);
         self.count_in_topic(partition, -1);
-        let it = &mut self.partitions[partition as usize];
-        (it.is_changed, it.count) = (true, replicas.len() as u16);
-        let places = &mut self.replicas[it.first as usize..];
-        places[..before.len()].fill(FREE_PLACE);
-        places[..replicas.len()].copy_from_slice(replicas);
+        let entry = &mut self.partitions[partition as usize];
+        (entry.is_changed, entry.count) = (true, replicas.len() as u16);
+        let slots = &mut self.replicas[entry.first as usize..];
+        slots[..before.len()].fill(FREE_SLOT);
+        slots[..replicas.len()].copy_from_slice(replicas);
         self.count_in_topic(partition, 1);
-        for (place, broker) in before.iter().enumerate() {
-            self.change_loads(*broker, [1, bytes, u64::from(place == 0)], u64::saturating_sub);
+        for (slot, broker) in before.iter().enumerate() {
+            self.change_loads(*broker, [1, bytes, u64::from(slot == 0)], u64::saturating_sub);
         }
-        for (place, broker) in replicas.iter().enumerate() {
+        for (slot, broker) in replicas.iter().enumerate() {
             if !before.contains(broker) {
                 self.reserve(*broker, bytes);
             }
-            self.change_loads(*broker, [1, bytes, u64::from(place == 0)], u64::saturating_add);
+            self.change_loads(*broker, [1, bytes, u64::from(slot == 0)], u64::saturating_add);
         }
     }
 
@@ -398,17 +408,17 @@ impl<'a> ClusterModel<'a> {
     fn count_in_topic(&mut self, partition: u32, sign: i32) {
         let ModelPartition { topic, first, count, .. } = *self.partition(partition);
         let replicas = &self.replicas[first as usize..][..usize::from(count)];
-        for (place, broker) in replicas.iter().enumerate() {
+        for (slot, broker) in replicas.iter().enumerate() {
             if let Some(counts) = self.topics[topic as usize].counts.get_mut(*broker as usize) {
-                let changed = &mut counts[..if place == 0 { 2 } else { 1 }];
-                changed.iter_mut().for_each(|it| *it = it.saturating_add_signed(sign));
+                let changed = &mut counts[..if slot == 0 { 2 } else { 1 }];
+                changed.iter_mut().for_each(|count| *count = count.saturating_add_signed(sign));
             }
         }
     }
 
-    fn place(&self, partition: u32, broker: u32) -> Option<usize> {
-        let at = self.replicas(partition).iter().position(|it| *it == broker)?;
-        Some(self.partition(partition).first as usize + at)
+    fn replica_slot(&self, partition: u32, broker: u32) -> Option<usize> {
+        let index = self.replicas(partition).iter().position(|replica| *replica == broker)?;
+        Some(self.partition(partition).first as usize + index)
     }
 
     fn reserve(&mut self, broker: u32, bytes: u64) {
@@ -421,16 +431,19 @@ impl<'a> ClusterModel<'a> {
         self.change_loads(to, loads, u64::saturating_add);
     }
 
-    fn change_loads(&mut self, broker: u32, by: [u64; 3], change: impl Fn(u64, u64) -> u64) {
+    fn change_loads(&mut self, broker: u32, deltas: [u64; 3], change: impl Fn(u64, u64) -> u64) {
         self.rank(broker, false);
-        let loads = self.brokers[broker as usize].loads.iter_mut().zip(by);
-        loads.for_each(|(load, by)| *load = change(*load, by));
+        let loads = self.brokers[broker as usize].loads.iter_mut().zip(deltas);
+        loads.for_each(|(load, delta)| *load = change(*load, delta));
         self.rank(broker, true);
     }
 }
 
 impl ModelBroker {
     fn add(&mut self, loads: [u64; 3]) {
-        self.loads.iter_mut().zip(loads).for_each(|(load, more)| *load = load.saturating_add(more));
+        self.loads
+            .iter_mut()
+            .zip(loads)
+            .for_each(|(load, delta)| *load = load.saturating_add(delta));
     }
 }

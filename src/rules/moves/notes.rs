@@ -8,7 +8,7 @@ use crate::ids::{BrokerId, listed};
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Most brokers in a note.
-const NAMED_MAX: usize = 10;
+const LISTED_BROKERS_MAX: usize = 10;
 /// Most partitions or topics in a text.
 const NAMES_MAX: usize = 3;
 
@@ -19,35 +19,43 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
         notes.push(format!(
             "Unregistered brokers stay decommissioned if they start again: {}. Their ids are free {} s after the last \
              decommissioned broker has stopped, or after `yakt decommission ID --cancel`",
-            name_brokers(ctx.intent.gone.iter().copied()),
+            format_brokers(ctx.intent.gone.iter().copied()),
             ctx.view.settings.yakt_moves_broker_timeout_ms / 1_000
         ));
     }
     if matches!(state, MoveState::Empty | MoveState::Idle) {
         return notes;
     }
-    let failure =
-        ctx.sizes.failures().next().map(|(broker, why)| format!("broker {}: {why}", broker.0));
+    let failure = ctx
+        .sizes
+        .failures()
+        .next()
+        .map(|(broker, reason)| format!("broker {}: {reason}", broker.0));
     if !ctx.sizes.is_known() {
-        let why = match ctx.view.settings.yakt_moves_sizes {
+        let reason = match ctx.view.settings.yakt_moves_sizes {
             true => failure.unwrap_or_else(|| "no broker has reported".to_owned()),
             false => "yakt.moves.sizes=false".to_owned(),
         };
-        notes.push(format!("Sizes are unknown ({why}). Partitions are placed by count, and free space is not checked"));
+        notes.push(format!("Sizes are unknown ({reason}). Partitions are placed by count, and free space is not checked"));
     } else if let Some(failure) = failure {
-        let brokers = name_brokers(ctx.sizes.failures().map(|(broker, _)| broker));
+        let brokers = format_brokers(ctx.sizes.failures().map(|(broker, _)| broker));
         notes.push(format!(
             "Brokers without sizes get no replicas until they report: {brokers} ({failure})"
         ));
     }
-    let own_rate =
-        |id| [true, false].into_iter().filter_map(|it| throttles::own_rate(image, id, it)).min();
-    let own: Vec<_> = image.brokers().filter_map(|it| Some((it.id, own_rate(it.id)?))).collect();
-    if let Some(lowest) = own.iter().map(|(_, rate)| *rate).min() {
+    let broker_rate = |id| {
+        [true, false]
+            .into_iter()
+            .filter_map(|receives| throttles::broker_rate(image, id, receives))
+            .min()
+    };
+    let overridden: Vec<_> =
+        image.brokers().filter_map(|broker| Some((broker.id, broker_rate(broker.id)?))).collect();
+    if let Some(lowest) = overridden.iter().map(|(_, rate)| *rate).min() {
         notes.push(format!(
             "Brokers with a throttled rate of their own use that one, the lowest being {}/s: {}",
             size_text(lowest),
-            name_brokers(own.iter().map(|(id, _)| *id))
+            format_brokers(overridden.iter().map(|(id, _)| *id))
         ));
     }
     notes.extend(unusable_brokers(ctx));
@@ -63,33 +71,38 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
 pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
     let (image, mut notes) = (ctx.view.image, Vec::new());
     let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);
-    let without_rack = image.brokers().filter(|it| it.rack.is_none()).map(|it| it.id);
+    let without_rack =
+        image.brokers().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);
     let without_rack: Vec<_> = without_rack.filter(stays).collect();
-    if !without_rack.is_empty() && image.brokers().any(|it| it.rack.is_some()) {
+    if !without_rack.is_empty() && image.brokers().any(|broker| broker.rack.is_some()) {
         notes.push(format!(
             "Brokers without broker.rack may be in any rack, so they do not replace brokers that have one: {}",
-            name_brokers(without_rack)
+            format_brokers(without_rack)
         ));
     }
-    let cordoned = image.brokers().filter(|it| !has_uncordoned_dirs(it)).map(|it| it.id);
+    let cordoned =
+        image.brokers().filter(|broker| !has_uncordoned_dirs(broker)).map(|broker| broker.id);
     let cordoned: Vec<_> = cordoned.filter(stays).collect();
     if !cordoned.is_empty() {
         notes.push(format!(
             "Brokers whose log directories are all cordoned get no replicas: {}. Change their cordoned.log.dirs with \
              kafka-configs; it outlasts a registration",
-            name_brokers(cordoned)
+            format_brokers(cordoned)
         ));
     }
     if ctx.intent.rebalance.is_none() {
         return notes;
     }
-    let known = image.brokers().map(|it| it.id).chain(image.closed_brokers().map(|(_, it)| it.id));
+    let brokers = image
+        .brokers()
+        .map(|broker| broker.id)
+        .chain(image.closed_brokers().map(|(_, broker)| broker.id));
     let is_down = |id: &BrokerId| match image.broker(*id) {
-        Some(it) => !it.is_active(),
+        Some(broker) => !broker.is_active(),
         None => image.replica_count(*id) > 0,
     };
-    let down: BTreeSet<_> = known.filter(stays).filter(is_down).collect();
-    notes.extend(down.iter().take(NAMED_MAX).map(|id| {
+    let down: BTreeSet<_> = brokers.filter(stays).filter(is_down).collect();
+    notes.extend(down.iter().take(LISTED_BROKERS_MAX).map(|id| {
         format!(
             "Broker {0} is down, so the rebalance gives it nothing and leaves its {1} unchanged. Start it, or use \
              `yakt decommission {0}`",
@@ -97,23 +110,23 @@ pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
             count_text(image.replica_count(*id), "partition")
         )
     }));
-    let more = down.len().saturating_sub(NAMED_MAX);
+    let more = down.len().saturating_sub(LISTED_BROKERS_MAX);
     notes.extend((more > 0).then(|| format!("The same holds for {more} more")));
     notes
 }
 
 /// The first ids, and the number of the others.
-pub(super) fn name_brokers(brokers: impl IntoIterator<Item = BrokerId>) -> String {
+pub(super) fn format_brokers(brokers: impl IntoIterator<Item = BrokerId>) -> String {
     let mut brokers = brokers.into_iter();
-    let named = listed(brokers.by_ref().take(NAMED_MAX));
+    let names = listed(brokers.by_ref().take(LISTED_BROKERS_MAX));
     match brokers.count() {
-        0 => named,
-        more => format!("{named} and {more} more"),
+        0 => names,
+        more => format!("{names} and {more} more"),
     }
 }
 
 /// The first names, and `…` if there are more.
-pub(super) fn name_first(mut names: impl Iterator<Item = String>) -> String {
+pub(super) fn format_names(mut names: impl Iterator<Item = String>) -> String {
     let mut first: Vec<_> = names.by_ref().take(NAMES_MAX).collect();
     first.extend(names.next().map(|_| "…".to_owned()));
     first.join(", ")

@@ -5,7 +5,7 @@
 //! the next leader respects it too.
 
 use super::intent::MoveIntent;
-use super::name_of;
+use super::partition_name;
 use super::throttles::{self, ThrottleLists};
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionView};
@@ -35,27 +35,29 @@ impl<'a> MoveConflicts<'a> {
     pub fn note(&mut self, partition: PartitionView<'a>, target: Option<&[BrokerId]>) {
         // Moves outlast a cancelled intent until the next round. The rates exist as long as they do.
         let has_moves = !self.intent.is_idle() || throttles::has_rates(self.image);
-        if !has_moves || target.is_some_and(|it| *it == *target_of(partition)) {
+        if !has_moves || target.is_some_and(|replicas| *replicas == *target_of(partition)) {
             return;
         }
         let mark = self.lists.has_mark(partition);
         let is_leaving = |broker: &&BrokerId| self.intent.is_leaving(**broker);
-        let is_own = partition.is_reassigning() && mark != Some(false);
+        let is_controller_move = partition.is_reassigning() && mark != Some(false);
         let replicas = partition.replicas();
-        let is_news = |it: &&BrokerId| !replicas.contains(it) || partition.removing().contains(it);
+        let is_added = |id: &&BrokerId| !replicas.contains(id) || partition.removing().contains(id);
         let returning =
-            target.unwrap_or_else(|| partition.removing()).iter().filter(is_news).find(is_leaving);
+            target.unwrap_or_else(|| partition.removing()).iter().filter(is_added).find(is_leaving);
         if mark == Some(true) {
             self.lists.release(partition.topic_name(), partition.index());
         }
-        let (name, factor) = (name_of(partition), self.intent.factor_of(partition.topic()));
+        let (name, factor) = (partition_name(partition), self.intent.factor_of(partition.topic()));
         let reason = match (target, returning) {
-            (None, _) if is_own || returning.is_some() => {
+            (None, _) if is_controller_move || returning.is_some() => {
                 format!("another tool cancelled the move of {name}")
             }
-            (Some(_), _) if is_own => format!("another tool changed the move of {name}"),
-            (Some(_), Some(it)) => format!("another tool assigned {name} to broker {}", it.0),
-            (Some(target), None) if factor.is_some_and(|it| it.factor != target.len()) => {
+            (Some(_), _) if is_controller_move => {
+                format!("another tool changed the move of {name}")
+            }
+            (Some(_), Some(id)) => format!("another tool assigned {name} to broker {}", id.0),
+            (Some(target), None) if factor.is_some_and(|change| change.factor != target.len()) => {
                 format!("another tool gave {name} another number of replicas")
             }
             (Some(_), None) if self.intent.rebalances(partition.topic_name()) => {

@@ -20,13 +20,13 @@ pub struct PlannedMove {
 impl PlannedMove {
     /// The move that a reassignment carries out. The order of the replicas before it is not stored, so each old replica is
     /// taken to have had the place of a new one.
-    pub(super) fn of_running(partition: PartitionView<'_>) -> Self {
-        let (to, is_new) = (target_of(partition), |it: &BrokerId| partition.adding().contains(it));
-        let mut old = partition.removing().iter().copied().filter(|it| !is_new(it));
+    pub(super) fn from_reassignment(partition: PartitionView<'_>) -> Self {
+        let (to, is_new) = (target_of(partition), |id: &BrokerId| partition.adding().contains(id));
+        let mut old = partition.removing().iter().copied().filter(|id| !is_new(id));
         let mut from: Vec<_> =
-            to.iter().filter_map(|it| if is_new(it) { old.next() } else { Some(*it) }).collect();
+            to.iter().filter_map(|id| if is_new(id) { old.next() } else { Some(*id) }).collect();
         from.extend(old);
-        Self { partition: super::key_of(partition), from: from.into(), to: to.into() }
+        Self { partition: super::partition_key(partition), from: from.into(), to: to.into() }
     }
 
     /// The bytes of all its copies.

@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance_leaders::balance_leaders;
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
-use super::notes::{name_brokers, name_first};
+use super::notes::{format_brokers, format_names};
 use super::planned_move::PlannedMove;
 use super::rack_spread::RackLoss;
 use super::report::{count_text, size_text};
 use super::{
-    MoveContext, PartitionKey, balance, key_of, name_of, replication_factor, unevenness,
-    wait_reasons,
+    MoveContext, PartitionKey, balance, partition_key, partition_name, replication_factor,
+    unevenness, wait_reasons,
 };
 use crate::ids::{BrokerId, TopicId};
 use crate::image::PartitionView;
@@ -28,7 +28,7 @@ use crate::rules::reassignment::target_of;
 
 /// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
 /// brokers.
-const SMALL_PART: u64 = 4;
+const SMALL_PARTITION_DIVISOR: u64 = 4;
 
 /// The moves that fulfil an intent, as far as they are possible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,24 +91,25 @@ fn plan_rebalance(
         return MovePlan::default();
     }
     let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
-    let topics = image.topics().filter(|it| ctx.intent.counts_in_rebalance(it.name()));
+    let topics = image.topics().filter(|topic| ctx.intent.counts_in_rebalance(topic.name()));
     let mut last_topic: Option<(TopicId, usize, bool)> = None;
-    let mut left_out = unevenness::LeftOutPartitions::default();
+    let mut skipped = unevenness::SkippedPartitions::default();
     let mut offline = Vec::new();
     let mut positions = 0u32..;
     let is_movable = |partition: PartitionView<'_>| {
-        let (key, name, position) = (key_of(partition), partition.topic_name(), positions.next());
+        let (key, name, position) =
+            (partition_key(partition), partition.topic_name(), positions.next());
         last_topic.take_if(|(topic, ..)| *topic != key.0);
-        let of_topic =
+        let topic_settings =
             || (key.0, wait_reasons::min_isr(image, &layers, name), ctx.intent.rebalances(name));
-        let (_, min_isr, is_included) = *last_topic.get_or_insert_with(of_topic);
+        let (_, min_isr, is_included) = *last_topic.get_or_insert_with(topic_settings);
         offline
             .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));
         let is_pinned = pinned.contains(&key);
         let stops_writes =
             !ctx.intent.rebalance_limits.is_leaders_only && partition.replica_count() < min_isr;
         if is_included {
-            left_out.add(partition, is_pinned, stops_writes);
+            skipped.add(partition, is_pinned, stops_writes);
         }
         is_included
             && partition.leader().is_some()
@@ -116,13 +117,14 @@ fn plan_rebalance(
             && !is_pinned
             && !stops_writes
     };
-    let mut model = ClusterModel::of(ctx, topics, is_movable);
+    let mut model = ClusterModel::new(ctx, topics, is_movable);
     model.pin_partitions_on(|id| {
-        image.broker(id).is_none_or(|it| !it.is_active()) || image.is_sessionless(id)
+        image.broker(id).is_none_or(|broker| !broker.is_active()) || image.is_sessionless(id)
     });
-    let offline: Vec<_> = offline.into_iter().map(|(it, id)| (it, model.position(id))).collect();
+    let offline: Vec<_> =
+        offline.into_iter().map(|(partition, id)| (partition, model.position(id))).collect();
     for (_, broker) in &offline {
-        model.brokers[*broker as usize].accepts = false;
+        model.brokers[*broker as usize].accepts_replicas = false;
     }
     if may_copy {
         replace_offline_replicas(&mut model, &offline);
@@ -130,16 +132,16 @@ fn plan_rebalance(
     } else {
         balance_leaders(&mut model);
     }
-    let notes = unevenness::of_rebalance(ctx, &model, &left_out, &offline);
+    let notes = unevenness::rebalance_notes(ctx, &model, &skipped, &offline);
     if image.counts().not_preferred > 0 {
         for partition in 0..model.partitions.len() as u32 {
             let first = model.replicas(partition).first().copied();
             if model.partition(partition).is_movable && needs_election(model.view(partition)) {
-                first.inspect(|first| model.prefer(partition, *first));
+                first.inspect(|first| model.set_preferred_leader(partition, *first));
             }
         }
     }
-    MovePlan { moves: moves_of(model, true), notes, ..MovePlan::default() }
+    MovePlan { moves: collect_moves(model, true), notes, ..MovePlan::default() }
 }
 
 /// Moves the replicas in failed log directories to other brokers, as a decommission would.
@@ -147,7 +149,7 @@ fn replace_offline_replicas(model: &mut ClusterModel<'_>, offline: &[(u32, u32)]
     model.rank_by(Measure::Replicas, 0);
     for &(partition, from) in offline {
         if model.partition(partition).is_movable
-            && let Ok(to) = destination(model, partition, from, Decommission::default())
+            && let Ok(to) = find_destination(model, partition, from, Decommission::default())
         {
             model.move_replica(partition, from, to);
         }
@@ -158,8 +160,8 @@ fn replace_offline_replicas(model: &mut ClusterModel<'_>, offline: &[(u32, u32)]
 pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
     let preferred = partition.preferred_leader();
     partition.leader() != preferred
-        && preferred.is_some_and(|it| {
-            partition.is_in_sync(it) && !Demotions::of(partition.image()).is_demoted(it)
+        && preferred.is_some_and(|id| {
+            partition.is_in_sync(id) && !Demotions::of(partition.image()).is_demoted(id)
         })
 }
 
@@ -167,35 +169,42 @@ pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
 fn plan_required_moves(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
     let (image, intent) = (ctx.view.image, ctx.intent);
     // A partition that the controller is moving can get a second move.
-    let is_movable = |it: PartitionView<'_>| !it.is_reassigning() || !pinned.contains(&key_of(it));
-    let mut model = ClusterModel::of(ctx, image.topics(), is_movable);
+    let is_movable = |partition: PartitionView<'_>| {
+        !partition.is_reassigning() || !pinned.contains(&partition_key(partition))
+    };
+    let mut model = ClusterModel::new(ctx, image.topics(), is_movable);
     // No copy starts to a broker that does not report its free space while others do.
-    model.avoid(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
+    model.deprioritize(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
     let factor_obstacles = replication_factor::plan(ctx, &mut model);
     let mut plan = MovePlan { factor_obstacles, ..MovePlan::default() };
     if intent.is_emptying(image) {
-        plan.obstacles = empty_brokers(ctx, &mut model);
+        plan.obstacles = drain_brokers(ctx, &mut model);
         model.pin_unchanged();
         balance_leaders(&mut model);
         if !plan.has_obstacles() && intent.rebalance.is_none() {
-            plan.notes.extend(unevenness::of_decommission(&model));
+            plan.notes.extend(unevenness::decommission_note(&model));
         }
     }
-    MovePlan { moves: moves_of(model, false), ..plan }
+    MovePlan { moves: collect_moves(model, false), ..plan }
 }
 
-fn empty_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<MoveObstacle> {
+fn drain_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<MoveObstacle> {
     let mut replicas: Vec<(u32, u32)> = Vec::new();
     for id in ctx.intent.decommissions.keys() {
         let broker = model.position(*id);
-        let held = model.broker(broker).partitions.iter();
-        replicas.extend(held.filter(|it| model.partition(**it).is_movable).map(|it| (*it, broker)));
+        let partitions = model.broker(broker).partitions.iter();
+        replicas.extend(
+            partitions
+                .filter(|partition| model.partition(**partition).is_movable)
+                .map(|partition| (*partition, broker)),
+        );
     }
     // A partition with more replicas has fewer possible destinations.
-    replicas
-        .sort_by_key(|(it, _)| Reverse((model.replicas(*it).len(), model.partition(*it).bytes)));
-    let (small, mut ranked_by) = (model.mean_bytes() / SMALL_PART, None);
-    let mut stuck = BTreeMap::<_, Vec<u32>>::new();
+    replicas.sort_by_key(|(partition, _)| {
+        Reverse((model.replicas(*partition).len(), model.partition(*partition).bytes))
+    });
+    let (small, mut ranked_by) = (model.mean_bytes() / SMALL_PARTITION_DIVISOR, None);
+    let mut blocked = BTreeMap::<_, Vec<u32>>::new();
     for (partition, from) in replicas {
         let measure = if model.partition(partition).bytes > small {
             Measure::Bytes
@@ -207,19 +216,19 @@ fn empty_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<Mov
         }
         let id = model.broker(from).id;
         let options = ctx.intent.decommissions.get(&id).copied().unwrap_or_default();
-        match destination(model, partition, from, options) {
+        match find_destination(model, partition, from, options) {
             Ok(to) => model.move_replica(partition, from, to),
-            Err(cause) => stuck.entry((id, cause)).or_default().push(partition),
+            Err(cause) => blocked.entry((id, cause)).or_default().push(partition),
         }
     }
     let obstacle = |((broker, cause), partitions): ((BrokerId, ObstacleCause), Vec<u32>)| {
         MoveObstacle { broker, text: describe_obstacle(ctx, model, broker, cause, &partitions) }
     };
-    stuck.into_iter().map(obstacle).collect()
+    blocked.into_iter().map(obstacle).collect()
 }
 
 /// The new place of a replica that must leave its broker.
-fn destination(
+fn find_destination(
     model: &mut ClusterModel<'_>,
     partition: u32,
     from: u32,
@@ -231,24 +240,29 @@ fn destination(
     let forbidden_loss = |rack| loss(rack).filter(|_| !options.allows_fewer_racks);
     if let Some(to) = replacement.filter(|to| !replicas.contains(to)) {
         let broker = model.broker(to);
-        return match (broker.accepts, forbidden_loss(broker.rack), model.fits(partition, to)) {
+        return match (
+            broker.accepts_replicas,
+            forbidden_loss(broker.rack),
+            model.fits(partition, to),
+        ) {
             (false, _, _) => Err(ObstacleCause::ReplacementUnavailable),
             (_, Some(loss), _) => Err(ObstacleCause::Racks(loss)),
             (_, _, false) => Err(ObstacleCause::NoSpace),
             _ => Ok(to),
         };
     }
-    let lightest = |may_lose: bool| {
+    let least_loaded = |may_lose: bool| {
         (0..replicas.len()).find_map(|level| {
             let is_allowed = |rack| {
                 model.others_in_rack(partition, from, rack) == level
                     && (may_lose || loss(rack).is_none())
             };
-            model.lightest(partition, u64::MAX, usize::MAX, is_allowed, |_| true)
+            model.least_loaded(partition, u64::MAX, usize::MAX, is_allowed, |_| true)
         })
     };
-    let found = lightest(false).or_else(|| options.allows_fewer_racks.then(|| lightest(true))?);
-    found.ok_or_else(|| match model.free_racks(partition).map(forbidden_loss).min() {
+    let target =
+        least_loaded(false).or_else(|| options.allows_fewer_racks.then(|| least_loaded(true))?);
+    target.ok_or_else(|| match model.free_racks(partition).map(forbidden_loss).min() {
         None => ObstacleCause::TooFewBrokers,
         Some(None) => ObstacleCause::NoSpace,
         Some(Some(loss)) => ObstacleCause::Racks(loss),
@@ -262,20 +276,26 @@ fn describe_obstacle(
     cause: ObstacleCause,
     partitions: &[u32],
 ) -> String {
-    let names = name_partitions(model, partitions);
-    let why = match cause {
+    let names = format_partitions(model, partitions);
+    let reason = match cause {
         ObstacleCause::TooFewBrokers => {
-            let factor = partitions.iter().map(|it| model.replicas(*it).len()).max().unwrap_or(0);
-            let left = count_text(model.destinations().count(), "broker");
+            let factor = partitions
+                .iter()
+                .map(|partition| model.replicas(*partition).len())
+                .max()
+                .unwrap_or(0);
+            let available = count_text(model.destinations().count(), "broker");
             format!(
-                "the replication factor is {factor}, and {left} can take replicas. Add or start a broker, or \
+                "the replication factor is {factor}, and {available} can take replicas. Add or start a broker, or \
                  lower the replication factor"
             )
         }
         ObstacleCause::Racks(loss) => describe_rack_loss(ctx, broker, loss),
         ObstacleCause::NoSpace => {
-            let bytes =
-                partitions.iter().map(|it| model.partition(*it).bytes).fold(0, u64::saturating_add);
+            let bytes = partitions
+                .iter()
+                .map(|partition| model.partition(*partition).bytes)
+                .fold(0, u64::saturating_add);
             format!(
                 "no suitable broker has space for {} within yakt.moves.disk.max.percent={}. Add disk space or a \
                  broker",
@@ -284,7 +304,12 @@ fn describe_obstacle(
             )
         }
         ObstacleCause::ReplacementUnavailable => {
-            let to = ctx.intent.decommissions.get(&broker).and_then(|it| it.to).unwrap_or(broker);
+            let to = ctx
+                .intent
+                .decommissions
+                .get(&broker)
+                .and_then(|options| options.to)
+                .unwrap_or(broker);
             format!(
                 "broker {} is down, cordoned or being decommissioned. Make it available, or decommission \
                  without --to",
@@ -293,40 +318,40 @@ fn describe_obstacle(
         }
     };
     let count = count_text(partitions.len(), "replica");
-    format!("{count} of broker {} cannot move ({names}): {why}", broker.0)
+    format!("{count} of broker {} cannot move ({names}): {reason}", broker.0)
 }
 
 /// `a-0, a-1, a-2, …`.
-pub(super) fn name_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
-    name_first(partitions.iter().map(|it| name_of(model.view(*it))))
+pub(super) fn format_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
+    format_names(partitions.iter().map(|partition| partition_name(model.view(*partition))))
 }
 
 fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -> String {
     let image = ctx.view.image;
-    let rack = image.broker(broker).map(|it| it.rack.as_deref());
-    let others = || image.brokers().filter(|it| it.id != broker);
-    let down = others().filter(|it| !it.is_active());
+    let rack = image.broker(broker).map(|broker| broker.rack.as_deref());
+    let others = || image.brokers().filter(|other| other.id != broker);
+    let down = others().filter(|broker| !broker.is_active());
     let (cause, remedy) = match (loss, rack) {
         (RackLoss::WhileBrokerIsDown, _) => (
             "one rack would have more of the replicas whose brokers are up".to_owned(),
-            format!("Start the brokers that are down ({})", name_brokers(down.map(|it| it.id))),
+            format!("Start the brokers that are down ({})", format_brokers(down.map(|broker| broker.id))),
         ),
         (RackLoss::UnknownRack, _) => {
-            let without_rack = others().filter(|it| it.rack.is_none()).map(|it| it.id);
+            let without_rack = others().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);
             (
                 "they would go to a broker without a rack, which may share one with their other replicas".to_owned(),
-                format!("Set broker.rack on the brokers without one ({})", name_brokers(without_rack)),
+                format!("Set broker.rack on the brokers without one ({})", format_brokers(without_rack)),
             )
         }
         (_, Some(Some(rack))) => {
-            let mut spare = down.filter(|it| it.rack.as_deref() == Some(rack) && !ctx.intent.is_leaving(it.id));
+            let mut spare = down.filter(|broker| broker.rack.as_deref() == Some(rack) && !ctx.intent.is_leaving(broker.id));
             (
                 match loss {
                     RackLoss::FewerRacks => format!("they would be in fewer racks without rack {rack}"),
                     _ => format!("outside rack {rack}, the failure of one rack would take more of their replicas"),
                 },
-                spare.next().map_or_else(|| "Add a broker to that rack".to_owned(), |it| {
-                    format!("Start broker {} of that rack", it.id.0)
+                spare.next().map_or_else(|| "Add a broker to that rack".to_owned(), |broker| {
+                    format!("Start broker {} of that rack", broker.id.0)
                 }),
             )
         }
@@ -340,9 +365,9 @@ fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -
 
 /// The changes of the model. Partitions that lack a replica come first. Internal topics come last, because a new leader
 /// of theirs interrupts groups and transactions. Otherwise the largest come first, because they determine the end.
-fn moves_of(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
+fn collect_moves(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
     // Their memory is needed for the moves.
-    model.brokers.iter_mut().for_each(|it| it.partitions = Vec::new());
+    model.brokers.iter_mut().for_each(|broker| broker.partitions = Vec::new());
     let mut moves = Vec::with_capacity(model.changed().count());
     for partition in model.changed() {
         let view = model.view(partition);
@@ -350,7 +375,8 @@ fn moves_of(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMov
             true => target_of(view).into(),
             false => view.replicas().iter().copied().collect(),
         };
-        let to = model.replicas(partition).iter().map(|it| model.broker(*it).id).collect();
+        let to =
+            model.replicas(partition).iter().map(|replica| model.broker(*replica).id).collect();
         if from != to || (with_elections && needs_election(view)) {
             let is_internal = view.topic_name().starts_with("__");
             let bytes = model.partition(partition).bytes;

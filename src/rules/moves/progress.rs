@@ -6,10 +6,10 @@ use super::notes::notes;
 use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
-use super::stalled_copies::{STALLED_MS, StalledCopies};
+use super::stalled_copies::{STALL_TIMEOUT_MS, StalledCopies};
 use super::summary::{OperationKind, OperationLog};
 use super::wait_reasons::MoveDelay;
-use super::{MoveContext, PartitionKey, key_of, name_of, throttles};
+use super::{MoveContext, PartitionKey, partition_key, partition_name, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::PartitionView;
 use crate::rules::leader_eligibility::offline_replicas;
@@ -32,7 +32,7 @@ pub(super) struct RoundState<'a> {
     pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
     pub(super) operations: &'a OperationLog,
     /// The broker that the rebalance waits for.
-    pub(super) down: Option<BrokerId>,
+    pub(super) down_broker: Option<BrokerId>,
 }
 
 /// The progress of an operation under this leader.
@@ -46,7 +46,7 @@ pub(super) struct MoveProgress {
 }
 
 /// A report while it is written.
-struct ReportDraft<'a> {
+struct ReportBuilder<'a> {
     ctx: &'a MoveContext<'a>,
     report: MovesReport,
     brokers: BTreeMap<BrokerId, BrokerMoves>,
@@ -62,14 +62,14 @@ struct ReportDraft<'a> {
 enum ReasonKind {
     Obstacle(usize),
     Stalled(BrokerId),
-    NotBegun(BrokerId),
+    NotStarted(BrokerId),
     Delay(MoveDelay),
     OtherTool,
 }
 
 impl MoveProgress {
     /// Measures the rate anew, because the work has changed.
-    pub(super) fn forget_rate(&mut self) {
+    pub(super) fn reset_rate(&mut self) {
         self.samples.clear();
     }
 
@@ -86,24 +86,27 @@ impl MoveProgress {
             let notes = notes(ctx, MoveState::Idle);
             return MovesReport { throttle, notes, last, ..MovesReport::default() };
         }
-        let mut draft = ReportDraft::new(ctx, throttle);
+        let mut builder = ReportBuilder::new(ctx, throttle);
         let find = |key: &PartitionKey| image.partition(key.0, key.1);
         for (key, running) in state.running {
             let Some(partition) = find(key) else { continue };
-            draft.add(partition, running, true, running_reason(ctx, state.stalled, partition));
+            builder.add(partition, running, true, running_reason(ctx, state.stalled, partition));
         }
         for (position, planned) in state.plan.moves.iter().enumerate() {
             let Some(partition) = find(&planned.partition) else { continue };
             let delay =
-                state.delays.get(&position).filter(|it| **it != MoveDelay::AfterRunningMove);
-            draft.add(partition, planned, false, delay.copied().map(ReasonKind::Delay));
+                state.delays.get(&position).filter(|delay| **delay != MoveDelay::AfterRunningMove);
+            builder.add(partition, planned, false, delay.copied().map(ReasonKind::Delay));
         }
         self.has_ready_moves = state.delays.len() < state.plan.moves.len();
-        draft.add_obstacles(state);
-        let (partitions_done, bytes_ended) = state.operations.done();
-        self.add_rate(&mut draft, bytes_ended);
-        let mut report =
-            MovesReport { partitions_done, last, ..draft.finish(state.down, self.has_ready_moves) };
+        builder.add_obstacles(state);
+        let (partitions_done, bytes_completed) = state.operations.completed_totals();
+        self.add_rate(&mut builder, bytes_completed);
+        let mut report = MovesReport {
+            partitions_done,
+            last,
+            ..builder.finish(state.down_broker, self.has_ready_moves)
+        };
         report.notes.extend(state.plan.notes.iter().cloned());
         let is_blocked = report.state == MoveState::Blocked;
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(ctx.now));
@@ -112,17 +115,21 @@ impl MoveProgress {
         report
     }
 
-    fn add_rate(&mut self, draft: &mut ReportDraft<'_>, bytes_ended: u64) {
-        let (sizes, report) = (draft.ctx.sizes, &mut draft.report);
+    fn add_rate(&mut self, builder: &mut ReportBuilder<'_>, bytes_completed: u64) {
+        let (sizes, report) = (builder.ctx.sizes, &mut builder.report);
         if !sizes.is_known() {
             return;
         }
-        let (at, done) = (sizes.measured_at, bytes_ended.saturating_add(draft.bytes_copied));
-        if self.samples.back().is_none_or(|(last, ..)| *last != at) {
-            self.samples.push_back((at, done, draft.bytes_left));
+        let (measured_at, done) =
+            (sizes.measured_at, bytes_completed.saturating_add(builder.bytes_copied));
+        if self.samples.back().is_none_or(|(last, ..)| *last != measured_at) {
+            self.samples.push_back((measured_at, done, builder.bytes_left));
         }
         while self.samples.len() > 2
-            && self.samples.front().is_some_and(|it| (at - it.0).abs() > RATE_WINDOW_MS)
+            && self
+                .samples
+                .front()
+                .is_some_and(|sample| (measured_at - sample.0).abs() > RATE_WINDOW_MS)
         {
             self.samples.pop_front();
         }
@@ -132,18 +139,18 @@ impl MoveProgress {
             last.1.saturating_sub(first.1).saturating_mul(1000) / (last.0 - first.0).unsigned_abs()
         });
         let seconds = |((broker, receives), bytes): (&(BrokerId, bool), &u64)| {
-            let own = throttles::own_rate(draft.ctx.view.image, *broker, *receives);
-            bytes.div_ceil(own.unwrap_or(report.throttle).max(1))
+            let broker_rate = throttles::broker_rate(builder.ctx.view.image, *broker, *receives);
+            bytes.div_ceil(broker_rate.unwrap_or(report.throttle).max(1))
         };
-        let at_throttle = draft.traffic.iter().map(seconds).max().unwrap_or(0);
-        let measured = rate.filter(|rate| *rate > 0).map(|rate| draft.bytes_left.div_ceil(rate));
+        let at_throttle = builder.traffic.iter().map(seconds).max().unwrap_or(0);
+        let measured = rate.filter(|rate| *rate > 0).map(|rate| builder.bytes_left.div_ceil(rate));
         report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
-        let is_no_closer = report.partitions_moving > 0
+        let is_stalled = report.partitions_moving > 0
             && window.is_some_and(|(first, last)| {
                 last.0 - first.0 >= BACKLOG_WINDOW_MS && last.2 >= first.2
             });
-        report.seconds_left = (!is_no_closer).then(|| measured.unwrap_or(0).max(at_throttle));
-        (report.bytes_done, report.bytes_left) = (Some(done), Some(draft.bytes_left));
+        report.seconds_left = (!is_stalled).then(|| measured.unwrap_or(0).max(at_throttle));
+        (report.bytes_done, report.bytes_left) = (Some(done), Some(builder.bytes_left));
     }
 }
 
@@ -155,28 +162,29 @@ fn running_reason(
     if partition.leader().is_none() {
         return Some(ReasonKind::Delay(MoveDelay::NoLeader));
     }
-    partition.adding().iter().filter(|it| !partition.is_in_sync(**it)).find_map(|broker| {
-        if !ctx.view.image.broker(*broker).is_some_and(|it| it.is_active()) {
+    partition.adding().iter().filter(|id| !partition.is_in_sync(**id)).find_map(|broker| {
+        if !ctx.view.image.broker(*broker).is_some_and(|broker| broker.is_active()) {
             return Some(ReasonKind::Delay(MoveDelay::DestinationUnavailable(*broker)));
         }
-        let key = key_of(partition);
+        let key = partition_key(partition);
         let has_data = ctx.sizes.bytes_to_copy(key, *broker) < ctx.sizes.bytes(key);
-        let kind = if has_data { ReasonKind::Stalled } else { ReasonKind::NotBegun };
+        let kind = if has_data { ReasonKind::Stalled } else { ReasonKind::NotStarted };
         stalled.contains(key, *broker).then(|| kind(*broker))
     })
 }
 
-impl<'a> ReportDraft<'a> {
+impl<'a> ReportBuilder<'a> {
     fn new(ctx: &'a MoveContext<'a>, throttle: u64) -> Self {
         let image = ctx.view.image;
-        let ids = image.brokers().map(|it| it.id).chain(ctx.intent.decommissions.keys().copied());
+        let ids =
+            image.brokers().map(|broker| broker.id).chain(ctx.intent.decommissions.keys().copied());
         let broker = |id: BrokerId| {
             let (replicas, leaders, bytes) =
                 (image.replica_count(id), image.leader_count(id), ctx.sizes.broker_bytes(id));
             let state = if replicas == 0 { MoveState::Empty } else { MoveState::Waiting };
             BrokerMoves {
                 id: id.0,
-                rack: image.broker(id).and_then(|it| it.rack.clone()),
+                rack: image.broker(id).and_then(|broker| broker.rack.clone()),
                 decommission: ctx.intent.is_leaving(id).then_some(state),
                 reason: None,
                 replicas,
@@ -193,7 +201,7 @@ impl<'a> ReportDraft<'a> {
                 throttle,
                 operations: OperationKind::requested(ctx.intent, image)
                     .iter()
-                    .map(|it| it.describe(ctx.intent))
+                    .map(|kind| kind.describe(ctx.intent))
                     .collect(),
                 is_rebalancing: ctx.intent.rebalance.is_some(),
                 ..Default::default()
@@ -210,81 +218,84 @@ impl<'a> ReportDraft<'a> {
     fn add(
         &mut self,
         partition: PartitionView<'_>,
-        it: &PlannedMove,
+        planned: &PlannedMove,
         is_running: bool,
         reason: Option<ReasonKind>,
     ) {
         let sizes = self.ctx.sizes;
-        let size = sizes.bytes(it.partition);
-        let (mut bytes, mut left) = (0, 0);
-        for broker in it.adding() {
-            let lacking = if is_running { sizes.bytes_to_copy(it.partition, broker) } else { size };
-            (bytes, left) = (bytes + size, left + lacking);
-            for end in [(broker, true)].into_iter().chain(partition.leader().map(|it| (it, false)))
+        let size = sizes.bytes(planned.partition);
+        let (mut bytes, mut remaining) = (0, 0);
+        for broker in planned.adding() {
+            let missing =
+                if is_running { sizes.bytes_to_copy(planned.partition, broker) } else { size };
+            (bytes, remaining) = (bytes + size, remaining + missing);
+            for end in [(broker, true)].into_iter().chain(partition.leader().map(|id| (id, false)))
             {
                 let traffic = self.traffic.entry(end).or_default();
-                *traffic = traffic.saturating_add(lacking);
+                *traffic = traffic.saturating_add(missing);
             }
-            self.edit(broker, |row| {
+            self.update_broker(broker, |row| {
                 // The image counts a replica from the start of its copy.
                 row.replicas -= usize::from(is_running);
                 row.replicas_after += usize::from(!is_running);
-                row.bytes_after = row.bytes_after.map(|it| it.saturating_add(lacking));
+                row.bytes_after = row.bytes_after.map(|bytes| bytes.saturating_add(missing));
             });
         }
-        self.bytes_left = self.bytes_left.saturating_add(left);
-        self.bytes_copied += bytes - left;
+        self.bytes_left = self.bytes_left.saturating_add(remaining);
+        self.bytes_copied += bytes - remaining;
         // The second move of a partition begins with the leader that the first one leaves.
         let is_second = partition.is_reassigning() && !is_running;
         self.add_leader_change(
-            if is_second { it.from.first().copied() } else { partition.leader() },
-            it,
+            if is_second { planned.from.first().copied() } else { partition.leader() },
+            planned,
         );
         let state = match reason {
-            Some(ReasonKind::Delay(delay)) if !delay.blocks() => MoveState::Waiting,
+            Some(ReasonKind::Delay(delay)) if !delay.is_blocking() => MoveState::Waiting,
             Some(_) => MoveState::Blocked,
             None if is_running => MoveState::Moving,
             None => MoveState::Planned,
         };
         let text =
-            reason.map(|kind| self.note_reason(kind, state, self.reason_text(kind, partition)));
-        for broker in it.removing() {
+            reason.map(|kind| self.record_reason(kind, state, self.reason_text(kind, partition)));
+        for broker in planned.removing() {
             // A broker does not report the replicas of a failed log directory.
             let is_offline =
                 offline_replicas(self.ctx.view.image, partition).any(|(id, _)| id == broker);
             let size = if is_offline { 0 } else { size };
-            self.edit(broker, |row| {
+            self.update_broker(broker, |row| {
                 row.replicas_after = row.replicas_after.saturating_sub(1);
-                row.bytes_after = row.bytes_after.map(|it| it.saturating_sub(size));
+                row.bytes_after = row.bytes_after.map(|bytes| bytes.saturating_sub(size));
             });
-            self.note_broker_state(broker, state, text.as_deref());
+            self.update_broker_state(broker, state, text.as_deref());
         }
         self.report.partitions_left += 1;
-        self.report.leader_changes_left += usize::from(it.is_leader_change());
-        self.report.removals_left += usize::from(it.changes_factor() && !it.copies());
+        self.report.leader_changes_left += usize::from(planned.is_leader_change());
+        self.report.removals_left += usize::from(planned.changes_factor() && !planned.copies());
         self.report.partitions_moving += usize::from(is_running);
         self.report.state = self.report.state.max(state);
         if self.report.moves.len() < LISTED_MAX {
             let numbers = |list: &[BrokerId]| list.iter().map(|broker| broker.0).collect();
-            let is_measured = it.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
+            let is_measured =
+                planned.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
             self.report.moves.push(PartitionMove {
                 topic: partition.topic_name().to_owned(),
                 partition: partition.index(),
-                from: numbers(&it.from),
-                to: numbers(&it.to),
+                from: numbers(&planned.from),
+                to: numbers(&planned.to),
                 state,
                 reason: text,
                 bytes: is_measured.then_some(bytes),
-                bytes_left: is_measured.then_some(left),
+                bytes_left: is_measured.then_some(remaining),
             });
         }
     }
 
-    fn add_leader_change(&mut self, leader: Option<BrokerId>, it: &PlannedMove) {
-        let is_replaced = |leader: &BrokerId| !it.changes_factor() || !it.to.contains(leader);
-        if let Some((old, new)) = leader.filter(is_replaced).zip(it.to.first()) {
-            self.edit(*new, |row| row.leaders_after += 1);
-            self.edit(old, |row| row.leaders_after = row.leaders_after.saturating_sub(1));
+    fn add_leader_change(&mut self, leader: Option<BrokerId>, planned: &PlannedMove) {
+        let is_replaced =
+            |leader: &BrokerId| !planned.changes_factor() || !planned.to.contains(leader);
+        if let Some((old, new)) = leader.filter(is_replaced).zip(planned.to.first()) {
+            self.update_broker(*new, |row| row.leaders_after += 1);
+            self.update_broker(old, |row| row.leaders_after = row.leaders_after.saturating_sub(1));
         }
     }
 
@@ -294,21 +305,21 @@ impl<'a> ReportDraft<'a> {
             ReasonKind::Stalled(broker) => format!(
                 "{} has not come closer to its leader on broker {} for {} minutes: the throttle of {}/s is below \
                  what producers write, or that broker cannot fetch. Raise it with `yakt moves --throttle`",
-                name_of(partition),
+                partition_name(partition),
                 broker.0,
-                STALLED_MS / 60_000,
+                STALL_TIMEOUT_MS / 60_000,
                 size_text(self.report.throttle)
             ),
-            ReasonKind::NotBegun(broker) => format!(
+            ReasonKind::NotStarted(broker) => format!(
                 "{} has no data on broker {} after {} minutes. The log of that broker may say why it cannot fetch",
-                name_of(partition),
+                partition_name(partition),
                 broker.0,
-                STALLED_MS / 60_000
+                STALL_TIMEOUT_MS / 60_000
             ),
             ReasonKind::Obstacle(_) | ReasonKind::OtherTool => {
                 format!(
                     "{} waits for the end of a reassignment of another tool",
-                    name_of(partition)
+                    partition_name(partition)
                 )
             }
         }
@@ -317,43 +328,46 @@ impl<'a> ReportDraft<'a> {
     /// Adds the requested changes that have no move.
     fn add_obstacles(&mut self, state: &RoundState<'_>) {
         for (position, obstacle) in state.plan.obstacles.iter().enumerate() {
-            self.note_reason(
+            self.record_reason(
                 ReasonKind::Obstacle(position),
                 MoveState::Blocked,
                 obstacle.text.clone(),
             );
-            self.note_broker_state(obstacle.broker, MoveState::Blocked, Some(&obstacle.text));
+            self.update_broker_state(obstacle.broker, MoveState::Blocked, Some(&obstacle.text));
         }
         for (position, (_, text)) in
             (state.plan.obstacles.len()..).zip(&state.plan.factor_obstacles)
         {
-            self.note_reason(ReasonKind::Obstacle(position), MoveState::Blocked, text.clone());
+            self.record_reason(ReasonKind::Obstacle(position), MoveState::Blocked, text.clone());
         }
         let ctx = self.ctx;
-        for partition in
-            ctx.view.image.reassigning().filter(|it| !state.running.contains_key(&key_of(*it)))
+        for partition in ctx
+            .view
+            .image
+            .reassigning()
+            .filter(|partition| !state.running.contains_key(&partition_key(*partition)))
         {
             if ctx.intent.factor_of(partition.topic()).is_some() {
                 let text = self.reason_text(ReasonKind::OtherTool, partition);
-                self.note_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
+                self.record_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
             }
-            for broker in partition.replicas().iter().filter(|it| ctx.intent.is_leaving(**it)) {
+            for broker in partition.replicas().iter().filter(|id| ctx.intent.is_leaving(**id)) {
                 let text = self.reason_text(ReasonKind::OtherTool, partition);
-                let text = self.note_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
-                self.note_broker_state(*broker, MoveState::Waiting, Some(&text));
+                let text = self.record_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
+                self.update_broker_state(*broker, MoveState::Waiting, Some(&text));
             }
         }
     }
 
-    fn note_reason(&mut self, kind: ReasonKind, state: MoveState, text: String) -> String {
+    fn record_reason(&mut self, kind: ReasonKind, state: MoveState, text: String) -> String {
         self.reasons.entry(kind).or_insert_with(|| (state, text.clone(), 0)).2 += 1;
         text
     }
 
     /// A decommission has the most urgent state of its moves.
-    fn note_broker_state(&mut self, broker: BrokerId, state: MoveState, reason: Option<&str>) {
+    fn update_broker_state(&mut self, broker: BrokerId, state: MoveState, reason: Option<&str>) {
         let state = if state == MoveState::Planned { MoveState::Moving } else { state };
-        self.edit(broker, |row| {
+        self.update_broker(broker, |row| {
             let Some(before) = row.decommission else { return };
             if reason.is_some() && (row.reason.is_none() || state > before) {
                 row.reason = reason.map(str::to_owned);
@@ -362,13 +376,13 @@ impl<'a> ReportDraft<'a> {
         });
     }
 
-    fn edit(&mut self, broker: BrokerId, edit: impl FnOnce(&mut BrokerMoves)) {
+    fn update_broker(&mut self, broker: BrokerId, edit: impl FnOnce(&mut BrokerMoves)) {
         if let Some(row) = self.brokers.get_mut(&broker) {
             edit(row);
         }
     }
 
-    fn finish(self, down: Option<BrokerId>, has_ready_moves: bool) -> MovesReport {
+    fn finish(self, down_broker: Option<BrokerId>, has_ready_moves: bool) -> MovesReport {
         let Self { ctx, mut report, mut brokers, reasons, .. } = self;
         let mut reasons: Vec<_> = reasons.into_values().collect();
         reasons.sort_by_key(|(state, ..)| *state != MoveState::Blocked);
@@ -380,20 +394,23 @@ impl<'a> ReportDraft<'a> {
                 MoveState::Blocked
             }
             MoveState::Moving => MoveState::Moving,
-            _ if down.is_some() || (!has_ready_moves && !reasons.is_empty()) => MoveState::Waiting,
+            _ if down_broker.is_some() || (!has_ready_moves && !reasons.is_empty()) => {
+                MoveState::Waiting
+            }
             _ => MoveState::Moving,
         };
-        if let Some(why) = ctx.intent.paused.as_ref().filter(|_| report.state == MoveState::Paused)
+        if let Some(reason) =
+            ctx.intent.paused.as_ref().filter(|_| report.state == MoveState::Paused)
         {
             report
                 .reasons
-                .push(format!("Moves are paused: {why}. `yakt moves --resume` continues them"));
+                .push(format!("Moves are paused: {reason}. `yakt moves --resume` continues them"));
             let emptying =
-                brokers.values_mut().filter(|it| it.decommission > Some(MoveState::Empty));
-            emptying.for_each(|it| it.decommission = Some(MoveState::Paused));
+                brokers.values_mut().filter(|row| row.decommission > Some(MoveState::Empty));
+            emptying.for_each(|row| row.decommission = Some(MoveState::Paused));
         }
         report.reasons.extend(
-            down.map(|it| format!("The rebalance waits for broker {}, which is down", it.0)),
+            down_broker.map(|id| format!("The rebalance waits for broker {}, which is down", id.0)),
         );
         report.reasons.extend(reasons.into_iter().take(REASONS_MAX).map(|(_, text, count)| {
             match count {
@@ -402,8 +419,8 @@ impl<'a> ReportDraft<'a> {
             }
         }));
         // Replicas differ slightly in size, so the sum of the moves is not exact.
-        let emptied = brokers.values_mut().filter(|it| it.replicas_after == 0);
-        emptied.for_each(|it| it.bytes_after = it.bytes_after.map(|_| 0));
+        let emptied = brokers.values_mut().filter(|row| row.replicas_after == 0);
+        emptied.for_each(|row| row.bytes_after = row.bytes_after.map(|_| 0));
         MovesReport {
             brokers: brokers.into_values().collect(),
             notes: notes(ctx, report.state),

@@ -30,12 +30,12 @@ pub(super) enum RackLoss {
 }
 
 impl<'a> ReplicaLocation<'a> {
-    pub(super) fn of(image: &'a Image, broker: BrokerId) -> Self {
+    pub(super) fn new(image: &'a Image, broker: BrokerId) -> Self {
         let registration = image.broker(broker);
         Self {
-            rack: registration.and_then(|it| it.rack.as_deref()),
+            rack: registration.and_then(|broker| broker.rack.as_deref()),
             is_registered: registration.is_some(),
-            is_active: registration.is_some_and(|it| it.is_active()),
+            is_active: registration.is_some_and(|broker| broker.is_active()),
         }
     }
 
@@ -51,21 +51,22 @@ pub(super) fn forbidden_loss(
     intent: &MoveIntent,
     planned: &PlannedMove,
 ) -> Option<RackLoss> {
-    let is_allowed = |id| intent.decommissions.get(&id).is_some_and(|it| it.allows_fewer_racks);
+    let is_allowed =
+        |id| intent.decommissions.get(&id).is_some_and(|options| options.allows_fewer_racks);
     // Further replicas take no rack away.
     if !planned.copies() || planned.changes_factor() || planned.removing().any(is_allowed) {
         return None;
     }
     let locate = |list: &[BrokerId]| -> Vec<_> {
-        list.iter().map(|id| ReplicaLocation::of(image, *id)).collect()
+        list.iter().map(|id| ReplicaLocation::new(image, *id)).collect()
     };
     loss(locate(&planned.from).iter().copied(), locate(&planned.to).iter().copied())
 }
 
 /// The loss of a partition whose replicas are `before` and then `after`.
 pub(super) fn loss<'a>(before: impl Replicas<'a>, after: impl Replicas<'a>) -> Option<RackLoss> {
-    let is_active = |it: &ReplicaLocation<'_>| it.is_active;
-    if before.clone().count() < 2 || before.clone().all(|it| it.rack.is_none()) {
+    let is_active = |replica: &ReplicaLocation<'_>| replica.is_active;
+    if before.clone().count() < 2 || before.clone().all(|replica| replica.rack.is_none()) {
         None
     } else if count_without_rack(after.clone()) > count_without_rack(before.clone()) {
         Some(RackLoss::UnknownRack)
@@ -86,18 +87,20 @@ pub(super) trait Replicas<'a>: Iterator<Item = ReplicaLocation<'a>> + Clone {}
 impl<'a, T: Iterator<Item = ReplicaLocation<'a>> + Clone> Replicas<'a> for T {}
 
 fn count_without_rack<'a>(replicas: impl Replicas<'a>) -> usize {
-    replicas.filter(|it| it.is_registered && it.rack.is_none()).count()
+    replicas.filter(|replica| replica.is_registered && replica.rack.is_none()).count()
 }
 
 fn count_racks<'a>(replicas: impl Replicas<'a>) -> usize {
-    let racks = replicas.filter_map(|it| it.rack);
-    let is_first = |(at, rack): &(usize, &str)| !racks.clone().take(*at).any(|it| it == *rack);
+    let racks = replicas.filter_map(|replica| replica.rack);
+    let is_first =
+        |(index, rack): &(usize, &str)| !racks.clone().take(*index).any(|other| other == *rack);
     racks.clone().enumerate().filter(is_first).count()
 }
 
 /// The replicas that remain if the rack with the most of them fails.
 fn count_survivors<'a>(replicas: impl Replicas<'a>) -> usize {
-    let in_rack = |it| replicas.clone().filter(|other| other.shares_rack(&it)).count().max(1);
+    let in_rack =
+        |replica| replicas.clone().filter(|other| other.shares_rack(&replica)).count().max(1);
     replicas.clone().count() - replicas.clone().map(in_rack).max().unwrap_or(0)
 }
 
@@ -108,15 +111,15 @@ mod tests {
 
     /// A letter is a rack, `-` no rack and `?` an unregistered broker. `!` follows a broker that is down.
     fn locations(text: &str) -> impl Replicas<'_> {
-        text.split(' ').map(|it| ReplicaLocation {
-            rack: Some(&it[..1]).filter(|rack| !"-?".contains(rack)),
-            is_registered: it != "?",
-            is_active: it != "?" && !it.ends_with('!'),
+        text.split(' ').map(|spec| ReplicaLocation {
+            rack: Some(&spec[..1]).filter(|rack| !"-?".contains(rack)),
+            is_registered: spec != "?",
+            is_active: spec != "?" && !spec.ends_with('!'),
         })
     }
 
     #[test]
-    fn a_move_loses_racks_if_fewer_replicas_survive_or_fewer_racks_remain() {
+    fn rack_loss_is_classified_by_severity() {
         let cases = [
             ("a b c", "d b c", None),
             ("a a b", "b a b", None),

@@ -1,7 +1,7 @@
 //! Adds and removes replicas in the model, so that partitions get the requested replication factor. No other replica moves.
 //!
 //! A new replica goes to the rack with the fewest replicas of its partition, and there to the broker with the fewest of its
-//! topic. It is appended, so the preferred leader stays. [`lower`] has the order in which replicas are removed.
+//! topic. It is appended, so the preferred leader stays. [`remove_replicas`] has the order in which replicas are removed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use super::balance_topics::TopicSpread;
 use super::intent::FactorChange;
 use super::model::{ClusterModel, Measure};
-use super::notes::name_brokers;
-use super::planner::name_partitions;
+use super::notes::format_brokers;
+use super::planner::format_partitions;
 use super::report::count_text;
 use super::{MoveContext, wait_reasons};
 use crate::rules::configs::ConfigLayers;
@@ -38,7 +38,7 @@ pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(
         let Some(change) = ctx.intent.factor_of(view) else { continue };
         let min_isr = wait_reasons::min_isr(image, &layers, view.name());
         counts.count(model, topic, Measure::Replicas);
-        let mut stuck = BTreeMap::<_, Vec<u32>>::new();
+        let mut blocked = BTreeMap::<_, Vec<u32>>::new();
         for partition in model.topics[topic as usize].partitions.clone() {
             let count = model.replicas(partition).len();
             if count == change.factor || !model.partition(partition).is_movable {
@@ -46,26 +46,29 @@ pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(
             }
             let replicas = match count < change.factor {
                 true if count < min_isr => Err(FactorObstacle::StopsWrites(count)),
-                true => raise(model, &mut counts, &racks, partition, change),
+                true => add_replicas(model, &mut counts, &racks, partition, change),
                 false if change.factor < min_isr => Err(FactorObstacle::BelowMinIsr),
-                false => Ok(lower(ctx, model, &counts, partition, change.factor)),
+                false => Ok(remove_replicas(ctx, model, &counts, partition, change.factor)),
             };
             match replicas {
                 Ok(replicas) => {
-                    replicas.iter().for_each(|it| counts.add(*it));
-                    model.replicas(partition).iter().for_each(|it| counts.remove(model, *it));
+                    replicas.iter().for_each(|broker| counts.add(*broker));
+                    model
+                        .replicas(partition)
+                        .iter()
+                        .for_each(|broker| counts.remove(model, *broker));
                     model.set_replicas(partition, &replicas);
                     model.partitions[partition as usize].is_movable = false;
                 }
-                Err(cause) => stuck.entry(cause).or_default().push(partition),
+                Err(cause) => blocked.entry(cause).or_default().push(partition),
             }
         }
-        obstacles.extend(stuck.into_iter().map(|(cause, partitions)| {
+        obstacles.extend(blocked.into_iter().map(|(cause, partitions)| {
             let text = format!(
                 "{} cannot get replication factor {} ({}): {}",
                 count_text(partitions.len(), "partition"),
                 change.factor,
-                name_partitions(model, &partitions),
+                format_partitions(model, &partitions),
                 describe_obstacle(ctx, model, cause, min_isr)
             );
             (view.name().to_owned(), text)
@@ -89,7 +92,7 @@ fn permanent_brokers(ctx: &MoveContext<'_>, model: &ClusterModel<'_>) -> BTreeMa
 }
 
 /// The replicas with the new ones behind them.
-fn raise(
+fn add_replicas(
     model: &ClusterModel<'_>,
     counts: &mut TopicSpread,
     racks: &BTreeMap<usize, Vec<u32>>,
@@ -98,19 +101,20 @@ fn raise(
 ) -> Result<Vec<u32>, FactorObstacle> {
     let mut replicas = model.replicas(partition).to_vec();
     while replicas.len() < change.factor {
-        let in_rack =
-            |rack: usize| replicas.iter().filter(|it| model.broker(**it).rack == rack).count();
+        let in_rack = |rack: usize| {
+            replicas.iter().filter(|broker| model.broker(**broker).rack == rack).count()
+        };
         let is_free = |broker: &u32| !replicas.contains(broker);
-        let mut emptiest = |level: Option<usize>| {
+        let mut find_destination = |level: Option<usize>| {
             let is_allowed =
                 |rack: usize| model.brokers[rack].has_rack.then(|| in_rack(rack)) == level;
-            counts.emptiest(model, partition, &replicas, u32::MAX, is_allowed)
+            counts.find_destination(model, partition, &replicas, u32::MAX, is_allowed)
         };
         // A broker without a rack may be in any rack, so it comes last.
         let mut levels = (0..=replicas.len()).map(Some).chain([None]);
-        let found = levels.find_map(|level| Some((level, emptiest(level)?)));
-        let Some((level, to)) = found else {
-            let is_any_free = model.destinations().any(|it| is_free(&it));
+        let candidate = levels.find_map(|level| Some((level, find_destination(level)?)));
+        let Some((level, to)) = candidate else {
+            let is_any_free = model.destinations().any(|broker| is_free(&broker));
             return Err(if is_any_free {
                 FactorObstacle::NoSpace
             } else {
@@ -132,7 +136,7 @@ fn raise(
 /// those of decommissioned brokers, and those that are out of sync. So the leader stays unless it is decommissioned.
 ///
 /// A replica that is only restarting stays if it is the last of its rack. The change then waits for it.
-fn lower(
+fn remove_replicas(
     ctx: &MoveContext<'_>,
     model: &ClusterModel<'_>,
     counts: &TopicSpread,
@@ -141,27 +145,27 @@ fn lower(
 ) -> Vec<u32> {
     let (view, mut replicas) = (model.view(partition), model.replicas(partition).to_vec());
     while replicas.len() > factor {
-        let urgency = |place: &usize| {
-            let (position, broker) = (replicas[*place], model.broker(replicas[*place]));
-            let is_behind = !view.is_in_sync(broker.id);
+        let removal_priority = |index: &usize| {
+            let (position, broker) = (replicas[*index], model.broker(replicas[*index]));
+            let is_lagging = !view.is_in_sync(broker.id);
             let is_offline =
                 || offline_replicas(ctx.view.image, view).any(|(id, _)| id == broker.id);
-            let is_lost = is_behind && (ctx.is_given_up(broker.id) || is_offline());
+            let is_lost = is_lagging && (ctx.is_lost(broker.id) || is_offline());
             let in_rack =
-                replicas.iter().filter(|it| model.broker(**it).rack == broker.rack).count();
+                replicas.iter().filter(|other| model.broker(**other).rack == broker.rack).count();
             (
-                (is_lost, in_rack > 1 && factor > 1, ctx.intent.is_leaving(broker.id), is_behind),
+                (is_lost, in_rack > 1 && factor > 1, ctx.intent.is_leaving(broker.id), is_lagging),
                 (
                     Reverse(view.leader() == Some(broker.id)),
-                    Reverse(*place == 0),
+                    Reverse(*index == 0),
                     in_rack,
                     !broker.has_rack,
                 ),
-                (counts.of(position), model.load(position, Measure::Replicas)),
+                (counts.get(position), model.load(position, Measure::Replicas)),
             )
         };
-        let Some(place) = (0..replicas.len()).max_by_key(urgency) else { break };
-        replicas.remove(place);
+        let Some(index) = (0..replicas.len()).max_by_key(removal_priority) else { break };
+        replicas.remove(index);
     }
     replicas
 }
@@ -188,12 +192,14 @@ fn describe_obstacle(
         ),
         FactorObstacle::RackUnavailable => {
             let stays = |id| ctx.view.image.broker(id).is_some() && !ctx.intent.is_leaving(id);
-            let unusable = model.brokers.iter().filter(|it| !it.accepts && stays(it.id));
-            let named = Some(name_brokers(unusable.map(|it| it.id))).filter(|it| !it.is_empty());
+            let unusable =
+                model.brokers.iter().filter(|broker| !broker.accepts_replicas && stays(broker.id));
+            let names = Some(format_brokers(unusable.map(|broker| broker.id)))
+                .filter(|broker| !broker.is_empty());
             format!(
                 "the brokers of a rack that they lack are down, cordoned or full{}. Make one available, or use \
                  --allow-fewer-racks",
-                named.map(|it| format!(" ({it})")).unwrap_or_default()
+                names.map(|names| format!(" ({names})")).unwrap_or_default()
             )
         }
         FactorObstacle::NoSpace => format!(

@@ -129,21 +129,21 @@ impl MovesReport {
     /// its decommission may have ended.
     pub fn corrected_for(&self, image: &Image) -> Option<Self> {
         let intent = MoveIntent::of(image);
-        let is_wrong = |it: &BrokerMoves| {
-            let id = BrokerId(it.id);
-            it.decommission == Some(MoveState::Empty)
+        let is_stale = |row: &BrokerMoves| {
+            let id = BrokerId(row.id);
+            row.decommission == Some(MoveState::Empty)
                 && (image.replica_count(id) > 0 || !intent.is_leaving(id))
         };
-        let is_state_wrong = self.state == MoveState::Empty && intent.is_emptying(image);
-        if !is_state_wrong && !self.brokers.iter().any(is_wrong) {
+        let is_state_stale = self.state == MoveState::Empty && intent.is_emptying(image);
+        if !is_state_stale && !self.brokers.iter().any(is_stale) {
             return None;
         }
         let mut report = self.clone();
-        for row in report.brokers.iter_mut().filter(|it| is_wrong(it)) {
+        for row in report.brokers.iter_mut().filter(|row| is_stale(row)) {
             row.replicas = image.replica_count(BrokerId(row.id));
             row.decommission = intent.is_leaving(BrokerId(row.id)).then_some(MoveState::Waiting);
         }
-        if is_state_wrong {
+        if is_state_stale {
             report.state = MoveState::Waiting;
             report
                 .reasons
@@ -201,10 +201,10 @@ mod tests {
     fn sizes_are_written_and_read_in_powers_of_1000() {
         let texts = [0, 999, 1_000, 1_250_000_000, u64::MAX].map(size_text);
         assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.2 GB", "18446.7 PB"]);
-        let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|it| parse_throttle(it).unwrap());
+        let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|text| parse_throttle(text).unwrap());
         assert_eq!(rates, [7, 80_000_000, 1_500_000_000, 500_000]);
-        for wrong in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {
-            assert!(parse_throttle(wrong).is_err(), "{wrong}");
+        for invalid in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {
+            assert!(parse_throttle(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -7,12 +7,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::intent::{MoveIntent, is_gone};
+use super::intent::{MoveIntent, is_removed};
 use super::planned_move::PlannedMove;
 use super::rack_spread::ReplicaLocation;
 use super::summary::MoveSummary;
 use super::throttles::{self, ThrottleLists};
-use super::{PartitionKey, key_of, planner, wait_reasons};
+use super::{PartitionKey, partition_key, planner, wait_reasons};
 use crate::ids::{BrokerId, ConfigResource, Offset};
 use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
@@ -74,7 +74,7 @@ pub(super) struct MoveSlots {
 
 impl MoveSlots {
     /// Counts a move. New replicas copy from the leader.
-    pub(super) fn take(
+    pub(super) fn acquire(
         &mut self,
         leader: Option<BrokerId>,
         adding: impl Iterator<Item = BrokerId>,
@@ -82,7 +82,7 @@ impl MoveSlots {
         let Some(leader) = leader else { return };
         self.total += 1;
         *self.outgoing.entry(leader).or_default() += 1;
-        adding.for_each(|it| *self.incoming.entry(it).or_default() += 1);
+        adding.for_each(|id| *self.incoming.entry(id).or_default() += 1);
     }
 
     /// Whether this move may start.
@@ -90,14 +90,14 @@ impl MoveSlots {
         &self,
         settings: &Settings,
         leader: Option<BrokerId>,
-        it: &PlannedMove,
+        planned: &PlannedMove,
     ) -> bool {
         let has_slot = |counts: &BTreeMap<BrokerId, usize>, broker| {
             counts.get(&broker).is_none_or(|count| *count < settings.yakt_moves_max_per_broker)
         };
         self.total < settings.yakt_moves_max
             && leader.is_some_and(|leader| has_slot(&self.outgoing, leader))
-            && it.adding().all(|broker| has_slot(&self.incoming, broker))
+            && planned.adding().all(|broker| has_slot(&self.incoming, broker))
     }
 }
 
@@ -112,12 +112,16 @@ impl MoveRound {
         let mut lists = ThrottleLists::new(image);
         let mut changes: Vec<PartitionChangeRecord> = Vec::new();
         let find = |(topic, index): PartitionKey| image.partition(topic, index);
-        for partition in
-            self.ended.iter().filter_map(|it| find(*it)).filter(|it| !it.is_reassigning())
+        for partition in self
+            .ended
+            .iter()
+            .filter_map(|partition| find(*partition))
+            .filter(|partition| !partition.is_reassigning())
         {
             lists.release(partition.topic_name(), partition.index());
             // A decommission evens out leaders through the order of the targets, and has no later step that elects them.
-            let starts_again = self.start.iter().any(|it| it.partition == key_of(partition));
+            let starts_again =
+                self.start.iter().any(|planned| planned.partition == partition_key(partition));
             if is_current
                 && !intent.decommissions.is_empty()
                 && !starts_again
@@ -129,19 +133,20 @@ impl MoveRound {
             }
         }
         for running in &self.running {
-            let is_same =
-                |it: &PartitionView<'_>| it.is_reassigning() && target_of(*it) == running.to;
+            let is_same = |partition: &PartitionView<'_>| {
+                partition.is_reassigning() && target_of(*partition) == running.to
+            };
             let Some(partition) = find(running.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running.abandoned.is_empty() {
-                changes.extend(abandon(image, &eligibility, partition, running));
+                changes.extend(abandon_copies(image, &eligibility, partition, running));
             }
         }
         let mut slots = running_slots(ctx, &self.stalled, &mut lists);
         if is_current && intent.paused.is_none() {
             let layers = ConfigLayers::of(ctx);
             for planned in &self.start {
-                changes.extend(start(
+                changes.extend(start_move(
                     ctx,
                     &intent,
                     &eligibility,
@@ -172,18 +177,20 @@ impl MoveRound {
         }
         let summary =
             self.summary.as_ref().filter(|_| ends_factor_change == self.ends_factor_change);
-        records.extend(summary.and_then(|it| it.record(image)));
+        records.extend(summary.and_then(|summary| summary.record(image)));
         if self.frees_broker_ids {
             intent.gone.clear();
         }
         let leaving = self.intent.decommissions.keys();
-        leaving.filter(|id| is_gone(image, **id)).for_each(|id| intent.set_gone(*id));
-        let stopped = stopped_and_empty(ctx, &intent);
-        stopped.inspect(|it| intent.set_gone(it.id));
+        leaving.filter(|id| is_removed(image, **id)).for_each(|id| intent.mark_removed(*id));
+        let stopped = find_stopped_empty_broker(ctx, &intent);
+        stopped.inspect(|broker| intent.mark_removed(broker.id));
         records.extend(intent.records(image));
         let decision = Decision::write(records, ());
         match stopped {
-            Some(it) => broker_changes::add_plan(decision, ctx, BrokerChangePlan::unregister(it)),
+            Some(broker) => {
+                broker_changes::add_plan(decision, ctx, BrokerChangePlan::unregister(broker))
+            }
             None => decision,
         }
     }
@@ -197,15 +204,19 @@ fn running_slots<'a>(
     let mut slots = MoveSlots::default();
     // Without the rates no move of the controller runs, however many of other tools do.
     if throttles::has_rates(ctx.image) {
-        let moving = ctx.view.image.reassigning().filter(|it| !stalled.contains(&key_of(*it)));
-        for it in moving.filter(|it| lists.has_mark(*it) == Some(true)) {
-            slots.take(it.leader(), it.adding().iter().copied());
+        let moving = ctx
+            .view
+            .image
+            .reassigning()
+            .filter(|partition| !stalled.contains(&partition_key(*partition)));
+        for partition in moving.filter(|partition| lists.has_mark(*partition) == Some(true)) {
+            slots.acquire(partition.leader(), partition.adding().iter().copied());
         }
     }
     slots
 }
 
-fn start<'a>(
+fn start_move<'a>(
     ctx: &DecisionContext<'a>,
     intent: &MoveIntent,
     eligibility: &LeaderEligibility<'_>,
@@ -221,8 +232,8 @@ fn start<'a>(
     }
     wait_reasons::check_start(ctx.image, intent, layers, view, planned).ok()?;
     if planned.to.len() < planned.from.len() {
-        let is_safe = planned.to.iter().all(|it| {
-            is_responsive(ctx, Demotions::of(ctx.image), *it) && has_read_intent(ctx, *it)
+        let is_safe = planned.to.iter().all(|id| {
+            is_responsive(ctx, Demotions::of(ctx.image), *id) && has_read_intent(ctx, *id)
         });
         return eligibility.reassign(view.topic(), &partition, &planned.to).filter(|_| is_safe);
     }
@@ -232,7 +243,7 @@ fn start<'a>(
             change.election = Election::Preferred;
         });
     }
-    if !planned.adding().all(|it| is_active(ctx, it))
+    if !planned.adding().all(|id| is_active(ctx, id))
         || !slots.is_free(ctx.settings, view.leader(), planned)
     {
         return None;
@@ -241,16 +252,18 @@ fn start<'a>(
     let moving = partition.merge(&record).ok()?;
     lists.save(view.topic_name(), view.index());
     lists.throttle(view.topic_name(), &moving);
-    slots.take(view.leader(), planned.adding());
+    slots.acquire(view.leader(), planned.adding());
     Some(record)
 }
 
 /// Whether this broker has shown since the operator's request that it runs. A broker whose host has failed stays in the ISR
 /// until its session ends, so a replica that is removed meanwhile may be the only one that is left.
 fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
-    let stored_at = ctx.image.config(&ConfigResource::cluster()).map(|it| it.stamp().offset);
+    let intent_offset =
+        ctx.image.config(&ConfigResource::cluster()).map(|config| config.stamp().offset);
     ctx.image.is_sessionless(broker)
-        || stored_at.is_some_and(|at| ctx.soft_state.has_received(broker, &(at..Offset::MAX)))
+        || intent_offset
+            .is_some_and(|offset| ctx.soft_state.has_received(broker, &(offset..Offset::MAX)))
 }
 
 /// Keeps an old replica for each abandoned one, unless the move only adds replicas. Unlike a cancellation, this preserves the order of the replicas and
@@ -258,7 +271,7 @@ fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
 ///
 /// A broker deletes a replica that is given up. So nothing is given up while the partition has no leader: the copy may be
 /// all that is left. Nor is a replica in the ELR, which has all committed records.
-fn abandon(
+fn abandon_copies(
     image: &Image,
     eligibility: &LeaderEligibility<'_>,
     view: PartitionView<'_>,
@@ -267,40 +280,40 @@ fn abandon(
     view.leader()?;
     let partition = view.to_owned();
     let mut old: Vec<_> =
-        partition.removing.iter().filter(|it| !partition.adding.contains(it)).collect();
-    let is_given_up = |it: &BrokerId| {
-        abandoned.contains(it) && !partition.isr.contains(it) && !partition.elr.contains(it)
+        partition.removing.iter().filter(|id| !partition.adding.contains(id)).collect();
+    let is_abandoned = |id: &BrokerId| {
+        abandoned.contains(id) && !partition.isr.contains(id) && !partition.elr.contains(id)
     };
-    let rack = |it: &BrokerId| ReplicaLocation::of(image, *it).rack;
+    let rack = |id: &BrokerId| ReplicaLocation::new(image, *id).rack;
     let mut target = target_of(view);
-    while let Some(place) = target.iter().position(is_given_up) {
-        let staying = || target.iter().filter(|it| !is_given_up(it));
+    while let Some(index) = target.iter().position(is_abandoned) {
+        let staying = || target.iter().filter(|id| !is_abandoned(id));
         // The old replica with the most records, and among those the one whose rack would lack a replica.
         old.sort_by_key(|old| {
-            let in_rack = staying().filter(|it| rack(it) == rack(old)).count();
+            let in_rack = staying().filter(|id| rack(id) == rack(old)).count();
             (partition.isr.contains(old), partition.elr.contains(old), Reverse(in_rack))
         });
         match old.pop() {
-            Some(old) => target[place] = *old,
-            None => _ = target.remove(place),
+            Some(old) => target[index] = *old,
+            None => _ = target.remove(index),
         }
     }
-    if target.len() == from.len() && from.iter().all(|it| target.contains(it)) {
+    if target.len() == from.len() && from.iter().all(|id| target.contains(id)) {
         target.clone_from(from);
     }
     eligibility.reassign(view.topic(), &partition, &target)
 }
 
 /// A decommissioned broker without replicas whose process has ended.
-fn stopped_and_empty<'a>(
+fn find_stopped_empty_broker<'a>(
     ctx: &DecisionContext<'a>,
     intent: &MoveIntent,
 ) -> Option<&'a BrokerRegistration> {
     let (image, timeout_ms) = (ctx.view.image, ctx.settings.broker_session_timeout_ms);
-    intent.decommissions.keys().filter_map(|id| image.broker(*id)).find(|it| {
-        it.fenced
-            && image.partitions_on_broker(it.id, Default::default()).next().is_none()
-            && !ctx.soft_state.is_busy(it.id)
-            && !ctx.soft_state.has_session(it.id, it.epoch, ctx.ticks, timeout_ms)
+    intent.decommissions.keys().filter_map(|id| image.broker(*id)).find(|broker| {
+        broker.fenced
+            && image.partitions_on_broker(broker.id, Default::default()).next().is_none()
+            && !ctx.soft_state.is_busy(broker.id)
+            && !ctx.soft_state.has_session(broker.id, broker.epoch, ctx.ticks, timeout_ms)
     })
 }

@@ -16,7 +16,7 @@ use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::stalled_copies::StalledCopies;
 use super::summary::{OperationKind, OperationLog};
 use super::wait_reasons::{self, MoveDelay};
-use super::{MoveContext, PartitionKey, key_of, throttles};
+use super::{MoveContext, PartitionKey, partition_key, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
 use crate::rules::configs::ConfigLayers;
@@ -25,7 +25,7 @@ use crate::rules::new_partitions::has_uncordoned_dirs;
 use crate::rules::reassignment::target_of;
 
 /// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
-const REPLAN_MS: Millis = 5_000;
+const REPLAN_INTERVAL_MS: Millis = 5_000;
 const PARTITIONS_PER_MS: usize = 50;
 /// Most changes in a round that copy nothing.
 const ELECTIONS_MAX: usize = 100;
@@ -33,7 +33,7 @@ const ELECTIONS_MAX: usize = 100;
 const ROUND_MS_MAX: Millis = 2_000;
 
 /// If no broker reports sizes, copies start by count only after this time. The first login can fail on a busy broker.
-const SIZES_WAIT_MS: Millis = 15_000;
+const SIZES_TIMEOUT_MS: Millis = 15_000;
 
 /// The state between two rounds.
 #[derive(Clone, Default)]
@@ -62,7 +62,7 @@ pub struct MoveScheduler {
     /// Whether the last round found nothing that belongs to the controller.
     is_clean: bool,
     /// Since when this leader has seen that all decommissioned brokers are gone.
-    gone_since: Option<Millis>,
+    removed_since: Option<Millis>,
     progress: MoveProgress,
     operations: OperationLog,
 }
@@ -107,22 +107,22 @@ impl MoveScheduler {
         self.had_sizes |= ctx.sizes.is_known();
         self.first_failure =
             self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
-        self.take_started(ctx);
-        let ended = self.follow_running(ctx);
-        self.operations.follow(ctx, &self.plan.notes);
+        self.remove_started(ctx);
+        let ended = self.update_running(ctx);
+        self.operations.update(ctx, &self.plan.notes);
         let running: Vec<_> =
-            self.running.values().filter_map(|it| running_target(ctx, it)).collect();
-        self.is_outdated |= running.iter().any(|it| !it.abandoned.is_empty());
+            self.running.values().filter_map(|planned| running_target(ctx, planned)).collect();
+        self.is_outdated |= running.iter().any(|target| !target.abandoned.is_empty());
         let views =
             self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
         self.stalled.update(ctx, views);
         let stalled = self.stalled.without_slot(ctx);
-        let down = awaited_broker(ctx);
-        if down.is_none() && std::mem::take(&mut self.is_provisional) {
+        let down_broker = awaited_broker(ctx);
+        if down_broker.is_none() && std::mem::take(&mut self.is_provisional) {
             self.discard_plan();
         }
-        let may_plan = down.is_none() || self.basis.is_none();
-        self.is_provisional |= down.is_some() && may_plan;
+        let may_plan = down_broker.is_none() || self.basis.is_none();
+        self.is_provisional |= down_broker.is_some() && may_plan;
         let ends_rebalance = may_plan && self.update_plan(ctx);
         let ends_factor_change = intent.are_factors_reached(image);
         let ending = match ends_factor_change {
@@ -130,25 +130,26 @@ impl MoveScheduler {
             false => ends_rebalance.then_some(OperationKind::Rebalance),
         };
         let summary = self.operations.next_summary(ctx, ending, &self.plan.notes);
-        let may_start = down.is_none() && intent.paused.is_none();
-        let (start, delays) = self.choose(ctx, may_start, &stalled);
+        let may_start = down_broker.is_none() && intent.paused.is_none();
+        let (start, delays) = self.select_moves(ctx, may_start, &stalled);
         let state = RoundState {
             plan: &self.plan,
             running: &self.running,
             stalled: &self.stalled,
             delays: &delays,
             operations: &self.operations,
-            down,
+            down_broker,
         };
         let report = self.progress.report(ctx, &state);
-        let is_quiet = self.plan.moves.iter().enumerate().all(|(position, it)| {
-            !it.copies() || delays.get(&position).is_some_and(|delay| delay.blocks())
+        let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned)| {
+            !planned.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
         }) || intent.paused.is_some();
-        let frees_broker_ids = self.have_brokers_stayed_away(ctx);
+        let frees_broker_ids = self.has_removal_timeout_elapsed(ctx);
         if intent.is_idle() && running.is_empty() {
-            let (gone_since, operations) = (self.gone_since, std::mem::take(&mut self.operations));
+            let (removed_since, operations) =
+                (self.removed_since, std::mem::take(&mut self.operations));
             let is_clean = ended.is_empty() && operations.is_settled();
-            *self = Self { is_clean, gone_since, operations, ..Self::default() };
+            *self = Self { is_clean, removed_since, operations, ..Self::default() };
         } else {
             self.is_clean = false;
         }
@@ -170,23 +171,23 @@ impl MoveScheduler {
 
     /// Whether all decommissioned brokers have been gone for `yakt.moves.broker.timeout.ms`. Each leader counts from zero,
     /// because no broker can register while there is none.
-    fn have_brokers_stayed_away(&mut self, ctx: &MoveContext<'_>) -> bool {
-        let are_gone = ctx.intent.decommissions.is_empty() && !ctx.intent.gone.is_empty();
-        self.gone_since = are_gone.then(|| self.gone_since.unwrap_or(ctx.now));
+    fn has_removal_timeout_elapsed(&mut self, ctx: &MoveContext<'_>) -> bool {
+        let are_removed = ctx.intent.decommissions.is_empty() && !ctx.intent.gone.is_empty();
+        self.removed_since = are_removed.then(|| self.removed_since.unwrap_or(ctx.now));
         let timeout_ms = ctx.view.settings.yakt_moves_broker_timeout_ms;
-        self.gone_since.is_some_and(|since| ctx.now - since >= timeout_ms)
+        self.removed_since.is_some_and(|since| ctx.now - since >= timeout_ms)
     }
 
     /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
-    fn take_started(&mut self, ctx: &MoveContext<'_>) {
+    fn remove_started(&mut self, ctx: &MoveContext<'_>) {
         let Self { plan, running, copies, is_outdated, operations, .. } = self;
         plan.moves.retain(|planned| {
             let (topic, index) = planned.partition;
             let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
             let is_unchanged = match partition.is_reassigning() {
-                true => running
-                    .get(&planned.partition)
-                    .is_some_and(|it| it.to == planned.from && *it.to == *target_of(partition)),
+                true => running.get(&planned.partition).is_some_and(|current| {
+                    current.to == planned.from && *current.to == *target_of(partition)
+                }),
                 false => *partition.replicas() == *planned.from,
             };
             if is_unchanged && (planned.from != planned.to || planner::needs_election(partition)) {
@@ -199,7 +200,7 @@ impl MoveScheduler {
                 copies
                     .extend(planned.adding().map(|broker| ((planned.partition, broker), ctx.now)));
             } else {
-                operations.count(ctx, planned);
+                operations.count_move(ctx, planned);
             }
             false
         });
@@ -207,7 +208,7 @@ impl MoveScheduler {
 
     /// Updates the running moves from the image, and returns those that have ended. A move stays the controller's if
     /// another tool overwrites the throttle lists, so that its mark is written again.
-    fn follow_running(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
+    fn update_running(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
         let image = ctx.view.image;
         let mut ended = BTreeSet::new();
         self.running.retain(|key, running| {
@@ -216,7 +217,7 @@ impl MoveScheduler {
             if !partition.is_reassigning() {
                 ended.insert(*key);
                 if is_same && running.copies() {
-                    self.operations.count(ctx, running);
+                    self.operations.count_move(ctx, running);
                 }
             }
             self.is_outdated |= !is_same;
@@ -228,17 +229,17 @@ impl MoveScheduler {
         {
             if partition.is_reassigning() {
                 self.running
-                    .entry(key_of(partition))
-                    .or_insert_with(|| PlannedMove::of_running(partition));
+                    .entry(partition_key(partition))
+                    .or_insert_with(|| PlannedMove::from_reassignment(partition));
             } else {
-                ended.insert(key_of(partition));
+                ended.insert(partition_key(partition));
             }
         }
-        self.copies.retain(|_, seen| {
-            *seen + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
+        self.copies.retain(|_, last_seen| {
+            *last_seen + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
         });
         for partition in image.reassigning() {
-            let key = key_of(partition);
+            let key = partition_key(partition);
             self.copies.extend(partition.adding().iter().map(|broker| ((key, *broker), ctx.now)));
             if !self.running.contains_key(&key) {
                 self.pinned.insert(key);
@@ -249,14 +250,15 @@ impl MoveScheduler {
 
     /// Plans again if that is necessary. Returns whether the rebalance is complete.
     fn update_plan(&mut self, ctx: &MoveContext<'_>) -> bool {
-        let basis = PlanBasis::of(ctx);
+        let basis = PlanBasis::from_context(ctx);
         let is_rebalancing = ctx.intent.is_rebalance_due(ctx.view.image);
-        let planned_at = self.basis.as_ref().filter(|(old, _)| *old == basis).map(|(_, at)| *at);
+        let planned_at =
+            self.basis.as_ref().filter(|(old, _)| *old == basis).map(|(_, time)| *time);
         let is_done = self.plan.moves.is_empty() && self.running.is_empty();
         match planned_at {
             None => {
                 self.only_leaders = false;
-                self.progress.forget_rate();
+                self.progress.reset_rate();
             }
             Some(_) if is_rebalancing && is_done && !self.is_outdated => {
                 // Sizes change all the time, so a new plan of copies would never be empty.
@@ -264,14 +266,16 @@ impl MoveScheduler {
                     return true;
                 }
             }
-            Some(at) => {
-                let is_copying = self.running_views(ctx.view.image).any(|it| it.leader().is_some());
+            Some(time) => {
+                let is_copying = self
+                    .running_views(ctx.view.image)
+                    .any(|partition| partition.leader().is_some());
                 let is_stuck = !is_copying && self.progress.is_delayed_or_done();
-                let is_doubtful = is_stuck || self.is_outdated || self.plan.has_obstacles();
+                let may_be_stale = is_stuck || self.is_outdated || self.plan.has_obstacles();
                 let partitions = ctx.view.image.counts().partitions;
-                let is_due =
-                    (ctx.now - at).abs() >= REPLAN_MS + (partitions / PARTITIONS_PER_MS) as Millis;
-                if !is_doubtful || !is_due {
+                let is_due = (ctx.now - time).abs()
+                    >= REPLAN_INTERVAL_MS + (partitions / PARTITIONS_PER_MS) as Millis;
+                if !may_be_stale || !is_due {
                     return false;
                 }
             }
@@ -289,7 +293,7 @@ impl MoveScheduler {
     }
 
     /// The moves to start now, and why others wait, by their position in the plan.
-    fn choose(
+    fn select_moves(
         &self,
         ctx: &MoveContext<'_>,
         may_start: bool,
@@ -298,8 +302,10 @@ impl MoveScheduler {
         let (image, settings) = (ctx.view.image, ctx.view.settings);
         let mut slots = MoveSlots::default();
         self.running_views(image)
-            .filter(|it| !stalled.contains(&key_of(*it)))
-            .for_each(|it| slots.take(it.leader(), it.adding().iter().copied()));
+            .filter(|partition| !stalled.contains(&partition_key(*partition)))
+            .for_each(|partition| {
+                slots.acquire(partition.leader(), partition.adding().iter().copied())
+            });
         let mut reserved = BTreeMap::<BrokerId, u64>::new();
         for (key, broker) in self.copies.keys() {
             *reserved.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
@@ -307,9 +313,10 @@ impl MoveScheduler {
         let (mut start, mut delays, mut elections) = (Vec::new(), BTreeMap::new(), 0);
         let layers = ConfigLayers::of(&ctx.view);
         let (last_topics, moves) = (self.stalled.topics(), self.plan.moves.iter().enumerate());
-        let is_last = |(_, it): &(usize, &PlannedMove)| last_topics.contains(&it.partition.0);
+        let is_last =
+            |(_, planned): &(usize, &PlannedMove)| last_topics.contains(&planned.partition.0);
         for (position, planned) in
-            moves.clone().filter(|it| !is_last(it)).chain(moves.filter(is_last))
+            moves.clone().filter(|entry| !is_last(entry)).chain(moves.filter(is_last))
         {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
@@ -323,9 +330,9 @@ impl MoveScheduler {
                     elections += 1;
                 }
                 Ok(()) if slots.is_free(settings, partition.leader(), planned) => {
-                    slots.take(partition.leader(), planned.adding());
+                    slots.acquire(partition.leader(), planned.adding());
                     let bytes = ctx.sizes.bytes(planned.partition);
-                    planned.adding().for_each(|it| *reserved.entry(it).or_default() += bytes);
+                    planned.adding().for_each(|id| *reserved.entry(id).or_default() += bytes);
                     start.push(planned.clone());
                 }
                 Ok(()) => {}
@@ -343,8 +350,9 @@ impl MoveScheduler {
         reserved: &BTreeMap<BrokerId, u64>,
     ) -> Result<(), MoveDelay> {
         let (bytes, mut outcome) = (ctx.sizes.bytes(planned.partition), Ok(()));
-        let is_early = self.first_failure.is_some_and(|at| (ctx.now - at).abs() < SIZES_WAIT_MS);
-        for broker in planned.adding().filter(|_| self.had_sizes || is_early) {
+        let is_awaiting_sizes =
+            self.first_failure.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
+        for broker in planned.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
             ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
             let percent = ctx.view.settings.yakt_moves_disk_max_percent;
             let Some(space) = ctx.sizes.free_space(broker, percent) else { continue };
@@ -357,7 +365,7 @@ impl MoveScheduler {
         }
         // A replica that is out of sync may be much smaller than the partition.
         let is_measured =
-            |it: &BrokerId| partition.is_in_sync(*it) && ctx.sizes.broker_bytes(*it).is_some();
+            |id: &BrokerId| partition.is_in_sync(*id) && ctx.sizes.broker_bytes(*id).is_some();
         match partition.leader() {
             Some(leader)
                 if self.had_sizes && planned.copies() && !planned.from.iter().any(is_measured) =>
@@ -374,15 +382,15 @@ impl MoveScheduler {
 }
 
 impl PlanBasis {
-    fn of(ctx: &MoveContext<'_>) -> Self {
+    fn from_context(ctx: &MoveContext<'_>) -> Self {
         let image = ctx.view.image;
         let brokers =
-            image.brokers().filter(|it| has_uncordoned_dirs(it) && !ctx.is_given_up(it.id));
+            image.brokers().filter(|broker| has_uncordoned_dirs(broker) && !ctx.is_lost(broker.id));
         Self {
             intent: MoveIntent { throttle: None, gone: BTreeSet::new(), ..ctx.intent.clone() },
             is_emptying: ctx.intent.is_emptying(image),
             has_sizes: ctx.sizes.is_known(),
-            brokers: brokers.map(|it| (it.id, it.rack.clone())).collect(),
+            brokers: brokers.map(|broker| (broker.id, broker.rack.clone())).collect(),
         }
     }
 }
@@ -393,18 +401,21 @@ fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<Runnin
     let intent = ctx.intent;
     let partition = ctx.view.image.partition(running.partition.0, running.partition.1)?;
     let is_requested = match running.changes_factor() {
-        true => intent.factor_of(partition.topic()).is_some_and(|it| it.factor >= running.to.len()),
+        true => intent
+            .factor_of(partition.topic())
+            .is_some_and(|change| change.factor >= running.to.len()),
         false => {
             let copies = intent.rebalances(partition.topic_name())
                 && !intent.rebalance_limits.is_leaders_only;
-            copies || partition.removing().iter().any(|it| intent.is_leaving(*it))
+            copies || partition.removing().iter().any(|id| intent.is_leaving(*id))
         }
     };
     let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running);
     // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.
-    let is_wanted = is_requested && loss.is_none_or(|it| it == RackLoss::WhileBrokerIsDown);
-    let new = partition.adding().iter().copied().filter(|it| !partition.is_in_sync(*it));
-    let abandoned = new.filter(|it| !is_wanted || intent.is_leaving(*it) || ctx.is_given_up(*it));
+    let should_continue =
+        is_requested && loss.is_none_or(|loss| loss == RackLoss::WhileBrokerIsDown);
+    let new = partition.adding().iter().copied().filter(|id| !partition.is_in_sync(*id));
+    let abandoned = new.filter(|id| !should_continue || intent.is_leaving(*id) || ctx.is_lost(*id));
     let mut abandoned: Vec<_> = abandoned.collect();
     // If some new replicas stay, some old ones leave, first those that are out of sync. One that is only restarting may be
     // the last of its rack.
@@ -418,11 +429,13 @@ fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<Runnin
 /// Whether a replica that the move removes is out of sync, and is expected to catch up.
 fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> bool {
     let (image, owned) = (ctx.view.image, partition.to_owned());
-    let mut old = owned.removing.iter().filter(|it| !owned.adding.contains(it));
+    let mut old = owned.removing.iter().filter(|id| !owned.adding.contains(id));
     old.any(|id| {
-        let has_disk =
-            image.broker(*id).zip(owned.directory(*id)).is_some_and(|(it, dir)| is_online(it, dir));
-        !owned.isr.contains(id) && has_disk && !ctx.is_given_up(*id)
+        let has_disk = image
+            .broker(*id)
+            .zip(owned.directory(*id))
+            .is_some_and(|(broker, dir)| is_online(broker, dir));
+        !owned.isr.contains(id) && has_disk && !ctx.is_lost(*id)
     })
 }
 
@@ -432,6 +445,6 @@ fn awaited_broker(ctx: &MoveContext<'_>) -> Option<BrokerId> {
     if !ctx.intent.is_rebalance_due(image) {
         return None;
     }
-    let mut down = image.brokers().filter(|it| !it.is_active()).map(|it| it.id);
-    down.find(|id| !ctx.is_given_up(*id) && !ctx.intent.is_leaving(*id))
+    let mut down = image.brokers().filter(|broker| !broker.is_active()).map(|broker| broker.id);
+    down.find(|id| !ctx.is_lost(*id) && !ctx.intent.is_leaving(*id))
 }

@@ -63,20 +63,20 @@ impl ReplicaSizes {
             self.failed_dirs.entry(broker).or_default().push(dir.log_dir.to_string());
         }
         for dir in response.results.iter().filter(|dir| dir.error_code == 0) {
-            let is_cordoned = list(cordoned.unwrap_or_default()).any(|it| it == &*dir.log_dir);
+            let is_cordoned = list(cordoned.unwrap_or_default()).any(|path| path == &*dir.log_dir);
             let volume = u64::try_from(dir.total_bytes).ok().zip(dir.usable_bytes.try_into().ok());
             disks.volumes.extend(volume.filter(|_| !is_cordoned));
             for reported in &dir.topics {
                 let Some(topic) = image.topic_by_name(&reported.name) else { continue };
                 let largest = self.partitions.entry(topic.id()).or_default();
-                for replica in reported.partitions.iter().filter(|it| !it.is_future_key) {
+                for replica in reported.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let index = replica.partition_index;
                     let Some(partition) = topic.partition(index) else { continue };
                     let bytes =
                         u64::try_from(replica.partition_size).unwrap_or(0).min(REPLICA_BYTES_MAX);
                     disks.bytes = disks.bytes.saturating_add(bytes);
-                    let known = largest.entry(index).or_default();
-                    *known = bytes.max(*known);
+                    let size = largest.entry(index).or_default();
+                    *size = bytes.max(*size);
                     if partition.adding().contains(&broker) {
                         self.copies.insert(((topic.id(), index), broker), bytes);
                     }
@@ -87,8 +87,8 @@ impl ReplicaSizes {
     }
 
     /// Notes why a broker has not reported.
-    pub fn add_failure(&mut self, broker: BrokerId, why: String) {
-        self.failures.insert(broker, why);
+    pub fn add_failure(&mut self, broker: BrokerId, reason: String) {
+        self.failures.insert(broker, reason);
     }
 
     /// The paths of the log directories that have failed, by broker.
@@ -109,7 +109,7 @@ impl ReplicaSizes {
     /// The same for the partitions of one topic.
     pub fn of_topic(&self, topic: TopicId) -> impl Fn(PartitionIndex) -> u64 {
         let sizes = self.partitions.get(&topic);
-        move |index| sizes.and_then(|it| it.get(&index)).copied().unwrap_or(0)
+        move |index| sizes.and_then(|sizes| sizes.get(&index)).copied().unwrap_or(0)
     }
 
     /// The bytes that a new replica on this broker still lacks.
@@ -120,7 +120,7 @@ impl ReplicaSizes {
 
     /// The sum of a broker's replicas, if it has reported.
     pub fn broker_bytes(&self, broker: BrokerId) -> Option<u64> {
-        self.brokers.get(&broker).map(|it| it.bytes)
+        self.brokers.get(&broker).map(|disks| disks.bytes)
     }
 
     /// The space that is left on a broker whose disks may be filled to `percent`; `None` if it is unknown.
@@ -128,12 +128,15 @@ impl ReplicaSizes {
         let volumes = &self.brokers.get(&broker)?.volumes;
         let free =
             |(total, usable): &(u64, u64)| usable.saturating_sub(total / 100 * (100 - percent));
-        let at_once = volumes.iter().map(free).min()?;
-        Some(FreeSpace { at_once, in_all: at_once.saturating_mul(volumes.len() as u64) })
+        let per_volume = volumes.iter().map(free).min()?;
+        Some(FreeSpace {
+            at_once: per_volume,
+            in_all: per_volume.saturating_mul(volumes.len() as u64),
+        })
     }
 
     /// The brokers that have not reported, each with the reason.
     pub fn failures(&self) -> impl Iterator<Item = (BrokerId, &str)> {
-        self.failures.iter().map(|(broker, why)| (*broker, why.as_str()))
+        self.failures.iter().map(|(broker, reason)| (*broker, reason.as_str()))
     }
 }

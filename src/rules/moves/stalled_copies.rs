@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MoveContext, PartitionKey, key_of, throttles};
+use super::{MoveContext, PartitionKey, partition_key, throttles};
 use crate::ids::{BrokerId, Millis, TopicId};
 use crate::image::PartitionView;
 
 /// Copies to a broker that have not come closer to their leaders for this long are stalled.
-pub(super) const STALLED_MS: Millis = 120_000;
+pub(super) const STALL_TIMEOUT_MS: Millis = 120_000;
 
 /// What this leader has seen of the progress of the running copies.
 #[derive(Clone, Default)]
@@ -40,14 +40,15 @@ impl StalledCopies {
         let throttle = throttles::rate(ctx.view.image, ctx.intent);
         let before = std::mem::replace(self, Self { throttle, ..Self::default() });
         let before = if before.throttle == throttle { before } else { Self::default() };
-        let is_measured = |it: &&BrokerId| ctx.sizes.broker_bytes(**it).is_some();
-        for partition in running.filter(|it| it.leader().is_some()) {
-            let key = key_of(partition);
+        let is_measured = |id: &&BrokerId| ctx.sizes.broker_bytes(**id).is_some();
+        for partition in running.filter(|partition| partition.leader().is_some()) {
+            let key = partition_key(partition);
             for broker in partition.adding().iter().filter(is_measured) {
                 let bytes = ctx.sizes.bytes_to_copy(key, *broker);
-                if let Some(lacked) = before.stalled.get(&(key, *broker)).filter(|it| **it <= bytes)
+                if let Some(missing_bytes) =
+                    before.stalled.get(&(key, *broker)).filter(|missing| **missing <= bytes)
                 {
-                    self.stalled.insert((key, *broker), *lacked);
+                    self.stalled.insert((key, *broker), *missing_bytes);
                     continue;
                 }
                 let empty = || CopyBacklog { partitions: Vec::new(), bytes: 0, since: ctx.now };
@@ -57,15 +58,15 @@ impl StalledCopies {
             }
         }
         for (broker, new) in &mut self.backlogs {
-            let is_no_better =
+            let has_no_progress =
                 |old: &&CopyBacklog| old.partitions == new.partitions && old.bytes <= new.bytes;
-            if let Some(old) = before.backlogs.get(broker).filter(is_no_better) {
+            if let Some(old) = before.backlogs.get(broker).filter(has_no_progress) {
                 (new.bytes, new.since) = (old.bytes, old.since);
             }
-            if ctx.sizes.measured_at - new.since >= STALLED_MS {
-                let lacking =
+            if ctx.sizes.measured_at - new.since >= STALL_TIMEOUT_MS {
+                let with_missing_bytes =
                     |key: &PartitionKey| ((*key, *broker), ctx.sizes.bytes_to_copy(*key, *broker));
-                self.stalled.extend(new.partitions.iter().map(lacking));
+                self.stalled.extend(new.partitions.iter().map(with_missing_bytes));
             }
         }
     }

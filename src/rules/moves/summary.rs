@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::intent::{LAST_OPERATION, MoveIntent};
-use super::notes::{name_brokers, name_first, unusable_brokers};
+use super::notes::{format_brokers, format_names, unusable_brokers};
 use super::planned_move::PlannedMove;
 use super::{MoveContext, config_change};
 use crate::ids::{ConfigResource, Millis};
@@ -92,22 +92,24 @@ impl OperationKind {
     pub fn describe(self, intent: &MoveIntent) -> String {
         match self {
             Self::ReplicationFactor => {
-                let changes =
-                    intent.factors.iter().map(|(topic, it)| format!("{topic} to {}", it.factor));
-                format!("{} of {}", self.noun(), name_first(changes))
+                let changes = intent
+                    .factors
+                    .iter()
+                    .map(|(topic, change)| format!("{topic} to {}", change.factor));
+                format!("{} of {}", self.noun(), format_names(changes))
             }
             Self::Decommission => {
                 let plural = if intent.decommissions.len() == 1 { "" } else { "s" };
                 format!(
                     "decommission of broker{plural} {}",
-                    name_brokers(intent.decommissions.keys().copied())
+                    format_brokers(intent.decommissions.keys().copied())
                 )
             }
             Self::Rebalance => {
                 let limits = &intent.rebalance_limits;
-                let part = |word: &str, topics: &BTreeSet<String>| {
+                let part = |prefix: &str, topics: &BTreeSet<String>| {
                     (!topics.is_empty())
-                        .then(|| format!("{word} {}", name_first(topics.iter().cloned())))
+                        .then(|| format!("{prefix} {}", format_names(topics.iter().cloned())))
                 };
                 let parts = [
                     Some(self.noun().to_owned()),
@@ -143,7 +145,7 @@ impl MoveSummary {
     pub(super) fn record(&self, image: &Image) -> Option<Record> {
         let Self { ended_ms, seconds, partitions_moved, leader_changes, operation, .. } = self;
         let result = if self.is_cancelled { CANCELLED } else { COMPLETE };
-        let bytes = self.bytes_copied.map(|it| it.to_string()).unwrap_or_default();
+        let bytes = self.bytes_copied.map(|bytes| bytes.to_string()).unwrap_or_default();
         let partial = if self.is_partial { PARTIAL } else { "" };
         let head = format!(
             "{result};{ended_ms};{seconds};{partitions_moved};{leader_changes};{bytes};{partial}|{operation}"
@@ -155,34 +157,34 @@ impl MoveSummary {
 
 impl OperationLog {
     /// Counts a move that has reached its target.
-    pub(super) fn count(&mut self, ctx: &MoveContext<'_>, done: &PlannedMove) {
-        let is_its_kind = |kind: OperationKind| {
-            (kind == OperationKind::ReplicationFactor) == done.changes_factor()
+    pub(super) fn count_move(&mut self, ctx: &MoveContext<'_>, completed: &PlannedMove) {
+        let matches_kind = |kind: OperationKind| {
+            (kind == OperationKind::ReplicationFactor) == completed.changes_factor()
         };
-        let Some((_, (_, summary))) = self.open.iter_mut().find(|(kind, _)| is_its_kind(**kind))
+        let Some((_, (_, summary))) = self.open.iter_mut().find(|(kind, _)| matches_kind(**kind))
         else {
             return;
         };
-        summary.leader_changes += usize::from(done.is_leader_change());
-        summary.partitions_moved += usize::from(!done.is_leader_change());
+        summary.leader_changes += usize::from(completed.is_leader_change());
+        summary.partitions_moved += usize::from(!completed.is_leader_change());
         if ctx.sizes.is_known() {
             summary.bytes_copied =
-                Some(summary.bytes_copied.unwrap_or(0).saturating_add(done.bytes(ctx.sizes)));
+                Some(summary.bytes_copied.unwrap_or(0).saturating_add(completed.bytes(ctx.sizes)));
         }
     }
 
     /// Opens the operations that have begun, and closes those that have ended. `notes` are those of the last plan.
-    pub(super) fn follow(&mut self, ctx: &MoveContext<'_>, notes: &[String]) {
+    pub(super) fn update(&mut self, ctx: &MoveContext<'_>, notes: &[String]) {
         let (image, intent) = (ctx.view.image, ctx.intent);
-        self.unsaved.take_if(|it| it.record(image).is_none());
+        self.unsaved.take_if(|summary| summary.record(image).is_none());
         let (requested, ending) = (OperationKind::requested(intent, image), self.ending.take());
         let before = self.intent.replace(intent.clone());
         for kind in
-            self.open.keys().copied().filter(|it| !requested.contains(it)).collect::<Vec<_>>()
+            self.open.keys().copied().filter(|kind| !requested.contains(kind)).collect::<Vec<_>>()
         {
-            let mut brokers = before.iter().flat_map(|it| it.decommissions.keys());
+            let mut brokers = before.iter().flat_map(|intent| intent.decommissions.keys());
             let is_emptied = kind == OperationKind::Decommission
-                && brokers.all(|it| image.replica_count(*it) == 0);
+                && brokers.all(|id| image.replica_count(*id) == 0);
             // The round that ends an operation stores its summary too.
             if ending != Some(kind) {
                 self.unsaved = self.summary(ctx, kind, !is_emptied, notes);
@@ -224,11 +226,11 @@ impl OperationLog {
     }
 
     /// The moves that the running operations have completed, and their bytes.
-    pub(super) fn done(&self) -> (usize, u64) {
-        self.open.values().fold((0, 0), |(moves, bytes), (_, it)| {
+    pub(super) fn completed_totals(&self) -> (usize, u64) {
+        self.open.values().fold((0, 0), |(moves, bytes), (_, summary)| {
             (
-                moves + it.partitions_moved + it.leader_changes,
-                bytes.saturating_add(it.bytes_copied.unwrap_or(0)),
+                moves + summary.partitions_moved + summary.leader_changes,
+                bytes.saturating_add(summary.bytes_copied.unwrap_or(0)),
             )
         })
     }
@@ -240,14 +242,14 @@ impl OperationLog {
         is_cancelled: bool,
         notes: &[String],
     ) -> Option<MoveSummary> {
-        let (began_ms, summary) = self.open.get(&kind)?;
+        let (start_ms, summary) = self.open.get(&kind)?;
         let notes = match kind {
             _ if is_cancelled => Vec::new(),
             OperationKind::ReplicationFactor => Vec::new(),
             OperationKind::Decommission => notes.to_vec(),
             OperationKind::Rebalance => [&unusable_brokers(ctx), notes].concat(),
         };
-        let seconds = u64::try_from((ctx.now - began_ms) / 1_000).unwrap_or(0);
+        let seconds = u64::try_from((ctx.now - start_ms) / 1_000).unwrap_or(0);
         Some(MoveSummary { is_cancelled, ended_ms: ctx.now, seconds, notes, ..summary.clone() })
     }
 }

@@ -51,7 +51,7 @@ impl<'a> ThrottleLists<'a> {
     pub(super) fn save(&mut self, topic: &'a str, index: PartitionIndex) {
         for key in [LEADER_LIST, FOLLOWER_LIST] {
             if let Some(entries) =
-                self.entries(topic, key).filter(|it| !it.contains(&(index, MARK)))
+                self.entries(topic, key).filter(|entries| !entries.contains(&(index, MARK)))
             {
                 let saved: Vec<_> = brokers_of(entries, index).collect();
                 entries.extend(saved.into_iter().map(|broker| (saved_index(index), broker)));
@@ -65,21 +65,22 @@ impl<'a> ThrottleLists<'a> {
         let is_old = |broker: &&BrokerId| !partition.adding.contains(broker);
         let is_recovering = wait_reasons::recovering_replica(self.image, partition).is_some();
         let old = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
-        self.replace(topic, LEADER_LIST, partition.index, old.map(|it| it.0).chain([MARK]));
-        let new = partition.adding.iter().map(|it| it.0);
+        self.replace(topic, LEADER_LIST, partition.index, old.map(|id| id.0).chain([MARK]));
+        let new = partition.adding.iter().map(|id| id.0);
         self.replace(topic, FOLLOWER_LIST, partition.index, new.chain([MARK]));
     }
 
     /// Removes the entries of a partition, except those that its remaining replicas had before the move.
     pub fn release(&mut self, topic: &'a str, index: PartitionIndex) {
-        let partition = self.image.topic_by_name(topic).and_then(|it| it.partition(index));
-        let is_replica = |id| partition.is_some_and(|it| it.replicas().contains(&BrokerId(id)));
+        let partition = self.image.topic_by_name(topic).and_then(|topic| topic.partition(index));
+        let is_replica =
+            |id| partition.is_some_and(|partition| partition.replicas().contains(&BrokerId(id)));
         for key in [LEADER_LIST, FOLLOWER_LIST] {
             if let Some(entries) = self.entries(topic, key) {
-                let kept: Vec<_> =
+                let restored: Vec<_> =
                     brokers_of(entries, saved_index(index)).filter(|id| is_replica(*id)).collect();
                 entries.retain(|(other, _)| ![index, saved_index(index)].contains(other));
-                entries.extend(kept.into_iter().map(|broker| (index, broker)));
+                entries.extend(restored.into_iter().map(|broker| (index, broker)));
             }
         }
     }
@@ -96,11 +97,12 @@ impl<'a> ThrottleLists<'a> {
     /// The records for the lists that have changed.
     pub fn records(self) -> Vec<Record> {
         let record = |((topic, key), entries): ((&str, &str), Option<Entries>)| {
-            let entries =
-                entries.filter(|it| Some(it) != stored(self.image, topic, key).as_ref())?;
+            let entries = entries.filter(|entries| {
+                Some(entries) != stored_entries(self.image, topic, key).as_ref()
+            })?;
             let texts: Vec<_> = entries.iter().map(|(index, id)| format!("{index}:{id}")).collect();
             let value = (!texts.is_empty()).then(|| texts.join(","));
-            let fits = value.as_ref().is_none_or(|it| it.len() <= TEXT_BYTES_MAX);
+            let fits = value.as_ref().is_none_or(|text| text.len() <= TEXT_BYTES_MAX);
             config_change(self.image, &ConfigResource::topic(topic), key, value).filter(|_| fits)
         };
         self.lists.into_iter().filter_map(record).collect()
@@ -122,7 +124,10 @@ impl<'a> ThrottleLists<'a> {
 
     /// A list is parsed once, since another tool may have filled it with thousands of entries.
     fn entries(&mut self, topic: &'a str, key: &'static str) -> Option<&mut Entries> {
-        self.lists.entry((topic, key)).or_insert_with(|| stored(self.image, topic, key)).as_mut()
+        self.lists
+            .entry((topic, key))
+            .or_insert_with(|| stored_entries(self.image, topic, key))
+            .as_mut()
     }
 }
 
@@ -137,7 +142,7 @@ fn brokers_of(entries: &Entries, index: PartitionIndex) -> impl Iterator<Item = 
 
 /// The entries of a list. `None` for `*`, which throttles everything already, and for the empty value that marks an
 /// internal topic with too few replicas (`api/internal_topics.rs`).
-fn stored(image: &Image, topic: &str, key: &str) -> Option<Entries> {
+fn stored_entries(image: &Image, topic: &str, key: &str) -> Option<Entries> {
     match image.config_value(&ConfigResource::topic(topic), key) {
         Some("") if key == FOLLOWER_LIST && topic.starts_with("__") => None,
         text => list(text.unwrap_or_default()).map(parse_entry).collect(),
@@ -160,7 +165,9 @@ fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
 /// The partitions with the controller's mark, by topic name. Their reassignments may have ended.
 pub fn marked_partitions(image: &Image) -> BTreeSet<(&str, PartitionIndex)> {
     let mut marked = BTreeSet::new();
-    for (resource, config) in image.configs().filter(|(it, _)| it.kind == ConfigKind::Topic) {
+    for (resource, config) in
+        image.configs().filter(|(resource, _)| resource.kind == ConfigKind::Topic)
+    {
         let texts = [LEADER_LIST, FOLLOWER_LIST].into_iter().filter_map(|key| config.get(key));
         let marks = texts.flat_map(list).filter_map(parse_entry).filter(|(_, id)| *id == MARK);
         marked.extend(marks.map(|(index, _)| (resource.name.as_str(), index)));
@@ -184,7 +191,7 @@ pub fn rate(image: &Image, intent: &MoveIntent) -> u64 {
 }
 
 /// The rate that is set for this broker alone, for what it receives or for what it sends. It wins over [`rate`].
-pub(super) fn own_rate(image: &Image, broker: BrokerId, receives: bool) -> Option<u64> {
+pub(super) fn broker_rate(image: &Image, broker: BrokerId, receives: bool) -> Option<u64> {
     let key = RATES[usize::from(receives)];
     image.config_value(&ConfigResource::broker(broker), key)?.trim().parse().ok()
 }

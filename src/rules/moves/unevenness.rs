@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance::LoadBand;
 use super::balance_topics::TopicSpread;
 use super::model::{ClusterModel, Measure};
-use super::notes::{name_brokers, name_first};
-use super::planner::name_partitions;
+use super::notes::{format_brokers, format_names};
+use super::planner::format_partitions;
 use super::report::{count_text, size_text};
-use super::{MoveContext, name_of};
+use super::{MoveContext, partition_name};
 use crate::image::PartitionView;
 
 /// The partitions of the rebalanced topics that a rebalance does not change: by reason, their number and the first one.
 #[derive(Default)]
-pub(super) struct LeftOutPartitions(BTreeMap<&'static str, (usize, String)>);
+pub(super) struct SkippedPartitions(BTreeMap<&'static str, (usize, String)>);
 
-impl LeftOutPartitions {
+impl SkippedPartitions {
     /// Counts this partition if it is left out. Those of brokers that are down have a note of their own.
     pub(super) fn add(
         &mut self,
@@ -32,33 +32,33 @@ impl LeftOutPartitions {
         } else {
             return;
         };
-        self.0.entry(reason).or_insert_with(|| (0, name_of(partition))).0 += 1;
+        self.0.entry(reason).or_insert_with(|| (0, partition_name(partition))).0 += 1;
     }
 }
 
 /// The notes on the model after a rebalance. `offline` are the replicas that were in failed log directories.
-pub(super) fn of_rebalance(
+pub(super) fn rebalance_notes(
     ctx: &MoveContext<'_>,
     model: &ClusterModel<'_>,
-    left_out: &LeftOutPartitions,
+    skipped: &SkippedPartitions,
     offline: &[(u32, u32)],
 ) -> Vec<String> {
     let mut notes = failed_directories(model, offline);
-    notes.extend(left_out.0.iter().map(|(reason, (count, first))| {
+    notes.extend(skipped.0.iter().map(|(reason, (count, first))| {
         format!(
             "The rebalance leaves out {}, such as {first}: {reason}",
             count_text(*count, "partition")
         )
     }));
     if !ctx.intent.rebalance_limits.is_leaders_only {
-        let replicas = uneven_sums(model, Measure::Replicas).map(|(text, lowest)| {
+        let replicas = uneven_totals(model, Measure::Replicas).map(|(text, lowest)| {
             let cause = placement_limit(model, lowest);
             format!(
                 "{text}: {}",
                 cause.unwrap_or("further moves would make bytes or topics less even")
             )
         });
-        let bytes = uneven_sums(model, Measure::Bytes).map(|(text, lowest)| {
+        let bytes = uneven_totals(model, Measure::Bytes).map(|(text, lowest)| {
             let cause = placement_limit(model, lowest);
             format!(
                 "{text}: {}",
@@ -66,15 +66,16 @@ pub(super) fn of_rebalance(
             )
         });
         let topics = uneven_topics(ctx, model, Measure::Replicas).map(|text| {
-            let fullest = model.destinations().min_by_key(|it| model.broker(*it).space.in_all);
-            let cause = fullest.and_then(|it| placement_limit(model, it));
+            let fullest =
+                model.destinations().min_by_key(|broker| model.broker(*broker).space.in_all);
+            let cause = fullest.and_then(|broker| placement_limit(model, broker));
             format!("{text}: {}", cause.unwrap_or("racks and free space allow no further move"))
         });
         notes.extend([replicas, bytes, topics].into_iter().flatten());
     }
-    let leaders = uneven_sums(model, Measure::Leaders).map(|(text, _)| text);
+    let leaders = uneven_totals(model, Measure::Leaders).map(|(text, _)| text);
     let leaders = leaders.into_iter().chain(uneven_topics(ctx, model, Measure::Leaders));
-    let cause = match model.partitions.iter().all(|it| it.is_movable) {
+    let cause = match model.partitions.iter().all(|partition| partition.is_movable) {
         true => "a broker can lead only partitions of which it has a replica",
         false => {
             "some partitions are left out, and a broker can lead only those of which it has a replica"
@@ -85,22 +86,22 @@ pub(super) fn of_rebalance(
 }
 
 /// The note on the model after a decommission.
-pub(super) fn of_decommission(model: &ClusterModel<'_>) -> Option<String> {
-    let (text, _) = uneven_sums(model, Measure::Leaders)?;
+pub(super) fn decommission_note(model: &ClusterModel<'_>) -> Option<String> {
+    let (text, _) = uneven_totals(model, Measure::Leaders)?;
     Some(format!(
         "{text}: a decommission changes only the partitions of its brokers. `yakt rebalance` changes the others too"
     ))
 }
 
 fn failed_directories(model: &ClusterModel<'_>, offline: &[(u32, u32)]) -> Vec<String> {
-    let brokers: BTreeSet<_> = offline.iter().map(|(_, it)| model.broker(*it).id).collect();
+    let brokers: BTreeSet<_> = offline.iter().map(|(_, broker)| model.broker(*broker).id).collect();
     let stays = |(partition, broker): &&(u32, u32)| model.replicas(*partition).contains(broker);
     let staying: Vec<_> = offline.iter().filter(stays).map(|(partition, _)| *partition).collect();
     let mut notes = Vec::new();
     if !brokers.is_empty() {
         notes.push(format!(
             "Brokers with a failed log directory get no replicas while it has any: {}. The plan replaces {} of {} there",
-            name_brokers(brokers),
+            format_brokers(brokers),
             offline.len() - staying.len(),
             count_text(offline.len(), "replica")
         ));
@@ -109,18 +110,18 @@ fn failed_directories(model: &ClusterModel<'_>, offline: &[(u32, u32)]) -> Vec<S
         notes.push(format!(
             "Replicas stay offline in a failed log directory ({}): their partitions are left out, or no other broker has a \
              suitable rack and the space. Replace the disk and restart the broker, or add a broker",
-            name_partitions(model, &staying)
+            format_partitions(model, &staying)
         ));
     }
     notes
 }
 
 /// The statement that a sum is outside its band, and the broker with the lowest one.
-fn uneven_sums(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
-    let (band, load) = (LoadBand::of(model, measure), |it: &u32| model.load(*it, measure));
+fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
+    let (band, load) = (LoadBand::new(model, measure), |broker: &u32| model.load(*broker, measure));
     let (lowest, highest) =
         (model.destinations().min_by_key(load)?, model.destinations().max_by_key(load)?);
-    let end = |broker: u32| {
+    let format_load = |broker: u32| {
         let amount = if measure == Measure::Bytes {
             size_text(load(&broker))
         } else {
@@ -131,7 +132,15 @@ fn uneven_sums(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u3
     let is_even = (band.contains(load(&lowest)) && band.contains(load(&highest)))
         || (measure == Measure::Bytes && load(&highest) - load(&lowest) <= model.mean_bytes());
     (!is_even).then(|| {
-        (format!("{} stay uneven, from {} to {}", noun(measure), end(lowest), end(highest)), lowest)
+        (
+            format!(
+                "{} stay uneven, from {} to {}",
+                measure_name(measure),
+                format_load(lowest),
+                format_load(highest)
+            ),
+            lowest,
+        )
     })
 }
 
@@ -144,19 +153,25 @@ fn uneven_topics(
     let name = |topic: u32| model.topics[topic as usize].view.name();
     let is_uneven = |topic: &u32| {
         counts.count(model, *topic, measure);
-        !counts.crowded(model).is_empty() && ctx.intent.rebalances(name(*topic))
+        !counts.overloaded_brokers(model).is_empty() && ctx.intent.rebalances(name(*topic))
     };
     let uneven: Vec<_> = (0..model.topics.len() as u32).filter(is_uneven).collect();
-    let names = name_first(uneven.iter().map(|it| name(*it).to_owned()));
+    let names = format_names(uneven.iter().map(|topic| name(*topic).to_owned()));
     (!uneven.is_empty()).then(|| {
-        format!("{} of {} stay uneven ({names})", noun(measure), count_text(uneven.len(), "topic"))
+        format!(
+            "{} of {} stay uneven ({names})",
+            measure_name(measure),
+            count_text(uneven.len(), "topic")
+        )
     })
 }
 
 /// What keeps further replicas from this broker.
 fn placement_limit(model: &ClusterModel<'_>, broker: u32) -> Option<&'static str> {
     let mut racks = BTreeMap::<usize, usize>::new();
-    model.destinations().for_each(|it| *racks.entry(model.broker(it).rack).or_default() += 1);
+    model
+        .destinations()
+        .for_each(|broker| *racks.entry(model.broker(broker).rack).or_default() += 1);
     let space = model.broker(broker).space;
     if space.in_all.min(space.at_once) < model.mean_bytes().max(1) {
         Some("a broker has no more space within yakt.moves.disk.max.percent")
@@ -164,14 +179,14 @@ fn placement_limit(model: &ClusterModel<'_>, broker: u32) -> Option<&'static str
         Some(
             "the racks have different numbers of usable brokers, and each partition stays in as many racks as possible",
         )
-    } else if model.partitions.iter().any(|it| !it.is_movable) {
+    } else if model.partitions.iter().any(|partition| !partition.is_movable) {
         Some("some partitions are left out")
     } else {
         None
     }
 }
 
-fn noun(measure: Measure) -> &'static str {
+fn measure_name(measure: Measure) -> &'static str {
     match measure {
         Measure::Replicas => "Replicas",
         Measure::Bytes => "Bytes",

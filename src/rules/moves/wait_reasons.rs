@@ -11,7 +11,7 @@
 
 use super::intent::MoveIntent;
 use super::planned_move::PlannedMove;
-use super::{name_of, rack_spread};
+use super::{partition_name, rack_spread};
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::{Image, Partition, PartitionView};
 use crate::rules::configs::{ConfigLayers, overrides};
@@ -37,22 +37,22 @@ pub(super) enum MoveDelay {
 
 impl MoveDelay {
     /// Whether only an operator can end it.
-    pub(super) fn blocks(self) -> bool {
+    pub(super) fn is_blocking(self) -> bool {
         matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites | Self::BelowMinIsr)
     }
 
     /// The reason, for this partition.
     pub(super) fn text(self, partition: PartitionView<'_>) -> String {
-        let name = name_of(partition);
+        let name = partition_name(partition);
         match self {
             Self::NoLeader => format!(
                 "{name} has no leader, so it cannot be copied. Its data is lost unless one of its brokers ({}) \
                  returns",
                 crate::ids::listed(partition.replicas().iter().copied())
             ),
-            Self::NoSpace(it) => format!(
+            Self::NoSpace(id) => format!(
                 "{name} does not fit on the fullest disk of broker {} within yakt.moves.disk.max.percent",
-                it.0
+                id.0
             ),
             Self::StopsWrites => format!(
                 "{name} has fewer replicas than min.insync.replicas, so it would reject writes with acks=all \
@@ -63,24 +63,24 @@ impl MoveDelay {
                 "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic"
             ),
             Self::AfterRunningMove => format!("{name} waits for the end of its running move"),
-            Self::SpaceReserved(it) => {
-                format!("{name} does not fit on broker {} beside the running copies", it.0)
+            Self::SpaceReserved(id) => {
+                format!("{name} does not fit on broker {} beside the running copies", id.0)
             }
             Self::UnderMinIsr => {
                 format!("{name} has fewer in-sync replicas than min.insync.replicas")
             }
-            Self::CatchingUp(it) => {
-                format!("{name} waits until its replica on broker {} is in sync", it.0)
+            Self::CatchingUp(id) => {
+                format!("{name} waits until its replica on broker {} is in sync", id.0)
             }
-            Self::DestinationUnavailable(it) => {
-                format!("{name} waits for broker {}, which is down or cordoned", it.0)
+            Self::DestinationUnavailable(id) => {
+                format!("{name} waits for broker {}, which is down or cordoned", id.0)
             }
             Self::LosesRacks => format!(
                 "{name} waits for a new plan: with the brokers as they are now, its move would make the failure of a \
                  rack worse"
             ),
-            Self::SizesUnknown(it) => {
-                format!("{name} waits until broker {} reports its log directories", it.0)
+            Self::SizesUnknown(id) => {
+                format!("{name} waits until broker {} reports its log directories", id.0)
             }
         }
     }
@@ -100,8 +100,10 @@ pub(super) fn check_start(
     if partition.leader().is_none() {
         return Err(MoveDelay::NoLeader);
     }
-    let accepts = |id| image.broker(id).is_some_and(|it| it.is_active() && has_uncordoned_dirs(it));
-    if let Some(broker) = planned.adding().find(|broker| !accepts(*broker)) {
+    let accepts_replicas = |id| {
+        image.broker(id).is_some_and(|broker| broker.is_active() && has_uncordoned_dirs(broker))
+    };
+    if let Some(broker) = planned.adding().find(|broker| !accepts_replicas(*broker)) {
         return Err(MoveDelay::DestinationUnavailable(broker));
     }
     if rack_spread::forbidden_loss(image, intent, planned).is_some() {
@@ -109,7 +111,7 @@ pub(super) fn check_start(
     }
     let min_isr = min_isr(image, layers, partition.topic_name());
     if planned.to.len() < planned.from.len() {
-        return match planned.to.iter().find(|it| !partition.is_in_sync(**it)) {
+        return match planned.to.iter().find(|id| !partition.is_in_sync(**id)) {
             _ if planned.to.len() < min_isr => Err(MoveDelay::BelowMinIsr),
             Some(broker) => Err(MoveDelay::CatchingUp(*broker)),
             None => Ok(()),
@@ -119,7 +121,7 @@ pub(super) fn check_start(
         return Err(MoveDelay::StopsWrites);
     }
     // A move that replaces a replica outside the ISR adds a member to it.
-    if !partition.is_under_replicated() || planned.removing().any(|it| !partition.is_in_sync(it)) {
+    if !partition.is_under_replicated() || planned.removing().any(|id| !partition.is_in_sync(id)) {
         return Ok(());
     }
     // So does a further replica.
@@ -127,7 +129,7 @@ pub(super) fn check_start(
         return Err(MoveDelay::UnderMinIsr);
     }
     recovering_replica(image, &partition.to_owned())
-        .map_or(Ok(()), |it| Err(MoveDelay::CatchingUp(it)))
+        .map_or(Ok(()), |id| Err(MoveDelay::CatchingUp(id)))
 }
 
 /// `min.insync.replicas` of a topic.
@@ -138,10 +140,10 @@ pub(super) fn min_isr(image: &Image, layers: &ConfigLayers<'_>, topic: &str) -> 
 
 /// An old replica that is out of sync although its broker and its directory work.
 pub(super) fn recovering_replica(image: &Image, partition: &Partition) -> Option<BrokerId> {
-    let works = |id: BrokerId| {
-        let broker = image.broker(id).filter(|it| it.is_active());
-        broker.zip(partition.directory(id)).is_some_and(|(it, dir)| is_online(it, dir))
+    let is_healthy = |id: BrokerId| {
+        let broker = image.broker(id).filter(|broker| broker.is_active());
+        broker.zip(partition.directory(id)).is_some_and(|(broker, dir)| is_online(broker, dir))
     };
-    let old = partition.replicas.iter().copied().filter(|it| !partition.adding.contains(it));
-    old.filter(|it| !partition.isr.contains(it)).find(|it| works(*it))
+    let old = partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id));
+    old.filter(|id| !partition.isr.contains(id)).find(|id| is_healthy(*id))
 }

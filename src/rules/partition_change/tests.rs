@@ -34,7 +34,7 @@ struct Case {
 }
 
 impl Case {
-    fn of(partition: Partition) -> Self {
+    fn new(partition: Partition) -> Self {
         Self { partition, alive: &[1, 2, 3], elr: true, min_isr: 2, metadata_version: 30 }
     }
     fn alive(mut self, alive: &'static [i32]) -> Self {
@@ -45,7 +45,7 @@ impl Case {
         self.elr = false;
         self
     }
-    fn at(mut self, metadata_version: i16) -> Self {
+    fn at_version(mut self, metadata_version: i16) -> Self {
         self.metadata_version = metadata_version;
         self
     }
@@ -53,7 +53,7 @@ impl Case {
         &self,
         target: impl FnOnce(&mut PartitionChange<'_>),
     ) -> Option<PartitionChangeRecord> {
-        let terms = ElectionContext {
+        let ctx = ElectionContext {
             metadata_version: self.metadata_version,
             elr: self.elr,
             min_isr: self.min_isr,
@@ -63,16 +63,16 @@ impl Case {
         };
         let mut change = PartitionChange::of(&self.partition);
         target(&mut change);
-        change.record(&terms)
+        change.record(&ctx)
     }
     /// The fields of the record that change something, as text.
     #[track_caller]
     fn check(&self, target: impl FnOnce(&mut PartitionChange<'_>), expected: &str) {
-        assert_eq!(shown(self.record(target)), expected);
+        assert_eq!(format_record(self.record(target)), expected);
     }
 }
 
-fn shown(record: Option<PartitionChangeRecord>) -> String {
+fn format_record(record: Option<PartitionChangeRecord>) -> String {
     let Some(record) = record else {
         return "nothing".to_owned();
     };
@@ -102,39 +102,39 @@ fn shown(record: Option<PartitionChangeRecord>) -> String {
 
 /// Kafka's own example of a cluster that loses its brokers one by one and gets them back.
 #[test]
-fn a_shrinking_isr_leaves_eligible_replicas_behind() {
+fn shrinking_isr_moves_replicas_to_elr() {
     let isr = |list: &'static [i32]| {
         move |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(ids(list))
     };
-    Case::of(partition(&[1, 2, 3], 1)).alive(&[1, 2]).check(isr(&[1, 2]), "isr=[1, 2]");
-    Case::of(partition(&[1, 2], 1)).alive(&[1]).check(isr(&[1]), "isr=[1] elr=[2]");
+    Case::new(partition(&[1, 2, 3], 1)).alive(&[1, 2]).check(isr(&[1, 2]), "isr=[1, 2]");
+    Case::new(partition(&[1, 2], 1)).alive(&[1]).check(isr(&[1]), "isr=[1] elr=[2]");
     let with_elr = |mut partition: Partition, elr: &[i32], last: &[i32]| {
         partition.elr = ids(elr);
         partition.last_known_elr = ids(last);
         partition
     };
-    Case::of(with_elr(partition(&[1], 1), &[2], &[]))
+    Case::new(with_elr(partition(&[1], 1), &[2], &[]))
         .alive(&[])
         .check(isr(&[]), "isr=[] leader=-1 elr=[1, 2] last=[1]");
-    Case::of(with_elr(partition(&[], -1), &[1, 2], &[1]))
+    Case::new(with_elr(partition(&[], -1), &[1, 2], &[1]))
         .alive(&[2])
         .check(isr(&[]), "isr=[2] leader=2 elr=[1] last=[]");
-    Case::of(with_elr(partition(&[2], 2), &[1], &[])).check(isr(&[2, 1]), "isr=[2, 1] elr=[]");
+    Case::new(with_elr(partition(&[2], 2), &[1], &[])).check(isr(&[2, 1]), "isr=[2, 1] elr=[]");
     // All brokers returned without their data, so only the last leader can lead again.
     let lost = with_elr(partition(&[], -1), &[], &[1]);
-    Case::of(lost.clone()).alive(&[2]).check(isr(&[]), "nothing");
-    Case::of(lost).alive(&[1, 2]).check(isr(&[]), "isr=[1] leader=1 recovery=1 last=[]");
+    Case::new(lost.clone()).alive(&[2]).check(isr(&[]), "nothing");
+    Case::new(lost).alive(&[1, 2]).check(isr(&[]), "isr=[1] leader=1 recovery=1 last=[]");
 }
 
 #[test]
-fn a_replica_that_lost_its_data_is_not_eligible() {
+fn unclean_shutdown_removes_replica_from_elr() {
     let mut leaderless = partition(&[], -1);
     leaderless.elr = ids(&[1, 2]);
     leaderless.last_known_elr = ids(&[1]);
-    Case::of(leaderless)
+    Case::new(leaderless)
         .alive(&[])
         .check(|change| change.unclean_shutdown = Some(BrokerId(2)), "elr=[1]");
-    Case::of(partition(&[2], 2)).alive(&[]).check(
+    Case::new(partition(&[2], 2)).alive(&[]).check(
         |change| {
             change.isr = Cow::Borrowed(&[]);
             change.unclean_shutdown = Some(BrokerId(2));
@@ -146,52 +146,52 @@ fn a_replica_that_lost_its_data_is_not_eligible() {
 #[test]
 fn without_elr_the_last_replica_stays_in_sync() {
     let leave = |change: &mut PartitionChange<'_>| change.isr = Cow::Borrowed(&[]);
-    Case::of(partition(&[1], 1)).without_elr().alive(&[2]).check(leave, "leader=-1");
+    Case::new(partition(&[1], 1)).without_elr().alive(&[2]).check(leave, "leader=-1");
     let mut leftover = partition(&[1, 2], 1);
     leftover.elr = ids(&[3]);
-    Case::of(leftover)
+    Case::new(leftover)
         .without_elr()
         .check(|change| change.isr = Cow::Owned(ids(&[1])), "isr=[1] elr=[]");
 }
 
 #[test]
-fn elections_go_as_far_as_they_may() {
+fn each_election_type_picks_expected_leader() {
     let with = |election| move |change: &mut PartitionChange<'_>| change.election = election;
-    let led_by_2 = || Case::of(partition(&[1, 2, 3], 2)).without_elr();
+    let led_by_2 = || Case::new(partition(&[1, 2, 3], 2)).without_elr();
     led_by_2().check(with(Election::Online), "nothing");
     led_by_2().check(with(Election::Preferred), "leader=1");
     led_by_2().alive(&[2, 3]).check(with(Election::Preferred), "nothing");
     led_by_2().alive(&[3]).check(with(Election::Preferred), "leader=3");
     led_by_2().alive(&[]).check(with(Election::Preferred), "leader=-1");
     // The order of the replicas matters, not that of the ISR.
-    let out_of_order = || Case::of(partition(&[3, 1], 2)).without_elr();
+    let out_of_order = || Case::new(partition(&[3, 1], 2)).without_elr();
     out_of_order().check(with(Election::Online), "leader=1");
 
-    let lost = || Case::of(partition(&[1], -1)).without_elr().alive(&[2, 3]);
+    let lost = || Case::new(partition(&[1], -1)).without_elr().alive(&[2, 3]);
     lost().check(with(Election::Online), "nothing");
     lost().check(with(Election::Preferred), "nothing");
     lost().check(with(Election::Unclean), "isr=[2] leader=2 recovery=1");
 }
 
 #[test]
-fn an_unclean_leader_recovers_once() {
+fn recovery_state_is_written_only_on_change() {
     let mut recovering = partition(&[1], 1);
     recovering.recovering = true;
-    Case::of(recovering.clone())
+    Case::new(recovering.clone())
         .alive(&[2])
         .check(|change| change.election = Election::Unclean, "isr=[2] leader=2");
-    Case::of(recovering).check(|change| change.recovering = false, "recovery=0");
+    Case::new(recovering).check(|change| change.recovering = false, "recovery=0");
 }
 
 #[test]
-fn a_reassignment_ends_with_any_change_that_lets_it() {
+fn any_change_can_complete_reassignment() {
     let moving = || {
         let mut moving = partition(&[1, 2], 1);
         moving.replicas = ids(&[3, 2, 1]);
         moving.directories = [103, 102, 101].map(Uuid::from_u128).to_vec();
         moving.adding = ids(&[3]);
         moving.removing = ids(&[1]);
-        Case::of(moving)
+        Case::new(moving)
     };
     moving().check(|change| change.isr = Cow::Owned(ids(&[1, 2])), "nothing");
     moving().check(
@@ -201,7 +201,7 @@ fn a_reassignment_ends_with_any_change_that_lets_it() {
     // Removed replicas must learn about it, even if the leader stays.
     let mut shrinking = partition(&[1, 2, 3], 1);
     shrinking.removing = ids(&[3]);
-    Case::of(shrinking)
+    Case::new(shrinking)
         .check(|_| (), "isr=[1, 2] leader=1 replicas=[1, 2] removing=[] directories=[101, 102]");
 }
 
@@ -211,10 +211,10 @@ fn directories_follow_the_replicas() {
         change.replicas = Cow::Owned(ids(&[4, 1, 2, 3]));
         change.adding = Cow::Owned(ids(&[4]));
     };
-    let case = || Case::of(partition(&[1, 2, 3], 1));
+    let case = || Case::new(partition(&[1, 2, 3], 1));
     let fields = "replicas=[4, 1, 2, 3] adding=[4]";
     case().check(start, &format!("{fields} directories=[104, 101, 102, 103]"));
-    case().at(16).check(start, fields);
+    case().at_version(16).check(start, fields);
     let report = |id| {
         move |change: &mut PartitionChange<'_>| {
             change.directory = Some((BrokerId(2), Uuid::from_u128(id)));
@@ -225,17 +225,17 @@ fn directories_follow_the_replicas() {
 }
 
 #[test]
-fn old_versions_take_an_epoch_for_a_smaller_isr() {
+fn old_versions_bump_epoch_on_isr_shrink() {
     let shrink = |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(ids(&[1, 2]));
-    let case = || Case::of(partition(&[1, 2, 3], 1)).without_elr();
-    case().at(11).check(shrink, "isr=[1, 2] leader=1");
-    case().at(12).check(shrink, "isr=[1, 2]");
+    let case = || Case::new(partition(&[1, 2, 3], 1)).without_elr();
+    case().at_version(11).check(shrink, "isr=[1, 2] leader=1");
+    case().at_version(12).check(shrink, "isr=[1, 2]");
 }
 
 /// A replica that a reassignment removes deletes its log. If it is added again, it is empty.
 #[test]
-fn only_replicas_are_eligible() {
-    let moved = |change: &mut PartitionChange<'_>| {
+fn removed_replica_is_dropped_from_elr() {
+    let reassign = |change: &mut PartitionChange<'_>| {
         change.isr = Cow::Owned(ids(&[2, 3]));
         change.adding = Cow::Owned(ids(&[3]));
         change.removing = Cow::Owned(ids(&[2]));
@@ -243,31 +243,33 @@ fn only_replicas_are_eligible() {
     let with_elr = |partition, elr: &[i32]| Partition { elr: ids(elr), ..partition };
     let moving = with_elr(partition(&[2], 2), &[1]);
     let expected = "isr=[3] leader=3 replicas=[1, 3] directories=[101, 103]";
-    Case::of(moving).alive(&[2, 3]).check(moved, expected);
+    Case::new(moving).alive(&[2, 3]).check(reassign, expected);
     // A log can still contain a removed replica in the ELR. It is not eligible when it is added again.
-    let without = Partition { replicas: ids(&[1, 3]), ..with_elr(partition(&[3], 3), &[1, 2]) };
-    let back = |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 3, 1]));
-    let record = Case::of(without).alive(&[2, 3]).record(back).expect("a change");
+    let reduced = Partition { replicas: ids(&[1, 3]), ..with_elr(partition(&[3], 3), &[1, 2]) };
+    let add_again =
+        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 3, 1]));
+    let record = Case::new(reduced).alive(&[2, 3]).record(add_again).expect("a change");
     assert_eq!(record.eligible_leader_replicas, Some(ids(&[1])));
 }
 
 /// The last leader can lead again without being in sync, unless a reassignment removed it.
 #[test]
-fn only_a_replica_leads_again_because_it_led_last() {
-    let called_off = |change: &mut PartitionChange<'_>| {
+fn removed_last_known_leader_is_not_elected() {
+    let cancel = |change: &mut PartitionChange<'_>| {
         change.replicas = Cow::Owned(ids(&[1]));
         change.isr = Cow::Owned(ids(&[1]));
     };
-    Case::of(partition(&[2], 2))
+    Case::new(partition(&[2], 2))
         .alive(&[2, 3])
-        .check(called_off, "isr=[1] leader=-1 replicas=[1] directories=[101]");
+        .check(cancel, "isr=[1] leader=-1 replicas=[1] directories=[101]");
     // The partition of a log that still contains such a last leader.
     let lost = || {
         let (replicas, last_known_elr) = (ids(&[1, 3]), ids(&[2]));
-        Case::of(Partition { replicas, last_known_elr, ..partition(&[], -1) }).alive(&[2])
+        Case::new(Partition { replicas, last_known_elr, ..partition(&[], -1) }).alive(&[2])
     };
     lost().check(|_| (), "last=[]");
-    let back = |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 1, 3]));
-    let record = lost().record(back).expect("a change");
+    let add_again =
+        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 1, 3]));
+    let record = lost().record(add_again).expect("a change");
     assert_eq!((record.leader, record.last_known_elr), (NO_LEADER_CHANGE, Some(vec![])));
 }

@@ -18,7 +18,7 @@ const QUOTED_MAX: usize = 100;
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     check_size(bytes.len())?;
     Ok(match text_normalization::read(bytes).map_err(|error| error.to_string())? {
-        Text::Letters(letters) => letters,
+        Text::Letters(text) => text,
         Text::Bytes(bytes) => match std::str::from_utf8(bytes) {
             Ok(text) => text.to_owned(),
             Err(_) => bytes.iter().copied().map(char::from).collect(),
@@ -30,10 +30,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 pub fn parse(text: &str) -> Result<PolicyEntries, String> {
     check_size(text.len())?;
     let text = keep_backslashes(text);
-    let (mut entries, mut numbers) = (PolicyEntries::new(), BTreeMap::new());
+    let (mut entries, mut line_numbers) = (PolicyEntries::new(), BTreeMap::new());
     let (mut errors, mut number) = (Vec::new(), 1);
     for line in properties::lines(&text).map_err(|error| format!("{error:#}"))? {
-        let first = number;
+        let line_number = number;
         number += line.text.replace("\r\n", "\n").matches(['\r', '\n']).count();
         let Some((key, value)) = &line.entry else { continue };
         let (key, value) = (trim(key), trim(value));
@@ -41,29 +41,34 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
         if (key.is_empty() && value.is_empty()) || key.starts_with('#') {
             continue;
         }
-        if let Some(earlier) = numbers.get(key) {
-            errors.push((first, quote(key, value), format!("line {earlier} has the same key")));
+        if let Some(earlier) = line_numbers.get(key) {
+            errors.push((
+                line_number,
+                quote(key, value),
+                format!("line {earlier} has the same key"),
+            ));
             continue;
         }
         if value.len() > TEXT_BYTES_MAX {
             let reason = format!("a value can have at most {TEXT_BYTES_MAX} bytes");
-            errors.push((first, quote(key, value), reason));
+            errors.push((line_number, quote(key, value), reason));
         }
-        numbers.insert(key.to_owned(), first);
+        line_numbers.insert(key.to_owned(), line_number);
         entries.insert(key.to_owned(), value.to_owned());
     }
     check_count(&entries)?;
     let invalid = rule::compile(&entries).errors.into_iter();
-    errors
-        .extend(invalid.map(|(key, reason)| (numbers[&key], quote(&key, &entries[&key]), reason)));
+    errors.extend(
+        invalid.map(|(key, reason)| (line_numbers[&key], quote(&key, &entries[&key]), reason)),
+    );
     errors.sort_by_key(|(number, ..)| *number);
     errors.dedup_by_key(|(number, ..)| *number);
     if errors.is_empty() {
         return Ok(entries);
     }
-    let named = errors.iter().take(ERRORS_MAX);
+    let listed = errors.iter().take(ERRORS_MAX);
     let mut lines: Vec<_> =
-        named.map(|(number, entry, reason)| format!("line {number}: {entry}: {reason}")).collect();
+        listed.map(|(number, entry, reason)| format!("line {number}: {entry}: {reason}")).collect();
     if errors.len() > ERRORS_MAX {
         lines.push(format!("and {} more lines with errors", errors.len() - ERRORS_MAX));
     }
@@ -93,12 +98,12 @@ fn check_size(bytes: usize) -> Result<(), String> {
 /// Doubles single backslashes. Java drops them, so that `prod\..*` would match `products` and `\d` the letter d. Escapes that
 /// Java itself writes keep their meaning.
 fn keep_backslashes(text: &str) -> String {
-    let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars());
-    while let Some(letter) = letters.next() {
-        out.push(letter);
-        if letter == '\\' {
-            let next = letters.next();
-            if next.is_some_and(|it| !"\\\r\n=:#!u".contains(it)) {
+    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars());
+    while let Some(c) = chars.next() {
+        out.push(c);
+        if c == '\\' {
+            let next = chars.next();
+            if next.is_some_and(|c| !"\\\r\n=:#!u".contains(c)) {
                 out.push('\\');
             }
             out.extend(next);
@@ -110,7 +115,7 @@ fn keep_backslashes(text: &str) -> String {
 /// An entry for an error message.
 fn quote(key: &str, value: &str) -> String {
     let entry = if value.is_empty() { key.to_owned() } else { format!("{key}={value}") };
-    let printable = entry.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let printable = entry.chars().map(|c| if c.is_control() { ' ' } else { c });
     let mut quoted: String = printable.take(QUOTED_MAX).collect();
     quoted.extend((entry.chars().count() > QUOTED_MAX).then_some('…'));
     quoted

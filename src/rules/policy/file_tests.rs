@@ -4,7 +4,7 @@ use super::file::{decode, export, parse};
 use super::values::AllowedValues::{self, Numbers, Range, Texts};
 
 #[test]
-fn a_mistake_names_its_line_and_its_remedy() {
+fn parse_error_names_line_and_remedy() {
     for (entry, reason) in [
         (
             "a.partition=3",
@@ -69,14 +69,14 @@ fn every_encoding_and_line_end_gives_the_same_rules() {
         text.replace(' ', "\u{a0}").replace("\u{a0}=", "=").into_bytes(),
         format!("\u{feff}{text}\n\u{feff}# appended\n").into_bytes(),
         utf16(&format!("\u{feff}{}", text.replace('\n', "\r\n"))),
-        text.chars().map(|it| it as u8).collect(),
+        text.chars().map(|c| c as u8).collect(),
     ] {
         assert_eq!(export(&parse(&decode(&bytes).unwrap()).unwrap()), expected, "{bytes:?}");
     }
 }
 
 #[test]
-fn a_backslash_in_an_expression_is_kept_whether_it_is_doubled_or_not() {
+fn single_and_doubled_regex_backslashes_are_kept() {
     for text in [r"a.name=prod\.\d{1,3}", r"a.name=prod\\.\\d{1,3}"] {
         let entries = parse(text).unwrap();
         assert_eq!(entries["a.name"], r"prod\.\d{1,3}");

@@ -75,13 +75,13 @@ impl<'a> PolicyGuard<'a> {
     pub fn check_creation(&mut self, topic: NewTopicShape<'_>) -> Result<(), Refusal> {
         let NewTopicShape { name, partitions, replication_factor, defaults, configs } = topic;
         let total = self.total_with(partitions);
-        self.check(|policy, found| {
+        self.check(|policy, report| {
             let configs = values(configs, &policy.defaults);
             let (partitions, configs) = (Some(partitions), Some(&configs));
             let after = TopicShape { partitions, replication_factor, configs, defaults };
-            policy.violations(name, None, Some(after), found);
+            policy.violations(name, None, Some(after), report);
             if partitions > Some(0) {
-                policy.total_violations(name, total, found);
+                policy.total_violations(name, total, report);
             }
         })
     }
@@ -94,8 +94,9 @@ impl<'a> PolicyGuard<'a> {
         replication_factor: usize,
     ) -> Result<(), Refusal> {
         let total = self.total_with(count);
-        self.check(|policy, found| {
-            let first = topic.partitions().next().map(|it| reassignment::target_of(it).len());
+        self.check(|policy, report| {
+            let first =
+                topic.partitions().next().map(|partition| reassignment::target_of(partition).len());
             let shape = |partitions, replication_factor| TopicShape {
                 partitions: Some(partitions),
                 replication_factor,
@@ -103,8 +104,8 @@ impl<'a> PolicyGuard<'a> {
             };
             let before = shape(topic.partition_count(), first);
             let after = shape(topic.partition_count() + count, Some(replication_factor));
-            policy.violations(topic.name(), Some(before), Some(after), found);
-            policy.total_violations(topic.name(), total, found);
+            policy.violations(topic.name(), Some(before), Some(after), report);
+            policy.total_violations(topic.name(), total, report);
         })
     }
 
@@ -122,13 +123,13 @@ impl<'a> PolicyGuard<'a> {
     ) -> Result<(), Refusal> {
         let shape =
             |count| Some(TopicShape { replication_factor: Some(count), ..TopicShape::default() });
-        self.check(|policy, found| policy.violations(topic, shape(before), shape(after), found))
+        self.check(|policy, report| policy.violations(topic, shape(before), shape(after), report))
     }
 
     /// Checks the deletion of a topic.
     pub fn check_deletion(&mut self, topic: &str) -> Result<(), Refusal> {
-        self.check(|policy, found| {
-            policy.violations(topic, Some(TopicShape::default()), None, found)
+        self.check(|policy, report| {
+            policy.violations(topic, Some(TopicShape::default()), None, report)
         })
     }
 
@@ -150,22 +151,22 @@ impl<'a> PolicyGuard<'a> {
             };
         }
         match resource.kind {
-            ConfigKind::Topic => self.check(|policy, found| {
+            ConfigKind::Topic => self.check(|policy, report| {
                 let (old, new) =
                     (values(existing, &policy.defaults), values(&resulting, &policy.defaults));
                 policy.violations(
                     &resource.name,
                     Some(shape_of(&old)),
                     Some(shape_of(&new)),
-                    found,
+                    report,
                 );
             }),
             ConfigKind::Broker => {
-                let (view, none) = (self.view, Overrides::new());
+                let (view, empty) = (self.view, Overrides::new());
                 let cluster = cluster_defaults(view.image);
                 let defaults = |layer| match resource.name.is_empty() {
-                    true => TopicDefaultValues::of(&view, &none, layer),
-                    false => TopicDefaultValues::of(&view, layer, &cluster),
+                    true => TopicDefaultValues::new(&view, &empty, layer),
+                    false => TopicDefaultValues::new(&view, layer, &cluster),
                 };
                 self.check_defaults(&policy, &defaults(existing), &defaults(&resulting), topics)
             }
@@ -198,31 +199,37 @@ impl<'a> PolicyGuard<'a> {
         let (old, new) = (TopicValues::new([], before), TopicValues::new([], after));
         let image = self.view.image;
         for key in PROTECTED_KEYS {
-            let values = old.named(key).zip(new.named(key));
+            let values = old.by_name(key).zip(new.by_name(key));
             if !values.is_some_and(|(old, new)| may_delete_records(key, old, new)) {
                 continue;
             }
             let inherits = |topic: &&str| {
-                let own = |key| image.config_value(&ConfigResource::topic(*topic), key);
+                let topic_value = |key| image.config_value(&ConfigResource::topic(*topic), key);
                 let is_only_compacted =
-                    own(CLEANUP_POLICY).is_some_and(|it| !it.contains("delete"));
+                    topic_value(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete"));
                 // The same request may delete the topic's own values.
                 changed_topics.contains(topic)
-                    || (own(key).is_none() && !(is_retention(key) && is_only_compacted))
+                    || (topic_value(key).is_none() && !(is_retention(key) && is_only_compacted))
             };
             let find = || {
                 let names = || image.topics().map(TopicView::name);
-                let enforced = names().filter(|it| policy.is_protected(it)).find(inherits);
-                enforced
-                    .or_else(|| names().filter(|it| policy.warns_of_deletion(it)).find(inherits))
+                let enforced = names().filter(|name| policy.is_protected(name)).find(inherits);
+                enforced.or_else(|| {
+                    names().filter(|name| policy.warns_of_deletion(name)).find(inherits)
+                })
             };
             let Some(topic) = *self.inheriting.entry(key).or_insert_with(find) else { continue };
-            self.check(|policy, found| {
-                policy.violations(topic, Some(shape_of(&old)), Some(shape_of(&new)), &mut |it| {
-                    if it.protected_key() == Some(key) {
-                        found(it);
-                    }
-                });
+            self.check(|policy, report| {
+                policy.violations(
+                    topic,
+                    Some(shape_of(&old)),
+                    Some(shape_of(&new)),
+                    &mut |violation| {
+                        if violation.protected_key() == Some(key) {
+                            report(violation);
+                        }
+                    },
+                );
             })
             .map_err(|refusal| {
                 let remedy =
@@ -243,38 +250,38 @@ impl<'a> PolicyGuard<'a> {
         compare: impl FnOnce(&TopicPolicy, &mut dyn FnMut(Violation<'_>)),
     ) -> Result<(), Refusal> {
         let Some(policy) = &self.policy else { return Ok(()) };
-        let (mut sentences, mut length, mut more) = (Vec::new(), 0, 0);
+        let (mut messages, mut length, mut omitted) = (Vec::new(), 0, 0);
         compare(policy, &mut |violation| {
             let (rule, mode) = (violation.rule_name(), violation.mode());
-            let sentence =
+            let message =
                 || Refusal::new(ResponseError::PolicyViolation, violation.to_string()).text;
             let first = |rule: &Arc<str>| RuleViolations {
                 rule: Arc::clone(rule),
                 mode,
                 count: 0,
-                message: sentence().into_owned(),
+                message: message().into_owned(),
             };
             self.violations.entry(rule).or_insert_with_key(first).count += 1;
             match mode {
                 PolicyMode::Warn => {}
-                PolicyMode::Enforce if length >= MESSAGE_BYTES_MAX => more += 1,
+                PolicyMode::Enforce if length >= MESSAGE_BYTES_MAX => omitted += 1,
                 PolicyMode::Enforce => {
-                    let sentence = sentence();
-                    length += sentence.len();
-                    sentences.push(sentence);
+                    let message = message();
+                    length += message.len();
+                    messages.push(message);
                 }
             }
         });
-        if sentences.is_empty() {
+        if messages.is_empty() {
             return Ok(());
         }
-        sentences.extend((more > 0).then(|| format!("Further violations: {more}.").into()));
-        Err(Refusal { code: ResponseError::PolicyViolation, text: sentences.join(" ").into() })
+        messages.extend((omitted > 0).then(|| format!("Further violations: {omitted}.").into()));
+        Err(Refusal { code: ResponseError::PolicyViolation, text: messages.join(" ").into() })
     }
 }
 
-fn values<'a>(own: &Overrides<'_>, defaults: &'a TopicDefaultValues) -> TopicValues<'a> {
-    TopicValues::new(own.iter().map(|(key, value)| (*key, *value)), defaults)
+fn values<'a>(overrides: &Overrides<'_>, defaults: &'a TopicDefaultValues) -> TopicValues<'a> {
+    TopicValues::new(overrides.iter().map(|(key, value)| (*key, *value)), defaults)
 }
 
 fn shape_of<'a>(configs: &'a TopicValues<'a>) -> TopicShape<'a> {

@@ -128,20 +128,25 @@ impl PolicyReport {
         let mut lists = ReportLists::new(&policy, old.as_ref(), listing);
         if listing.topic.is_none() {
             let total = after.counts().partitions;
-            lists.add_violations(|policy, found| policy.total_violations("", total, found));
+            lists.add_violations(|policy, on_violation| {
+                policy.total_violations("", total, on_violation)
+            });
         }
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
         let is_needed = super::is_in_use(after) || before.is_some_and(super::is_in_use);
         let topics = after.topics_from(listing.topic.as_deref().unwrap_or_default());
-        let wanted = |it: &TopicView<'_>| {
-            is_needed && listing.topic.as_ref().is_none_or(|name| name == it.name())
+        let is_requested = |topic: &TopicView<'_>| {
+            is_needed && listing.topic.as_ref().is_none_or(|name| name == topic.name())
         };
-        for topic in topics.take_while(wanted) {
-            let may = |operation| authorizer.may_also(operation, AclResource::Topic(topic.name()));
-            if may(AclOperation::Describe) {
+        for topic in topics.take_while(is_requested) {
+            let is_allowed =
+                |operation| authorizer.may_also(operation, AclResource::Topic(topic.name()));
+            if is_allowed(AclOperation::Describe) {
                 lists.add_topic(topic.name());
-                if may(AclOperation::DescribeConfigs) {
-                    lists.add_violations(|policy, found| compare(policy, after, topic, found));
+                if is_allowed(AclOperation::DescribeConfigs) {
+                    lists.add_violations(|policy, on_violation| {
+                        compare(policy, after, topic, on_violation)
+                    });
                 }
             }
         }
@@ -154,7 +159,7 @@ impl PolicyReport {
         };
         let missing = protected_by_name(after).filter(is_missing).take(listing.limit);
         report.warnings.extend(
-            missing.map(|it| format!("Topic {it} is protected by name, but does not exist.")),
+            missing.map(|topic| format!("Topic {topic} is protected by name, but does not exist.")),
         );
         report
     }
@@ -165,24 +170,28 @@ fn compare(
     policy: &TopicPolicy,
     image: &Image,
     topic: TopicView<'_>,
-    found: &mut dyn FnMut(Violation<'_>),
+    on_violation: &mut dyn FnMut(Violation<'_>),
 ) {
-    let own = image.config(&ConfigResource::topic(topic.name()));
-    let configs = TopicValues::new(own.into_iter().flat_map(|it| it.iter()), &policy.defaults);
-    let sizes =
-        || topic.partitions().map(|it| it.replica_count().saturating_sub(it.removing().len()));
-    let (fewest, most) = (sizes().min(), sizes().max());
+    let overrides = image.config(&ConfigResource::topic(topic.name()));
+    let configs =
+        TopicValues::new(overrides.into_iter().flat_map(|config| config.iter()), &policy.defaults);
+    let sizes = || {
+        topic
+            .partitions()
+            .map(|partition| partition.replica_count().saturating_sub(partition.removing().len()))
+    };
+    let (min_replicas, max_replicas) = (sizes().min(), sizes().max());
     let shape = TopicShape {
         partitions: Some(topic.partition_count()),
-        replication_factor: fewest,
+        replication_factor: min_replicas,
         configs: Some(&configs),
         ..TopicShape::default()
     };
-    policy.violations(topic.name(), None, Some(shape), found);
-    if most != fewest {
+    policy.violations(topic.name(), None, Some(shape), on_violation);
+    if max_replicas != min_replicas {
         let shape =
             |replication_factor| Some(TopicShape { replication_factor, ..TopicShape::default() });
-        policy.violations(topic.name(), shape(fewest), shape(most), found);
+        policy.violations(topic.name(), shape(min_replicas), shape(max_replicas), on_violation);
     }
 }
 
@@ -243,17 +252,20 @@ impl<'a> ReportLists<'a> {
     }
 
     fn add_violations(&mut self, compare: impl Fn(&TopicPolicy, &mut dyn FnMut(Violation<'_>))) {
-        let mut known = BTreeSet::new();
+        let mut previous = BTreeSet::new();
         if let Some(old) = self.old {
-            compare(old, &mut |it| _ = known.insert((it.rule_name(), it.field())));
+            compare(old, &mut |violation| {
+                _ = previous.insert((violation.rule_name(), violation.field()))
+            });
         }
         compare(self.policy, &mut |violation| {
             let (rule, field) = (violation.rule_name(), violation.field());
-            if let Ok(position) = self.policy.rules.binary_search_by(|it| it.name.cmp(&rule)) {
+            if let Ok(position) = self.policy.rules.binary_search_by(|other| other.name.cmp(&rule))
+            {
                 self.counts[position].1 += 1;
             }
             let key = (rule, field);
-            let is_new = self.old.is_some() && !known.contains(&key);
+            let is_new = self.old.is_some() && !previous.contains(&key);
             let PolicyReport { violation_count, new_violation_count, .. } = self.report;
             let position =
                 if is_new { new_violation_count } else { violation_count - new_violation_count };
@@ -261,7 +273,7 @@ impl<'a> ReportLists<'a> {
                 let list =
                     if is_new { &mut self.new_violations } else { &mut self.report.violations };
                 list.push(ViolationReport {
-                    topic: Some(violation.topic.to_owned()).filter(|it| !it.is_empty()),
+                    topic: Some(violation.topic.to_owned()).filter(|topic| !topic.is_empty()),
                     rule: key.0.to_string(),
                     mode: violation.mode(),
                     field: field.to_owned(),
@@ -280,13 +292,14 @@ impl<'a> ReportLists<'a> {
         let entries = stored_entries(image);
         for (name, mode) in stored_modes(image) {
             let prefix = format!("{name}.");
-            let own = entries.range(prefix.clone()..);
-            let own = own.map_while(|(key, value)| {
+            let fields = entries.range(prefix.clone()..);
+            let fields = fields.map_while(|(key, value)| {
                 Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))
             });
-            let position = self.policy.rules.binary_search_by(|it| (*it.name).cmp(name));
-            let (topic_count, violation_count) = position.map_or((0, 0), |it| self.counts[it]);
-            let (name, fields) = (name.to_owned(), own.collect());
+            let position = self.policy.rules.binary_search_by(|rule| (*rule.name).cmp(name));
+            let (topic_count, violation_count) =
+                position.map_or((0, 0), |index| self.counts[index]);
+            let (name, fields) = (name.to_owned(), fields.collect());
             self.report.rules.push(RuleReport { name, mode, fields, topic_count, violation_count });
         }
         PolicyReport { file: file::export(&entries), ..self.report }

@@ -53,7 +53,7 @@ impl PolicyMode {
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        [Self::Enforce, Self::Warn].into_iter().find(|it| it.name().eq_ignore_ascii_case(text))
+        [Self::Enforce, Self::Warn].into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text))
     }
 }
 
@@ -126,13 +126,13 @@ pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
         }
         rules.extend(is_usable.then_some(rule));
     }
-    let whole = patterns.iter().map(|(_, pattern)| format!(r"\A(?:{pattern})\z"));
-    match RegexSetBuilder::new(whole).unicode(false).size_limit(PATTERNS_BYTES_MAX).build() {
+    let anchored = patterns.iter().map(|(_, pattern)| format!(r"\A(?:{pattern})\z"));
+    match RegexSetBuilder::new(anchored).unicode(false).size_limit(PATTERNS_BYTES_MAX).build() {
         Ok(patterns) => CompiledRules { rules, patterns, errors },
         Err(_) => {
             let reason = "the regular expressions of all rules together are too large";
             errors.extend(patterns.into_iter().map(|(key, _)| (key, reason.to_owned())));
-            rules.retain(|it| it.topics.or(it.except).is_none() && it.naming.is_none());
+            rules.retain(|rule| rule.topics.or(rule.except).is_none() && rule.naming.is_none());
             CompiledRules { rules, patterns: RegexSet::empty(), errors }
         }
     }
@@ -141,8 +141,8 @@ pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
 impl PolicyRule {
     /// Whether the rule applies to a topic whose name has these matches.
     pub(super) fn applies(&self, matches: &SetMatches) -> bool {
-        self.topics.is_none_or(|it| matches.matched(it))
-            && self.except.is_none_or(|it| !matches.matched(it))
+        self.topics.is_none_or(|index| matches.matched(index))
+            && self.except.is_none_or(|index| !matches.matched(index))
     }
 
     /// Sets a field. `patterns` collects the distinct expressions, each with its first key.
@@ -158,8 +158,8 @@ impl PolicyRule {
         }
         let mut pattern = || {
             // Rules often share an expression, and each match in the set takes time.
-            if let Some(known) = patterns.iter().position(|(_, known)| known == value) {
-                return Ok(known);
+            if let Some(existing) = patterns.iter().position(|(_, existing)| existing == value) {
+                return Ok(existing);
             }
             check_pattern(value)?;
             patterns.push((format!("{}.{field}", self.name), value.to_owned()));
@@ -178,8 +178,8 @@ impl PolicyRule {
                 return Err("it counts all topics, so its rule cannot have topics or except".into());
             }
             TOTAL_PARTITIONS => match AllowedValues::parse(field, value)? {
-                AllowedValues::Range(None, Some(most)) => {
-                    self.total_partitions_max = Some(most as usize);
+                AllowedValues::Range(None, Some(max)) => {
+                    self.total_partitions_max = Some(max as usize);
                 }
                 _ => return Err("it must be a maximum, such as ..20000".to_owned()),
             },
@@ -193,7 +193,7 @@ impl PolicyRule {
 }
 
 fn split_key(key: &str) -> Result<(&str, &str), String> {
-    let is_letter = |it: char| it.is_alphanumeric() || matches!(it, '-' | '_');
+    let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_');
     match key.split_once('.') {
         _ if FIELDS.contains(&key)
             || key.strip_prefix(CONFIG_PREFIX).and_then(values::position).is_some() =>
@@ -201,7 +201,7 @@ fn split_key(key: &str) -> Result<(&str, &str), String> {
             Err(format!("the name of a rule is missing, as in all.{key}"))
         }
         Some((name, field))
-            if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_letter) =>
+            if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_name_char) =>
         {
             Ok((name, field))
         }
@@ -213,7 +213,7 @@ fn split_key(key: &str) -> Result<(&str, &str), String> {
 
 fn limited_field(field: &str) -> Result<LimitedField, String> {
     let suggestion =
-        |name: Option<&str>| name.map_or_else(String::new, |it| format!(" Did you mean {it}?"));
+        |name: Option<&str>| name.map_or_else(String::new, |name| format!(" Did you mean {name}?"));
     match (field, field.strip_prefix(CONFIG_PREFIX)) {
         (PARTITIONS, _) => Ok(LimitedField::Partitions),
         (REPLICATION_FACTOR, _) => Ok(LimitedField::ReplicationFactor),
@@ -223,15 +223,15 @@ fn limited_field(field: &str) -> Result<LimitedField, String> {
         (_, Some(name)) => match values::position(name) {
             Some(key) => Ok(LimitedField::Config(key, values::is_retention(name))),
             None => {
-                let meant = suggestion(closest_name(name, TOPIC.iter().map(|key| key.name)));
-                Err(format!("{name} is not a topic configuration.{meant}"))
+                let hint = suggestion(closest_name(name, TOPIC.iter().map(|key| key.name)));
+                Err(format!("{name} is not a topic configuration.{hint}"))
             }
         },
         (_, None) => {
             let config = values::position(field).map(|_| format!("{CONFIG_PREFIX}{field}"));
-            let meant = suggestion(config.as_deref().or_else(|| closest_name(field, FIELDS)));
+            let hint = suggestion(config.as_deref().or_else(|| closest_name(field, FIELDS)));
             Err(format!(
-                "{field} is not a field; the fields are {}, config.KEY.{meant}",
+                "{field} is not a field; the fields are {}, config.KEY.{hint}",
                 FIELDS.join(", ")
             ))
         }
@@ -242,19 +242,16 @@ fn limited_field(field: &str) -> Result<LimitedField, String> {
 /// neither topic.
 fn check_pattern(pattern: &str) -> Result<(), String> {
     let mut is_in_count = false;
-    for letter in pattern.chars() {
-        is_in_count = letter == '{' || (is_in_count && letter != '}');
-        if !letter.is_ascii_graphic()
-            || "\"'#;/".contains(letter)
-            || (letter == ',' && !is_in_count)
-        {
+    for c in pattern.chars() {
+        is_in_count = c == '{' || (is_in_count && c != '}');
+        if !c.is_ascii_graphic() || "\"'#;/".contains(c) || (c == ',' && !is_in_count) {
             return Err(format!(
-                "no topic name contains {letter:?}. Write one regular expression, such as orders|payments[.].*"
+                "no topic name contains {c:?}. Write one regular expression, such as orders|payments[.].*"
             ));
         }
     }
-    let built = RegexBuilder::new(pattern).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
-    built.map(drop).map_err(|error| {
+    let result = RegexBuilder::new(pattern).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+    result.map(drop).map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ");
         format!("it is not a valid regular expression: {reason}")

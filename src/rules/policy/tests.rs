@@ -66,30 +66,30 @@ fn outcome(code: i16, message: Option<&StrBytes>) -> String {
     match code {
         0 => String::new(),
         44 => message.unwrap().to_string(),
-        _ => format!("{code}: {}", message.map(|it| it.as_str()).unwrap_or_default()),
+        _ => format!("{code}: {}", message.map(|message| message.as_str()).unwrap_or_default()),
     }
 }
 
 /// `NAME PARTITIONS REPLICAS KEY=VALUE…`.
-fn creatable(words: &str) -> CreatableTopic {
-    let words: Vec<_> = words.split_whitespace().collect();
+fn creatable(spec: &str) -> CreatableTopic {
+    let parts: Vec<_> = spec.split_whitespace().collect();
     let config = |word: &&str| {
         let (key, value) = word.split_once('=').unwrap();
         CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
     };
     CreatableTopic::default()
-        .with_name(TopicName(text(words[0])))
-        .with_num_partitions(words[1].parse().unwrap())
-        .with_replication_factor(words[2].parse().unwrap())
-        .with_configs(words[3..].iter().map(config).collect())
+        .with_name(TopicName(text(parts[0])))
+        .with_num_partitions(parts[1].parse().unwrap())
+        .with_replication_factor(parts[2].parse().unwrap())
+        .with_configs(parts[3..].iter().map(config).collect())
 }
 
-fn creation(topics: &[&str]) -> CreateTopicsRequest {
-    CreateTopicsRequest::default().with_topics(topics.iter().map(|it| creatable(it)).collect())
+fn create_request(topics: &[&str]) -> CreateTopicsRequest {
+    CreateTopicsRequest::default().with_topics(topics.iter().map(|spec| creatable(spec)).collect())
 }
 
 /// `KEY=VALUE` sets, `KEY` deletes.
-fn altered(kind: i8, name: &str, words: &str) -> incremental::AlterConfigsResource {
+fn alter_resource(kind: i8, name: &str, spec: &str) -> incremental::AlterConfigsResource {
     let config = |word: &str| {
         let (key, value) =
             word.split_once('=').map_or((word, None), |(key, value)| (key, Some(value)));
@@ -101,16 +101,16 @@ fn altered(kind: i8, name: &str, words: &str) -> incremental::AlterConfigsResour
     incremental::AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(name))
-        .with_configs(words.split_whitespace().map(config).collect())
+        .with_configs(spec.split_whitespace().map(config).collect())
 }
 
 /// Requests that return their [`outcome`].
 trait Requests {
     fn create_all(&mut self, request: &CreateTopicsRequest) -> Vec<String>;
     fn create(&mut self, topic: &str) -> String;
-    fn grow(&mut self, topics: &[(&str, i32)]) -> Vec<String>;
-    fn alter(&mut self, kind: i8, name: &str, words: &str) -> String;
-    fn replace(&mut self, kind: i8, name: &str, words: &str) -> String;
+    fn create_partitions(&mut self, topics: &[(&str, i32)]) -> Vec<String>;
+    fn alter(&mut self, kind: i8, name: &str, spec: &str) -> String;
+    fn replace(&mut self, kind: i8, name: &str, spec: &str) -> String;
     fn reassign(&mut self, topic: &str, replicas: Option<&[i32]>) -> String;
     fn delete(&mut self, topic: DeleteTopicState) -> String;
 }
@@ -120,13 +120,13 @@ impl Requests for TestCluster {
         self.send(request, 7)
             .topics
             .iter()
-            .map(|it| outcome(it.error_code, it.error_message.as_ref()))
+            .map(|result| outcome(result.error_code, result.error_message.as_ref()))
             .collect()
     }
     fn create(&mut self, topic: &str) -> String {
-        self.create_all(&creation(&[topic])).remove(0)
+        self.create_all(&create_request(&[topic])).remove(0)
     }
-    fn grow(&mut self, topics: &[(&str, i32)]) -> Vec<String> {
+    fn create_partitions(&mut self, topics: &[(&str, i32)]) -> Vec<String> {
         let topic = |(name, count): &(&str, i32)| {
             CreatePartitionsTopic::default()
                 .with_name(TopicName(text(name)))
@@ -138,19 +138,20 @@ impl Requests for TestCluster {
         self.send(&request, 3)
             .results
             .iter()
-            .map(|it| outcome(it.error_code, it.error_message.as_ref()))
+            .map(|result| outcome(result.error_code, result.error_message.as_ref()))
             .collect()
     }
-    fn alter(&mut self, kind: i8, name: &str, words: &str) -> String {
+    fn alter(&mut self, kind: i8, name: &str, spec: &str) -> String {
         let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![altered(kind, name, words)]);
+            .with_resources(vec![alter_resource(kind, name, spec)]);
         let result = self.send(&request, 1).responses.remove(0);
         outcome(result.error_code, result.error_message.as_ref())
     }
-    fn replace(&mut self, kind: i8, name: &str, words: &str) -> String {
-        let configs = altered(kind, name, words).configs.into_iter();
-        let configs = configs
-            .map(|it| whole::AlterableConfig::default().with_name(it.name).with_value(it.value));
+    fn replace(&mut self, kind: i8, name: &str, spec: &str) -> String {
+        let configs = alter_resource(kind, name, spec).configs.into_iter();
+        let configs = configs.map(|config| {
+            whole::AlterableConfig::default().with_name(config.name).with_value(config.value)
+        });
         let resource = whole::AlterConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(text(name))
@@ -184,44 +185,47 @@ fn by_name(name: &str) -> DeleteTopicState {
 }
 
 #[track_caller]
-fn contains(outcome: String, part: &str) {
+fn assert_contains(outcome: String, part: &str) {
     assert!(outcome.contains(part), "{outcome:?}");
 }
 
 #[test]
-fn without_rules_nothing_is_compiled_and_rules_that_are_met_change_no_decision() {
+fn absent_or_satisfied_rules_change_no_decision() {
     let mut plain = TestCluster::new().brokers(4);
-    assert!(TopicPolicy::cached(&plain.ctx(0), &plain.live.policy).is_none());
-    let ruled = cluster("all.replication.factor=2..");
-    let request = creation(&["a 2 2 retention.ms=5", "a/b 1 2", "c 1 9"]);
-    let (without, with) = (plain.decide(&request, 7).unwrap(), ruled.decide(&request, 7).unwrap());
+    assert!(TopicPolicy::cached(&plain.ctx(0), &plain.soft_state.policy).is_none());
+    let with_policy = cluster("all.replication.factor=2..");
+    let request = create_request(&["a 2 2 retention.ms=5", "a/b 1 2", "c 1 9"]);
+    let (without, with) =
+        (plain.decide(&request, 7).unwrap(), with_policy.decide(&request, 7).unwrap());
     assert_eq!((without.response, without.records), (with.response, with.records));
     assert_eq!(plain.create("__consumer_offsets 1 1"), OK);
     assert_eq!(plain.delete(by_name("__consumer_offsets")), OK);
 }
 
 #[test]
-fn only_the_violating_topic_of_a_request_is_refused_and_it_uses_no_quota() {
+fn violating_topic_is_refused_without_using_quota() {
     let limited = || cluster("all.replication.factor=3..\nall.partitions=..200").mutation_rate(1.0);
-    let request = creation(&["a 1 3", "orders 100 1", "c 1 3"]);
+    let request = create_request(&["a 1 3", "orders 100 1", "c 1 3"]);
     let expected = [OK, "Rule all: replication.factor of orders is 1, and must be at least 3.", OK];
     assert_eq!(limited().create_all(&request.clone().with_validate_only(true)), expected);
     let mut cluster = limited();
     let quota = |request| {
         let changes = cluster.decide(request, 7).unwrap().soft_state_changes.into_iter();
-        changes.filter(|it| matches!(it, SoftStateChange::Mutations { .. })).collect::<Vec<_>>()
+        changes
+            .filter(|change| matches!(change, SoftStateChange::Mutations { .. }))
+            .collect::<Vec<_>>()
     };
-    let valid = creation(&["a 1 3", "c 1 3"]);
+    let valid = create_request(&["a 1 3", "c 1 3"]);
     assert!(quota(&request).len() == 1 && quota(&request) == quota(&valid));
     assert_eq!(cluster.create_all(&request), expected);
-    assert_eq!(cluster.image.topics().map(|it| it.name()).collect::<Vec<_>>(), ["a", "c"]);
+    assert_eq!(cluster.image.topics().map(|topic| topic.name()).collect::<Vec<_>>(), ["a", "c"]);
     // Kafka's own checks come first.
-    contains(cluster.create("a 1 1"), "36: ");
-    contains(cluster.create("x 1 1 no.such.key=1"), "40: ");
+    assert_contains(cluster.create("a 1 1"), "36: ");
+    assert_contains(cluster.create("x 1 1 no.such.key=1"), "40: ");
 }
 
 #[test]
-fn a_refusal_names_every_violation_and_says_which_values_are_defaults() {
+fn refusal_lists_violations_and_marks_defaults() {
     let mut cluster = cluster(
         "a.name=[a-z]+[.].+\na.partitions=3,6\na.replication.factor=2..3\nb.config.retention.ms=1h..1d\n\
          b.config.compression.type=zstd, lz4",
@@ -239,20 +243,20 @@ fn a_refusal_names_every_violation_and_says_which_values_are_defaults() {
 
     let many: String = (0..100).map(|number| format!("r{number}.partitions=2..\n")).collect();
     let refusal = with_rules(cluster, &many).create("x 1 1");
-    let named = refusal.matches("Rule ").count();
+    let listed = refusal.matches("Rule ").count();
     assert!(
         refusal.len() < 2_000
-            && refusal.ends_with(&format!("Further violations: {}.", 100 - named)),
+            && refusal.ends_with(&format!("Further violations: {}.", 100 - listed)),
         "{refusal}"
     );
 }
 
 #[test]
-fn a_manual_assignment_is_checked() {
+fn manual_assignment_is_checked() {
     let assignment = |index| {
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(ids(&[1]))
     };
-    let mut request = creation(&["x -1 -1"]);
+    let mut request = create_request(&["x -1 -1"]);
     request.topics[0].assignments = (0..3).map(assignment).collect();
     assert_eq!(
         cluster("a.partitions=..2\na.replication.factor=2..").create_all(&request),
@@ -269,35 +273,38 @@ fn no_change_makes_a_topic_violate_a_rule() {
     );
     assert_eq!(cluster.create("t 2 3 min.insync.replicas=2 cleanup.policy=compact"), OK);
     let end = cluster.image.end_offset();
-    assert_eq!(cluster.grow(&[("t", 5)]), ["Rule a: partitions of t is 5, and must be at most 4."]);
-    contains(
+    assert_eq!(
+        cluster.create_partitions(&[("t", 5)]),
+        ["Rule a: partitions of t is 5, and must be at most 4."]
+    );
+    assert_contains(
         cluster.reassign("t", Some(&[1, 2])),
         "replication.factor of t is 2, and must be at least 3",
     );
-    contains(
+    assert_contains(
         cluster.alter(TOPIC, "t", "min.insync.replicas=1"),
         "min.insync.replicas of t is 1, and",
     );
-    contains(
+    assert_contains(
         cluster.alter(TOPIC, "t", "min.insync.replicas"),
         "min.insync.replicas of t is 1 by default",
     );
-    contains(
+    assert_contains(
         cluster.alter(TOPIC, "t", "cleanup.policy=delete,compact"),
         "is compact,delete, and must be compact",
     );
-    contains(cluster.alter(TOPIC, "t", "cleanup.policy="), "is empty, and must be compact");
-    contains(
+    assert_contains(cluster.alter(TOPIC, "t", "cleanup.policy="), "is empty, and must be compact");
+    assert_contains(
         cluster.replace(TOPIC, "t", "min.insync.replicas=2"),
         "cleanup.policy of t is delete by default",
     );
     assert_eq!(cluster.image.end_offset(), end);
-    assert_eq!(cluster.grow(&[("t", 4)]), [OK]);
+    assert_eq!(cluster.create_partitions(&[("t", 4)]), [OK]);
     assert_eq!(cluster.replace(TOPIC, "t", "min.insync.replicas=3 cleanup.policy=compact"), OK);
 }
 
 #[test]
-fn an_old_topic_that_violates_rules_can_be_repaired_and_moved() {
+fn existing_violating_topic_can_be_repaired() {
     let old = TestCluster::new().brokers(4).topic("Old", &[&[1]]);
     let old = old.config(ConfigResource::topic("Old"), "retention.ms", "-1");
     let mut cluster = with_rules(
@@ -308,31 +315,34 @@ fn an_old_topic_that_violates_rules_can_be_repaired_and_moved() {
         cluster.alter(TOPIC, "Old", "flush.ms=5 leader.replication.throttled.replicas=*"),
         OK
     );
-    assert_eq!(cluster.grow(&[("Old", 2)]), [OK]);
+    assert_eq!(cluster.create_partitions(&[("Old", 2)]), [OK]);
     assert_eq!(cluster.alter(TOPIC, "Old", "retention.ms=900000000"), OK);
-    contains(
+    assert_contains(
         cluster.alter(TOPIC, "Old", "retention.ms=900000001"),
         "must be at most 86400000 (1d)",
     );
     assert_eq!(cluster.alter(TOPIC, "Old", "retention.ms"), OK, "the default of 7 days is nearer");
     assert_eq!(cluster.reassign("Old", Some(&[2])), OK);
     assert_eq!(cluster.reassign("Old", Some(&[1, 2])), OK);
-    contains(cluster.reassign("Old", Some(&[3])), "replication.factor of Old is 1");
+    assert_contains(cluster.reassign("Old", Some(&[3])), "replication.factor of Old is 1");
     assert_eq!(cluster.reassign("Old", None), OK, "a cancellation is never refused");
     assert_eq!(cluster.delete(by_name("Old")), OK);
 }
 
 #[test]
-fn an_unlimited_retention_violates_a_maximum_unless_the_topic_is_only_compacted() {
+fn unlimited_retention_violates_maximum_unless_compacted() {
     let mut cluster = cluster(
         "a.config.retention.ms=..30d\nb.topics=sized.*\nb.config.local.retention.bytes=..1GiB",
     );
     let unlimited = "retention.ms of t is -1 (unlimited), and must be at most 2592000000 (30d).";
-    contains(cluster.create("t 1 1 retention.ms=-1"), unlimited);
-    contains(cluster.create("t 1 1 retention.ms=-1 cleanup.policy=compact,delete"), unlimited);
+    assert_contains(cluster.create("t 1 1 retention.ms=-1"), unlimited);
+    assert_contains(
+        cluster.create("t 1 1 retention.ms=-1 cleanup.policy=compact,delete"),
+        unlimited,
+    );
     assert_eq!(cluster.create("t 1 1 retention.ms=-1 cleanup.policy=compact"), OK);
-    contains(cluster.alter(TOPIC, "t", "cleanup.policy=delete"), unlimited);
-    contains(
+    assert_contains(cluster.alter(TOPIC, "t", "cleanup.policy=delete"), unlimited);
+    assert_contains(
         cluster.create("sized 1 1 retention.bytes=-7"),
         "local.retention.bytes of sized is -1 (unlimited) by default",
     );
@@ -340,13 +350,16 @@ fn an_unlimited_retention_violates_a_maximum_unless_the_topic_is_only_compacted(
 }
 
 #[test]
-fn the_partitions_of_the_cluster_are_limited_also_within_one_request() {
+fn total_partition_limit_applies_within_one_request() {
     let mut cluster = cluster("c.total.partitions=..10\nc.replication.factor=2..");
     let refusal =
         "Rule c: total.partitions of the cluster would be 11 with c, and must be at most 10.";
-    assert_eq!(cluster.create_all(&creation(&["a 4 2", "b 4 2", "c 3 2"])), [OK, OK, refusal]);
-    let grown = cluster.grow(&[("a", 6), ("b", 5)]);
-    assert!(grown[0].is_empty() && grown[1].contains("would be 11 with b"), "{grown:?}");
+    assert_eq!(
+        cluster.create_all(&create_request(&["a 4 2", "b 4 2", "c 3 2"])),
+        [OK, OK, refusal]
+    );
+    let results = cluster.create_partitions(&[("a", 6), ("b", 5)]);
+    assert!(results[0].is_empty() && results[1].contains("would be 11 with b"), "{results:?}");
     for internal in [
         "__consumer_offsets",
         "__transaction_state",
@@ -355,7 +368,7 @@ fn the_partitions_of_the_cluster_are_limited_also_within_one_request() {
     ] {
         assert_eq!(cluster.create(&format!("{internal} 50 1")), OK);
     }
-    contains(cluster.create("__other 1 2"), "would be 211");
+    assert_contains(cluster.create("__other 1 2"), "would be 211");
     let violations = preview(&cluster, PolicyAction::Show).violations;
     assert_eq!(violations.len(), 1);
     assert_eq!(
@@ -367,8 +380,9 @@ fn the_partitions_of_the_cluster_are_limited_also_within_one_request() {
 /// A topic that a rule protects, one that is protected by name, and an internal one.
 fn protected_cluster() -> TestCluster {
     let topics = ["prod.a", "named", "__consumer_offsets", "prod.a-changelog"];
-    let cluster =
-        topics.iter().fold(TestCluster::new().brokers(4), |it, name| it.topic(name, &[&[1]]));
+    let cluster = topics
+        .iter()
+        .fold(TestCluster::new().brokers(4), |cluster, name| cluster.topic(name, &[&[1]]));
     let mut cluster = with_rules(
         cluster,
         "p.topics=prod[.].*|__consumer_offsets\np.except=.*-changelog\np.protect=true",
@@ -378,7 +392,7 @@ fn protected_cluster() -> TestCluster {
 }
 
 #[test]
-fn a_super_user_can_neither_delete_a_protected_topic_nor_cut_its_retention() {
+fn topic_protection_applies_to_super_users() {
     let mut cluster = protected_cluster();
     cluster.settings.authorizer_is_set = true;
     cluster.settings.given.insert("remote.log.storage.system.enable".to_owned(), "true".to_owned());
@@ -391,19 +405,19 @@ fn a_super_user_can_neither_delete_a_protected_topic_nor_cut_its_retention() {
         cluster.delete(DeleteTopicState::default().with_topic_id(topic_id("named"))),
         "Topic named is protected, and cannot be deleted. To allow it, run yakt policy --unprotect named --yes."
     );
-    contains(cluster.delete(by_name("__consumer_offsets")), "is protected");
+    assert_contains(cluster.delete(by_name("__consumer_offsets")), "is protected");
     assert_eq!(cluster.delete(by_name("prod.a-changelog")), OK);
     for topic in ["prod.a", "named"] {
-        let mut alter = |words| cluster.alter(TOPIC, topic, words);
-        contains(
+        let mut alter = |spec| cluster.alter(TOPIC, topic, spec);
+        assert_contains(
             alter("retention.ms=1000"),
             "its retention.ms cannot be lowered from 604800000 (7d) to 1000 (1s).",
         );
-        contains(
+        assert_contains(
             alter("retention.bytes=5"),
             "its retention.bytes cannot be lowered from -1 (unlimited) to 5.",
         );
-        contains(
+        assert_contains(
             alter("cleanup.policy=compact"),
             "its cleanup.policy cannot be changed from delete to compact.",
         );
@@ -411,32 +425,35 @@ fn a_super_user_can_neither_delete_a_protected_topic_nor_cut_its_retention() {
             alter("retention.ms=-1 cleanup.policy=delete segment.ms=5 remote.storage.enable=true"),
             OK
         );
-        contains(
+        assert_contains(
             alter("remote.storage.enable=false remote.log.delete.on.disable=true"),
             "from true to false",
         );
-        contains(alter("retention.ms"), "cannot be lowered from -1 (unlimited)");
-        contains(cluster.replace(TOPIC, topic, "remote.storage.enable=true"), "cannot be lowered");
+        assert_contains(alter("retention.ms"), "cannot be lowered from -1 (unlimited)");
+        assert_contains(
+            cluster.replace(TOPIC, topic, "remote.storage.enable=true"),
+            "cannot be lowered",
+        );
     }
 }
 
 #[test]
-fn the_defaults_of_brokers_cannot_cut_the_retention_of_a_protected_topic() {
+fn broker_defaults_cannot_lower_protected_retention() {
     let mut cluster = protected_cluster();
-    contains(
+    assert_contains(
         cluster.alter(BROKER, "", "log.retention.ms=1000"),
         "Or set retention.ms on the topic",
     );
-    contains(
+    assert_contains(
         cluster.alter(BROKER, "2", "log.retention.bytes=1000"),
         "retention.bytes cannot be lowered",
     );
-    contains(
+    assert_contains(
         cluster.alter(BROKER, "", "log.cleanup.policy=compact"),
         "cleanup.policy cannot be changed",
     );
     assert_eq!(cluster.alter(BROKER, "", "log.retention.ms=-1 log.retention.hours=1"), OK);
-    contains(
+    assert_contains(
         cluster.alter(BROKER, "", "log.retention.ms"),
         "from -1 (unlimited) to 604800000 (7d)",
     );
@@ -447,51 +464,55 @@ fn the_defaults_of_brokers_cannot_cut_the_retention_of_a_protected_topic() {
     let mut cluster =
         cluster.config(ConfigResource::topic("__consumer_offsets"), "cleanup.policy", "compact");
     // Each of the two changes alone would cut nothing.
-    let both =
-        vec![altered(TOPIC, "named", "retention.ms"), altered(BROKER, "", "log.retention.ms=1000")];
+    let both = vec![
+        alter_resource(TOPIC, "named", "retention.ms"),
+        alter_resource(BROKER, "", "log.retention.ms=1000"),
+    ];
     let both =
         IncrementalAlterConfigsRequest::default().with_resources(both).with_validate_only(true);
     assert_eq!(
-        cluster.send(&both, 1).responses.iter().map(|it| it.error_code).collect::<Vec<_>>(),
+        cluster.send(&both, 1).responses.iter().map(|result| result.error_code).collect::<Vec<_>>(),
         [0, 44]
     );
     assert_eq!(cluster.alter(BROKER, "", "log.retention.ms=1000"), OK);
 }
 
 #[test]
-fn protection_by_name_outlasts_every_file_and_ends_only_by_its_own_request() {
+fn protection_by_name_survives_rule_replacement() {
     let mut cluster = protected_cluster();
     let names = |name: &str| vec![name.to_owned()];
     let plan = preview(&cluster, PolicyAction::Replace("p.topics=__.*\np.protect=true".to_owned()));
     assert_eq!(plan.unprotected, ["prod.a",]);
-    contains(
+    assert_contains(
         change(&mut cluster, PolicyAction::Unprotect(names("prod.a"))).unwrap_err(),
         "add it to p.except",
     );
-    contains(
+    assert_contains(
         change(&mut cluster, PolicyAction::Protect(names("nmaed"))).unwrap_err(),
         "does not exist",
     );
-    contains(
+    assert_contains(
         change(&mut cluster, PolicyAction::Replace("# nothing".to_owned())).unwrap_err(),
         "it has no rules",
     );
     change(&mut cluster, PolicyAction::Clear).unwrap();
     assert_eq!(cluster.delete(by_name("prod.a")), OK);
-    contains(cluster.delete(by_name("named")), "is protected");
+    assert_contains(cluster.delete(by_name("named")), "is protected");
     change(&mut cluster, PolicyAction::Unprotect(names("named"))).unwrap();
     assert_eq!(cluster.delete(by_name("named")), OK);
     assert!(!is_in_use(&cluster.image));
 }
 
 #[test]
-fn a_rule_in_the_mode_warn_refuses_nothing_and_is_reported() {
+fn warn_mode_reports_without_refusing() {
     let mut cluster = cluster("w.replication.factor=3..\nw.protect=true\nw.mode=warn");
     let reported = |changes: Vec<SoftStateChange>| match &changes[..] {
-        [SoftStateChange::PolicyViolated(found)] => Some((found[0].mode, found[0].count)),
+        [SoftStateChange::PolicyViolated(violations)] => {
+            Some((violations[0].mode, violations[0].count))
+        }
         _ => None,
     };
-    let request = creation(&["a 1 1", "b 1 2"]);
+    let request = create_request(&["a 1 1", "b 1 2"]);
     assert_eq!(
         reported(cluster.decide(&request, 7).unwrap().soft_state_changes),
         Some((PolicyMode::Warn, 2))
@@ -506,7 +527,7 @@ fn a_rule_in_the_mode_warn_refuses_nothing_and_is_reported() {
 }
 
 #[test]
-fn the_rules_of_the_manual_allow_the_topics_of_streams_connect_and_mirror_maker() {
+fn documented_rules_allow_common_application_topics() {
     let mut cluster = cluster(&example_rules());
     cluster.settings.default_replication_factor = 3;
     assert_eq!(cluster.alter(BROKER, "", "min.insync.replicas=2"), OK);
@@ -517,8 +538,8 @@ fn the_rules_of_the_manual_allow_the_topics_of_streams_connect_and_mirror_maker(
     let report = preview(&cluster, PolicyAction::Show);
     assert_eq!((report.violations, report.rules[0].topic_count > 10), (Vec::new(), true));
     // The reset tool deletes the internal topics of an application.
-    let names: Vec<_> = cluster.image.topics().map(|it| it.name().to_owned()).collect();
-    for name in names.iter().filter(|it| it.starts_with("prod.app-")) {
+    let names: Vec<_> = cluster.image.topics().map(|topic| topic.name().to_owned()).collect();
+    for name in names.iter().filter(|name| name.starts_with("prod.app-")) {
         assert_eq!(cluster.delete(by_name(name)), OK);
     }
 }
@@ -527,13 +548,13 @@ fn the_rules_of_the_manual_allow_the_topics_of_streams_connect_and_mirror_maker(
 fn configuration_requests_can_neither_change_nor_delete_the_policy() {
     let mut cluster = protected_cluster();
     let before = preview(&cluster, PolicyAction::Show);
-    for words in [
+    for spec in [
         "yakt.policy.p.protect=false",
         "yakt.policy.p.protect",
         "yakt.policy.p.mode=warn",
         "yakt.protected.named",
     ] {
-        contains(cluster.alter(BROKER, "", words), "cannot be altered: use yakt policy.");
+        assert_contains(cluster.alter(BROKER, "", spec), "cannot be altered: use yakt policy.");
     }
     assert_eq!(cluster.replace(BROKER, "", "min.insync.replicas=1"), OK);
     assert_eq!(
@@ -545,7 +566,7 @@ fn configuration_requests_can_neither_change_nor_delete_the_policy() {
 }
 
 #[test]
-fn an_unreadable_entry_is_reported_and_the_others_apply() {
+fn invalid_entry_is_reported_and_others_apply() {
     let stored =
         [("a.partitions", "..2"), ("a.future", "1"), ("b.topics", "("), ("b.partitions", "9")];
     let store = |cluster: TestCluster, (key, value): &(&str, &str)| {
@@ -559,14 +580,14 @@ fn an_unreadable_entry_is_reported_and_the_others_apply() {
         (&*health.problems[0].name, &health.problems[0].objects[..]),
         ("unreadable_policy", &["a", "b"].map(String::from)[..])
     );
-    contains(
+    assert_contains(
         preview(&cluster, PolicyAction::Show).warnings.remove(1),
         "The entry b.topics is not enforced",
     );
 }
 
 #[test]
-fn a_voter_without_the_feature_in_its_registration_is_reported_while_there_are_rules() {
+fn voter_without_policy_support_is_reported() {
     let mut cluster = TestCluster::new().brokers(1);
     let older = crate::ids::Voter { id: BrokerId(7), ..cluster.quorum.voters[0].clone() };
     cluster.quorum.voters = vec![cluster.quorum.voters[0].clone(), older].into();
@@ -593,13 +614,14 @@ fn a_voter_without_the_feature_in_its_registration_is_reported_while_there_are_r
 }
 
 #[test]
-fn a_preview_lists_new_violations_first_and_only_topics_that_the_caller_may_describe() {
+fn preview_lists_new_violations_first_if_authorized() {
     let cluster =
         TestCluster::new().brokers(4).topic("a", &[&[1]]).topic("b", &[&[1, 2], &[1, 2, 3, 4]]);
     let mut cluster = with_rules(cluster, "r.replication.factor=2..");
     let action = PolicyAction::Replace("r.replication.factor=2..3".to_owned());
     let report = preview(&cluster, action.clone());
-    let listed: Vec<_> = report.violations.iter().map(|it| (&*it.message, it.is_new)).collect();
+    let listed: Vec<_> =
+        report.violations.iter().map(|violation| (&*violation.message, violation.is_new)).collect();
     assert_eq!(
         listed,
         [

@@ -39,7 +39,7 @@ pub(super) enum PolicyValue {
 
 impl PolicyValue {
     /// The value of a topic key. Defaults are stored unchecked, so a number can be invalid; it then counts as text.
-    pub(super) fn of(key: &ConfigKey, text: &str) -> Self {
+    pub(super) fn new(key: &ConfigKey, text: &str) -> Self {
         let text = values::canonical(key, text);
         match text.parse::<f64>() {
             Ok(number) if is_number(key) => Self::Number(with_unlimited(key.name, number)),
@@ -67,68 +67,72 @@ pub(super) struct TopicDefaultValues(Vec<Option<PolicyValue>>);
 
 impl TopicDefaultValues {
     /// The defaults of a broker with these dynamic configurations. Brokers ignore dynamic values of read-only keys.
-    pub(super) fn of<'a>(
+    pub(super) fn new<'a>(
         view: &ReadContext<'a>,
         broker: &Overrides<'a>,
         cluster: &Overrides<'a>,
     ) -> Self {
-        let applied = |layer: &Overrides<'a>| {
+        let dynamic_only = |layer: &Overrides<'a>| {
             let is_dynamic = |key: &ConfigKey| key.update != UpdateMode::ReadOnly;
             let mut layer = layer.clone();
             layer.retain(|name, _| config_keys::find(BROKER, name).is_some_and(is_dynamic));
             layer
         };
         let layers = ConfigLayers {
-            node: applied(broker),
-            cluster: applied(cluster),
+            node: dynamic_only(broker),
+            cluster: dynamic_only(cluster),
             ..ConfigLayers::of(view)
         };
-        let value = |key| Some(PolicyValue::of(key, &layers.resolve(key).value?));
+        let value = |key| Some(PolicyValue::new(key, &layers.resolve(key).value?));
         Self(TOPIC.iter().map(value).collect())
     }
 }
 
 /// The effective configuration of one topic. Keys are positions in [`TOPIC`].
 pub(super) struct TopicValues<'a> {
-    own: Vec<(usize, PolicyValue)>,
+    overrides: Vec<(usize, PolicyValue)>,
     defaults: &'a TopicDefaultValues,
 }
 
 impl<'a> TopicValues<'a> {
     pub(super) fn new<'k>(
-        own: impl IntoIterator<Item = (&'k str, &'k str)>,
+        overrides: impl IntoIterator<Item = (&'k str, &'k str)>,
         defaults: &'a TopicDefaultValues,
     ) -> Self {
-        let own = own.into_iter().filter(|(name, _)| !is_throttle(name));
-        let own = own.filter_map(|(name, text)| {
+        let overrides = overrides.into_iter().filter(|(name, _)| !is_throttle(name));
+        let overrides = overrides.filter_map(|(name, text)| {
             let key = position(name)?;
-            Some((key, PolicyValue::of(&TOPIC[key], text)))
+            Some((key, PolicyValue::new(&TOPIC[key], text)))
         });
-        Self { own: own.collect(), defaults }
+        Self { overrides: overrides.collect(), defaults }
     }
 
     /// Whether the topic does not set this key.
     pub(super) fn is_default(&self, key: usize) -> bool {
-        self.own.iter().all(|(own, _)| *own != key)
+        self.overrides.iter().all(|(other, _)| *other != key)
     }
 
     pub(super) fn get(&self, key: usize) -> Option<&PolicyValue> {
-        let own = self.own.iter().find(|(own, _)| *own == key).map(|(_, value)| value);
-        let value = own.or(self.defaults.0[key].as_ref())?;
+        let configured = self
+            .overrides
+            .iter()
+            .find(|(configured, _)| *configured == key)
+            .map(|(_, value)| value);
+        let value = configured.or(self.defaults.0[key].as_ref())?;
         match TOPIC[key].name.strip_prefix("local.") {
-            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => self.named(name),
+            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => self.by_name(name),
             _ => Some(value),
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> Option<&PolicyValue> {
+    pub(super) fn by_name(&self, name: &str) -> Option<&PolicyValue> {
         self.get(position(name)?)
     }
 
     /// Whether `cleanup.policy` includes `delete`. Otherwise the retention has no effect.
-    pub(super) fn deletes(&self) -> bool {
-        let policy = self.named(CLEANUP_POLICY);
-        matches!(policy, Some(PolicyValue::Texts(it)) if it.iter().any(|it| it == "delete"))
+    pub(super) fn has_delete_policy(&self) -> bool {
+        let policy = self.by_name(CLEANUP_POLICY);
+        matches!(policy, Some(PolicyValue::Texts(policies)) if policies.iter().any(|policies| policies == "delete"))
     }
 }
 
@@ -162,19 +166,19 @@ impl AllowedValues {
                 false => Ok(number),
             }
         };
-        let Some((least, most)) = text.split_once("..") else {
+        let Some((min, max)) = text.split_once("..") else {
             return text.split(',').map(number).collect::<Result<_, _>>().map(Self::Numbers);
         };
         let end = |text: &str| (!trim(text).is_empty()).then(|| number(text)).transpose();
-        match (end(least)?, end(most)?) {
+        match (end(min)?, end(max)?) {
             (None, None) => Err("a range needs at least one end, as in 3.. or ..200".to_owned()),
             (Some(f64::INFINITY), _) => {
                 Err("-1 means unlimited, so it cannot be the lower end of a range".to_owned())
             }
-            (Some(least), Some(most)) if least > most => {
+            (Some(min), Some(max)) if min > max => {
                 Err("the lower end of the range is above the upper end".to_owned())
             }
-            (least, most) => Ok(Self::Range(least, most)),
+            (min, max) => Ok(Self::Range(min, max)),
         }
     }
 
@@ -182,14 +186,18 @@ impl AllowedValues {
     pub(super) fn distance(&self, value: &PolicyValue) -> f64 {
         let between = |a: f64, b: f64| if a == b { 0.0 } else { (a - b).abs() };
         match (self, value) {
-            (Self::Range(Some(least), _), PolicyValue::Number(it)) if it < least => least - it,
-            (Self::Range(_, Some(most)), PolicyValue::Number(it)) if it > most => it - most,
+            (Self::Range(Some(min), _), PolicyValue::Number(number)) if number < min => {
+                min - number
+            }
+            (Self::Range(_, Some(max)), PolicyValue::Number(number)) if number > max => {
+                number - max
+            }
             (Self::Range(..), PolicyValue::Number(_)) => 0.0,
-            (Self::Numbers(allowed), PolicyValue::Number(it)) => {
-                allowed.iter().map(|other| between(*it, *other)).fold(f64::INFINITY, f64::min)
+            (Self::Numbers(allowed), PolicyValue::Number(number)) => {
+                allowed.iter().map(|other| between(*number, *other)).fold(f64::INFINITY, f64::min)
             }
             (Self::Texts(allowed), PolicyValue::Texts(elements)) if !elements.is_empty() => {
-                elements.iter().filter(|it| !allowed.contains(it)).count() as f64
+                elements.iter().filter(|element| !allowed.contains(element)).count() as f64
             }
             _ => f64::INFINITY,
         }
@@ -197,20 +205,20 @@ impl AllowedValues {
 
     /// What follows "must be" in a message.
     pub(super) fn text(&self, field: &str) -> String {
-        let shown = |number: &f64| NumberText(*number, field);
+        let display = |number: &f64| NumberText(*number, field);
         let one_of = |texts: &[String]| match texts {
             [only] => only.clone(),
             _ => format!("one of {}", texts.join(", ")),
         };
         match self {
-            Self::Range(Some(least), Some(most)) => {
-                format!("between {} and {}", shown(least), shown(most))
+            Self::Range(Some(min), Some(max)) => {
+                format!("between {} and {}", display(min), display(max))
             }
-            Self::Range(Some(least), None) => format!("at least {}", shown(least)),
-            Self::Range(None, most) => format!("at most {}", shown(&most.unwrap_or(f64::INFINITY))),
-            Self::Numbers(numbers) => {
-                one_of(&numbers.iter().map(|it| shown(it).to_string()).collect::<Vec<_>>())
-            }
+            Self::Range(Some(min), None) => format!("at least {}", display(min)),
+            Self::Range(None, max) => format!("at most {}", display(&max.unwrap_or(f64::INFINITY))),
+            Self::Numbers(numbers) => one_of(
+                &numbers.iter().map(|number| display(number).to_string()).collect::<Vec<_>>(),
+            ),
             Self::Texts(texts) => one_of(texts),
         }
     }
@@ -250,20 +258,22 @@ fn units(field: &str) -> &'static [(&'static str, f64)] {
 }
 
 fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, String> {
-    let end = text.find(|it: char| !matches!(it, '0'..='9' | '-' | '.')).unwrap_or(text.len());
+    let end = text.find(|c: char| !matches!(c, '0'..='9' | '-' | '.')).unwrap_or(text.len());
     let (digits, unit) = (&text[..end], trim(&text[end..]));
     // M could mean minutes or months.
-    let known =
+    let known_unit =
         units(field).iter().find(|(name, _)| name.eq_ignore_ascii_case(unit) && unit != "M");
-    let factor = known.map(|(_, factor)| *factor).or_else(|| unit.is_empty().then_some(1.0));
+    let factor = known_unit.map(|(_, factor)| *factor).or_else(|| unit.is_empty().then_some(1.0));
     // 1,000 and 1.000 would otherwise be read as the values 1 and 0, and as 1.
     let (whole, fraction) = digits.split_once('.').unzip();
     let whole = whole.unwrap_or(digits);
     let is_plain = !whole.is_empty() && (whole.len() == 1 || !whole.starts_with('0'));
     let may_be_fraction =
-        fraction.is_none_or(|it| has_fraction || (known.is_some() && it.len() < 3));
-    let number =
-        digits.parse::<f64>().ok().filter(|it| it.is_finite() && is_plain && may_be_fraction);
+        fraction.is_none_or(|digits| has_fraction || (known_unit.is_some() && digits.len() < 3));
+    let number = digits
+        .parse::<f64>()
+        .ok()
+        .filter(|number| number.is_finite() && is_plain && may_be_fraction);
     match number.zip(factor) {
         Some((number, _)) if has_fraction => Ok(number),
         Some((number, factor)) => Ok(with_unlimited(field, (number * factor).round())),

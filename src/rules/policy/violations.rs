@@ -50,7 +50,7 @@ enum ViolationCause<'a> {
     },
     TotalPartitions {
         total: usize,
-        most: usize,
+        max: usize,
     },
 }
 
@@ -62,26 +62,28 @@ impl TopicPolicy {
         topic: &str,
         before: Option<TopicShape<'_>>,
         after: Option<TopicShape<'_>>,
-        found: &mut dyn FnMut(Violation<'_>),
+        report: &mut dyn FnMut(Violation<'_>),
     ) {
         let matches = self.patterns.matches(topic.as_bytes());
-        let (old, new) = (before.map(ShapeValues::of), after.map(ShapeValues::of));
+        let (old, new) = (before.map(ShapeValues::new), after.map(ShapeValues::new));
         if before.is_some() && self.is_protected_by_name(topic) {
-            protection(before, after, &mut |cause| found(Violation { rule: None, topic, cause }));
+            check_protection(before, after, &mut |cause| {
+                report(Violation { rule: None, topic, cause })
+            });
         }
         let is_exempt = is_exempt(topic);
         for rule in self.rules.iter().filter(|rule| rule.applies(&matches)) {
-            let mut found =
-                |cause: ViolationCause<'_>| found(Violation { rule: Some(rule), topic, cause });
+            let mut report =
+                |cause: ViolationCause<'_>| report(Violation { rule: Some(rule), topic, cause });
             if rule.protects {
-                protection(before, after, &mut found);
+                check_protection(before, after, &mut report);
             }
             let Some(new) = new.as_ref().filter(|_| !is_exempt) else { continue };
             if let Some((pattern, text)) = &rule.naming
                 && before.is_none()
                 && !matches.matched(*pattern)
             {
-                found(ViolationCause::Name(text));
+                report(ViolationCause::Name(text));
             }
             for (field, allowed) in &rule.limits {
                 let Some(value) = new.get(*field) else { continue };
@@ -89,10 +91,10 @@ impl TopicPolicy {
                 let is_no_worse =
                     |old: &PolicyValue| old == value || distance < allowed.distance(old);
                 if distance > 0.0
-                    && !old.as_ref().and_then(|it| it.get(*field)).is_some_and(is_no_worse)
+                    && !old.as_ref().and_then(|values| values.get(*field)).is_some_and(is_no_worse)
                 {
                     let is_default = new.is_default(*field);
-                    found(ViolationCause::Value { field: *field, value, is_default, allowed });
+                    report(ViolationCause::Value { field: *field, value, is_default, allowed });
                 }
             }
         }
@@ -104,14 +106,14 @@ impl TopicPolicy {
         &self,
         topic: &str,
         total: usize,
-        found: &mut dyn FnMut(Violation<'_>),
+        report: &mut dyn FnMut(Violation<'_>),
     ) {
         for rule in &self.rules {
-            if let Some(most) =
-                rule.total_partitions_max.filter(|most| total > *most && !is_exempt(topic))
+            if let Some(max) =
+                rule.total_partitions_max.filter(|max| total > *max && !is_exempt(topic))
             {
-                let cause = ViolationCause::TotalPartitions { total, most };
-                found(Violation { rule: Some(rule), topic, cause });
+                let cause = ViolationCause::TotalPartitions { total, max };
+                report(Violation { rule: Some(rule), topic, cause });
             }
         }
     }
@@ -123,19 +125,19 @@ fn is_exempt(topic: &str) -> bool {
 }
 
 /// Reports what a protected topic does not allow.
-fn protection(
+fn check_protection(
     before: Option<TopicShape<'_>>,
     after: Option<TopicShape<'_>>,
-    found: &mut dyn FnMut(ViolationCause<'_>),
+    report: &mut dyn FnMut(ViolationCause<'_>),
 ) {
     let Some(before) = before else { return };
-    let Some(after) = after else { return found(ViolationCause::Deletion) };
+    let Some(after) = after else { return report(ViolationCause::Deletion) };
     let Some((old, new)) = before.configs.zip(after.configs) else { return };
     for key in PROTECTED_KEYS {
-        if let Some((before, after)) = old.named(key).zip(new.named(key))
+        if let Some((before, after)) = old.by_name(key).zip(new.by_name(key))
             && may_delete_records(key, before, after)
         {
-            found(ViolationCause::ProtectedKey { key, before, after });
+            report(ViolationCause::ProtectedKey { key, before, after });
         }
     }
 }
@@ -154,17 +156,17 @@ struct ShapeValues<'a> {
     shape: TopicShape<'a>,
     partitions: Option<PolicyValue>,
     replication_factor: Option<PolicyValue>,
-    deletes: bool,
+    has_delete_policy: bool,
 }
 
 impl<'a> ShapeValues<'a> {
-    fn of(shape: TopicShape<'a>) -> Self {
+    fn new(shape: TopicShape<'a>) -> Self {
         let number = |count: usize| PolicyValue::Number(count as f64);
         Self {
             shape,
             partitions: shape.partitions.map(number),
             replication_factor: shape.replication_factor.map(number),
-            deletes: shape.configs.is_some_and(TopicValues::deletes),
+            has_delete_policy: shape.configs.is_some_and(TopicValues::has_delete_policy),
         }
     }
 
@@ -172,7 +174,7 @@ impl<'a> ShapeValues<'a> {
         match field {
             LimitedField::Partitions => self.partitions.as_ref(),
             LimitedField::ReplicationFactor => self.replication_factor.as_ref(),
-            LimitedField::Config(_, true) if !self.deletes => None,
+            LimitedField::Config(_, true) if !self.has_delete_policy => None,
             LimitedField::Config(key, _) => self.shape.configs?.get(key),
         }
     }
@@ -181,7 +183,9 @@ impl<'a> ShapeValues<'a> {
         match field {
             LimitedField::Partitions => self.shape.defaults.0,
             LimitedField::ReplicationFactor => self.shape.defaults.1,
-            LimitedField::Config(key, _) => self.shape.configs.is_some_and(|it| it.is_default(key)),
+            LimitedField::Config(key, _) => {
+                self.shape.configs.is_some_and(|configs| configs.is_default(key))
+            }
         }
     }
 }
@@ -250,12 +254,12 @@ impl fmt::Display for Violation<'_> {
                 )?;
                 self.write_remedy(f)
             }
-            ViolationCause::TotalPartitions { total, most } if topic.is_empty() => {
-                write!(f, "total.partitions of the cluster is {total}, and must be at most {most}.")
+            ViolationCause::TotalPartitions { total, max } if topic.is_empty() => {
+                write!(f, "total.partitions of the cluster is {total}, and must be at most {max}.")
             }
-            ViolationCause::TotalPartitions { total, most } => write!(
+            ViolationCause::TotalPartitions { total, max } => write!(
                 f,
-                "total.partitions of the cluster would be {total} with {topic}, and must be at most {most}."
+                "total.partitions of the cluster would be {total} with {topic}, and must be at most {max}."
             ),
         }
     }

@@ -7,7 +7,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm
 use serde_json::json;
 
 use super::*;
-use crate::sasl::tests::{Line, at, server};
+use crate::sasl::tests::{TestConnection, clock_at, server};
 use crate::time_and_random::Ticks;
 
 /// In seconds, as tokens have it.
@@ -34,13 +34,13 @@ struct Issuer {
 
 impl Issuer {
     fn new(algorithm: Algorithm, id: &'static str) -> Self {
-        let make = |kind: &'static SignatureAlgorithm| {
+        let generate_key = |kind: &'static SignatureAlgorithm| {
             KeyPair::generate_for(kind).expect("a key").serialize_der()
         };
         let key = match algorithm {
-            Algorithm::ES256 => EncodingKey::from_ec_der(&make(&PKCS_ECDSA_P256_SHA256)),
+            Algorithm::ES256 => EncodingKey::from_ec_der(&generate_key(&PKCS_ECDSA_P256_SHA256)),
             // The key itself, without the header of PKCS#8.
-            _ => EncodingKey::from_rsa_der(&make(&PKCS_RSA_SHA256)[26..]),
+            _ => EncodingKey::from_rsa_der(&generate_key(&PKCS_RSA_SHA256)[26..]),
         };
         Self { algorithm, id, key }
     }
@@ -59,34 +59,36 @@ impl Issuer {
     }
 }
 
-fn known(keys: &[Value]) -> SigningKeys {
-    let known = SigningKeys::default();
+fn signing_keys(keys: &[Value]) -> SigningKeys {
+    let signing_keys = SigningKeys::default();
     let document = json!({ "keys": keys }).to_string();
-    assert_eq!(known.replace(document.as_bytes()), Ok(keys.len()));
-    known
+    assert_eq!(signing_keys.replace(document.as_bytes()), Ok(keys.len()));
+    signing_keys
 }
 
-fn rule(more: &[(&str, &str)]) -> OauthKeys {
+fn oauth_config(overrides: &[(&str, &str)]) -> OauthKeys {
     use crate::settings::per_listener_keys::PerListenerKeys;
     use crate::settings::sasl::{Mechanism, SaslKeys};
-    let more = more.iter().map(|(key, value)| (format!("sasl.oauthbearer.{key}"), *value));
-    let own = OPTIONS.iter().map(|(key, value)| ((*key).to_owned(), *value));
-    let given = own.chain(more).map(|(key, value)| (key, value.to_owned())).collect();
-    let keys = SaslKeys::read(&PerListenerKeys::new(&given, "C"), false).expect("valid");
+    let overrides =
+        overrides.iter().map(|(key, value)| (format!("sasl.oauthbearer.{key}"), *value));
+    let defaults = OPTIONS.iter().map(|(key, value)| ((*key).to_owned(), *value));
+    let properties =
+        defaults.chain(overrides).map(|(key, value)| (key, value.to_owned())).collect();
+    let keys = SaslKeys::read(&PerListenerKeys::new(&properties, "C"), false).expect("valid");
     keys.of(Mechanism::OauthBearer).expect("enabled").oauth.clone().expect("there")
 }
 
 /// `Ok`: who is in until when; else why not.
-fn login(message: &[u8], rule: &OauthKeys, keys: &SigningKeys) -> Result<(String, i64), String> {
+fn login(message: &[u8], config: &OauthKeys, keys: &SigningKeys) -> Result<(String, i64), String> {
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
-    match check(message, Some(rule), Some(keys), now) {
-        Ok(proven) => Ok((proven.principal, proven.ends.expect("an end") / 1000 - NOW)),
-        Err(refused) => Err(refused.why),
+    match check(message, Some(config), Some(keys), now) {
+        Ok(proof) => Ok((proof.principal, proof.expiry_ms.expect("an end") / 1000 - NOW)),
+        Err(rejection) => Err(rejection.detail),
     }
 }
 
-fn in_message(token: &str) -> Vec<u8> {
-    message(&LoginCredentials {
+fn bearer_message(token: &str) -> Vec<u8> {
+    encode_message(&LoginCredentials {
         username: String::new(),
         password: token.as_bytes().to_vec().into(),
     })
@@ -97,11 +99,11 @@ fn claims() -> Value {
 }
 
 #[test]
-fn signatures_of_the_issuers_keys_count() {
+fn only_issuer_signatures_are_accepted() {
     let (ec, rsa) = (Issuer::new(Algorithm::ES256, "e"), Issuer::new(Algorithm::RS256, "r"));
-    let keys = known(&[ec.jwk(), rsa.jwk()]);
+    let keys = signing_keys(&[ec.jwk(), rsa.jwk()]);
     let unknown = Issuer::new(Algorithm::ES256, "e");
-    let rule = rule(&[]);
+    let config = oauth_config(&[]);
     for (issuer, id, expected) in [
         (&ec, Some("e"), Ok(())),
         (&rsa, Some("r"), Ok(())),
@@ -113,18 +115,21 @@ fn signatures_of_the_issuers_keys_count() {
         (&unknown, None, Err("wrong signature")),
     ] {
         let token = issuer.sign(id, &claims());
-        let found = login(&in_message(&token), &rule, &keys);
+        let actual = login(&bearer_message(&token), &config, &keys);
         match expected {
-            Ok(()) => assert_eq!(found, Ok(("User:a".to_owned(), 60))),
-            Err(why) => assert!(found.as_ref().is_err_and(|it| it.contains(why)), "{found:?}"),
+            Ok(()) => assert_eq!(actual, Ok(("User:a".to_owned(), 60))),
+            Err(reason) => {
+                assert!(actual.as_ref().is_err_and(|error| error.contains(reason)), "{actual:?}")
+            }
         }
     }
     let token = ec.sign(None, &claims());
     let mut parts = token.split('.');
-    let (head, body) = (parts.next().unwrap(), parts.next().unwrap());
+    let (header, body) = (parts.next().unwrap(), parts.next().unwrap());
     // {"alg":"none"}
-    for forged in [format!("eyJhbGciOiJub25lIn0.{body}."), format!("{head}.{body}."), body.into()] {
-        login(&in_message(&forged), &rule, &keys).expect_err(&forged);
+    for forged in [format!("eyJhbGciOiJub25lIn0.{body}."), format!("{header}.{body}."), body.into()]
+    {
+        login(&bearer_message(&forged), &config, &keys).expect_err(&forged);
     }
     // The public key, which everybody has, as a password.
     let public = rsa.jwk()["n"].as_str().unwrap().as_bytes().to_vec();
@@ -132,110 +137,117 @@ fn signatures_of_the_issuers_keys_count() {
     let mut header = Header::new(Algorithm::HS256);
     header.kid = Some("r".to_owned());
     let forged = jsonwebtoken::encode(&header, &claims(), &secret).expect("signed");
-    let why = login(&in_message(&forged), &rule, &keys).expect_err("forged");
-    assert!(why.contains("HS256"), "{why}");
+    let reason = login(&bearer_message(&forged), &config, &keys).expect_err("forged");
+    assert!(reason.contains("HS256"), "{reason}");
 }
 
 /// Both machines, as a listener and somebody who has a token.
 #[test]
-fn a_token_gets_its_user_in() {
+fn valid_token_authenticates_its_user() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
     let keys = Arc::new(SigningKeys::default());
     let document = json!({ "keys": [issuer.jwk()] }).to_string();
     keys.replace(document.as_bytes()).expect("valid");
-    let said = |token: String, keys: &Arc<SigningKeys>| {
-        let mut line = Line::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(keys))));
-        let steps = [line.send("handshake 1 OAUTHBEARER"), line.login(1, &in_message(&token))];
-        (steps[1].clone(), line)
+    let log_in = |token: String, keys: &Arc<SigningKeys>| {
+        let mut connection =
+            TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(keys))));
+        let steps = [
+            connection.send("handshake 1 OAUTHBEARER"),
+            connection.login(1, &bearer_message(&token)),
+        ];
+        (steps[1].clone(), connection)
     };
     let mut claims = claims();
-    claims["iat"] = json!(at(0).wall / 1000);
-    claims["exp"] = json!(at(0).wall / 1000 + 60);
-    let (heard, line) = said(issuer.sign(Some("e"), &claims), &keys);
-    assert_eq!((heard.as_str(), line.lifetime), ("0 in User:a", 60_000));
+    claims["iat"] = json!(clock_at(0).wall / 1000);
+    claims["exp"] = json!(clock_at(0).wall / 1000 + 60);
+    let (outcome, connection) = log_in(issuer.sign(Some("e"), &claims), &keys);
+    assert_eq!((outcome.as_str(), connection.lifetime), ("0 in User:a", 60_000));
     assert!(keys.refresh_requested().now_or_never().is_none());
-    let token = in_message(&issuer.sign(Some("new"), &claims));
-    let mut line = Line::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-    line.send("handshake 1 OAUTHBEARER");
-    assert_eq!(line.login(1, &token), "again", "its issuer may have taken another key");
-    let waiting = keys.request_refresh().expect("there is room");
+    let token = bearer_message(&issuer.sign(Some("new"), &claims));
+    let mut connection =
+        TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+    connection.send("handshake 1 OAUTHBEARER");
+    assert_eq!(connection.login(1, &token), "again", "its issuer may have taken another key");
+    let refresh = keys.request_refresh().expect("there is room");
     assert!(keys.refresh_requested().now_or_never().is_some());
     keys.refresh_done();
-    assert!(waiting.now_or_never().is_some() && keys.refresh_requested().now_or_never().is_none());
-    assert_eq!(line.login(1, &token), "0");
-    assert_eq!(&*line.token, INVALID.as_bytes());
+    assert!(refresh.now_or_never().is_some() && keys.refresh_requested().now_or_never().is_none());
+    assert_eq!(connection.login(1, &token), "0");
+    assert_eq!(&*connection.token, INVALID_TOKEN_RESPONSE.as_bytes());
     // Whatever comes then: nobody guesses on without waiting.
-    assert_eq!(line.login(1, b"\x01"), "58 later");
+    assert_eq!(connection.login(1, b"\x01"), "58 later");
     let token = issuer.sign(None, &claims);
     let other = [&b"n,a=b,\x01auth=Bearer "[..], token.as_bytes(), &b"\x01\x01"[..]];
-    let mut line = Line::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-    line.send("handshake 1 OAUTHBEARER");
-    assert_eq!(line.login(1, &other.concat()), "58 later");
+    let mut connection =
+        TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+    connection.send("handshake 1 OAUTHBEARER");
+    assert_eq!(connection.login(1, &other.concat()), "58 later");
 }
 
 #[test]
-fn a_new_key_counts_for_a_login_that_waits_for_it() {
+fn waiting_login_uses_refreshed_key() {
     let (old, new) = (Issuer::new(Algorithm::ES256, "old"), Issuer::new(Algorithm::ES256, "new"));
-    let keys = Arc::new(known(&[old.jwk()]));
-    let now = at(0).wall / 1000;
+    let keys = Arc::new(signing_keys(&[old.jwk()]));
+    let now = clock_at(0).wall / 1000;
     let claims = json!({ "sub": "a", "iat": now, "exp": now + 60 });
-    let token = in_message(&new.sign(Some("new"), &claims));
+    let token = bearer_message(&new.sign(Some("new"), &claims));
     for handshake in ["handshake 1 OAUTHBEARER", "handshake 0 OAUTHBEARER"] {
         keys.replace(json!({ "keys": [old.jwk()] }).to_string().as_bytes()).expect("valid");
-        let mut line = Line::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-        line.send(handshake);
-        let mut say = || match handshake.contains(" 0 ") {
-            true => line.raw(&token),
-            false => line.login(1, &token),
+        let mut connection =
+            TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+        connection.send(handshake);
+        let mut send_token = || match handshake.contains(" 0 ") {
+            true => connection.send_raw(&token),
+            false => connection.login(1, &token),
         };
-        assert_eq!(say(), "again");
-        let both = json!({ "keys": [old.jwk(), new.jwk()] }).to_string();
-        keys.replace(both.as_bytes()).expect("valid");
-        assert!(say().ends_with("in User:a"));
+        assert_eq!(send_token(), "again");
+        let document = json!({ "keys": [old.jwk(), new.jwk()] }).to_string();
+        keys.replace(document.as_bytes()).expect("valid");
+        assert!(send_token().ends_with("in User:a"));
     }
 }
 
 #[test]
-fn a_token_for_the_user_of_this_nodes_own_is_distinguished() {
+fn token_of_node_user_gets_same_user_role() {
     let (issuer, other) = (Issuer::new(Algorithm::ES256, "e"), Issuer::new(Algorithm::ES256, "e"));
-    let keys = Arc::new(known(&[issuer.jwk()]));
+    let keys = Arc::new(signing_keys(&[issuer.jwk()]));
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
-    let is_same = |user: &str| {
+    let is_same_user = |user: &str| {
         let mut claims = claims();
         claims["sub"] = json!(user);
-        let message = in_message(&issuer.sign(None, &claims));
-        check(&message, Some(&rule(&[])), Some(&keys), now)
-            .map(|it| it.role == LoginRole::SameUser)
+        let message = bearer_message(&issuer.sign(None, &claims));
+        check(&message, Some(&oauth_config(&[])), Some(&keys), now)
+            .map(|proof| proof.role == LoginRole::SameUser)
             .ok()
     };
-    assert_eq!(is_same("a"), Some(false), "it has no token itself");
-    let own = |issuer: &Issuer| {
+    assert_eq!(is_same_user("a"), Some(false), "it has no token itself");
+    let set_own_token = |issuer: &Issuer| {
         // A new one may be on its way.
-        let over = json!({ "sub": "a", "iat": NOW - 99, "exp": NOW - 50 });
-        keys.set_own_token(issuer.sign(None, &over).into_bytes().into());
+        let expired = json!({ "sub": "a", "iat": NOW - 99, "exp": NOW - 50 });
+        keys.set_own_token(issuer.sign(None, &expired).into_bytes().into());
     };
-    own(&other);
-    assert_eq!(is_same("a"), Some(false), "its issuer is not accepted here");
-    own(&issuer);
-    assert_eq!((is_same("a"), is_same("b")), (Some(true), Some(false)));
+    set_own_token(&other);
+    assert_eq!(is_same_user("a"), Some(false), "its issuer is not accepted here");
+    set_own_token(&issuer);
+    assert_eq!((is_same_user("a"), is_same_user("b")), (Some(true), Some(false)));
 }
 
 #[test]
 fn claims_are_evaluated_as_kafka_does() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
-    let keys = known(&[issuer.jwk()]);
+    let keys = signing_keys(&[issuer.jwk()]);
     let audience: &[(&str, &str)] = &[("expected.audience", "x, y")];
-    let nobody = Value::Null;
-    for (more, claim, value, expected) in [
-        (&[][..], "exp", nobody.clone(), Some("has no expiry time")),
-        (&[], "iat", nobody.clone(), Some("has no issue time")),
+    let null = Value::Null;
+    for (overrides, claim, value, expected) in [
+        (&[][..], "exp", null.clone(), Some("has no expiry time")),
+        (&[], "iat", null.clone(), Some("has no issue time")),
         (&[], "exp", json!("soon"), Some("has no valid time in exp")),
         (&[], "exp", json!(NOW - 11), Some("expires before its issue time")),
         (&[], "exp", json!(NOW), None),
         (&[("clock.skew.seconds", "0")], "exp", json!(NOW), Some("is over")),
         (&[], "nbf", json!(NOW + 30), None),
         (&[], "nbf", json!(NOW + 31), Some("is not valid yet")),
-        (&[], "sub", nobody.clone(), Some("has no user in its claim sub")),
+        (&[], "sub", null.clone(), Some("has no user in its claim sub")),
         (&[], "sub", json!(" "), Some("has no user")),
         (&[], "sub", json!(7), Some("has no text in sub")),
         (&[], "jti", json!(7), Some("has no text in jti")),
@@ -257,12 +269,12 @@ fn claims_are_evaluated_as_kafka_does() {
             json!("j"),
             Some("has the issuer j, not the expected"),
         ),
-        (&[("expected.issuer", "i")], "iss", nobody.clone(), Some("has the issuer none")),
+        (&[("expected.issuer", "i")], "iss", null.clone(), Some("has the issuer none")),
         (&[], "aud", json!("x"), None),
         (audience, "aud", json!("y"), None),
         (audience, "aud", json!(["z", "x"]), None),
         (audience, "aud", json!(["z"]), Some("has the audience z, none of expected")),
-        (audience, "aud", nobody.clone(), Some("has the audience none")),
+        (audience, "aud", null.clone(), Some("has the audience none")),
         (audience, "aud", json!(7), Some("has an invalid aud")),
         (audience, "aud", json!(["x", 7]), Some("has an invalid aud")),
     ] {
@@ -271,20 +283,21 @@ fn claims_are_evaluated_as_kafka_does() {
         if value.is_null() {
             claims.as_object_mut().unwrap().remove(claim);
         }
-        let found = login(&in_message(&issuer.sign(None, &claims)), &rule(more), &keys);
-        match (found, expected) {
+        let actual =
+            login(&bearer_message(&issuer.sign(None, &claims)), &oauth_config(overrides), &keys);
+        match (actual, expected) {
             (Ok((user, _)), None) => assert_eq!(user, "User:a"),
-            (Err(why), Some(expected)) => assert!(why.contains(expected), "{why}"),
-            other => panic!("{more:?} {claim}: {value}: {other:?}"),
+            (Err(reason), Some(expected)) => assert!(reason.contains(expected), "{reason}"),
+            other => panic!("{overrides:?} {claim}: {value}: {other:?}"),
         }
     }
 }
 
 /// As Java's `String.trim`.
 #[test]
-fn a_user_name_loses_only_the_blanks_that_it_loses_in_kafka() {
+fn user_name_is_trimmed_as_in_kafka() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
-    let keys = known(&[issuer.jwk()]);
+    let keys = signing_keys(&[issuer.jwk()]);
     for (sub, user) in [
         (" a\t\n", "User:a"),
         ("\u{1}a", "User:a"),
@@ -294,19 +307,19 @@ fn a_user_name_loses_only_the_blanks_that_it_loses_in_kafka() {
     ] {
         let mut claims = claims();
         claims["sub"] = json!(sub);
-        let found = login(&in_message(&issuer.sign(None, &claims)), &rule(&[]), &keys);
-        assert_eq!(found.map(|(user, _)| user).as_deref(), Ok(user));
+        let actual = login(&bearer_message(&issuer.sign(None, &claims)), &oauth_config(&[]), &keys);
+        assert_eq!(actual.map(|(user, _)| user).as_deref(), Ok(user));
     }
 }
 
 #[test]
-fn messages() {
+fn bearer_messages_are_parsed() {
     let read = |text: &'static str| {
-        OauthBearerMessage::read(text.as_bytes()).map(|it| (it.authzid, it.token))
+        OauthBearerMessage::parse(text.as_bytes()).map(|message| (message.authzid, message.token))
     };
     assert_eq!(read("n,,\u{1}auth=Bearer t\u{1}\u{1}"), Some(("", "t")));
     assert_eq!(read("n,a=u,\u{1}x=y\u{1}auth=bearer  t.u\u{1}\u{1}"), Some(("u", "t.u")));
-    for wrong in [
+    for invalid in [
         "",
         "\u{1}",
         "n,,\u{1}auth=Bearer t\u{1}",
@@ -316,23 +329,26 @@ fn messages() {
         "y,,\u{1}auth=Bearer t\u{1}\u{1}",
         "n,u,\u{1}auth=Bearer t\u{1}\u{1}",
     ] {
-        assert_eq!(read(wrong), None, "{wrong:?}");
+        assert_eq!(read(invalid), None, "{invalid:?}");
     }
 }
 
 #[test]
-fn a_document_may_have_keys_of_other_kinds() {
+fn jwks_keys_of_other_types_are_ignored() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
-    let mut sealing = issuer.jwk();
-    sealing["use"] = "enc".into();
-    let keys = json!({ "keys": [{ "kty": "new", "kid": 7 }, issuer.jwk(), sealing, 5] });
-    let known = SigningKeys::default();
-    assert_eq!(known.replace(keys.to_string().as_bytes()), Ok(1));
-    for wrong in ["", "[]", "{}", "{\"keys\": []}", "{\"keys\": [{\"kty\": \"oct\"}]}"] {
-        known.replace(wrong.as_bytes()).expect_err(wrong);
+    let mut encryption_key = issuer.jwk();
+    encryption_key["use"] = "enc".into();
+    let keys = json!({ "keys": [{ "kty": "new", "kid": 7 }, issuer.jwk(), encryption_key, 5] });
+    let signing_keys = SigningKeys::default();
+    assert_eq!(signing_keys.replace(keys.to_string().as_bytes()), Ok(1));
+    for invalid in ["", "[]", "{}", "{\"keys\": []}", "{\"keys\": [{\"kty\": \"oct\"}]}"] {
+        signing_keys.replace(invalid.as_bytes()).expect_err(invalid);
     }
-    let many = json!({ "keys": vec![issuer.jwk(); 101] }).to_string();
-    known.replace(many.as_bytes()).expect_err("too many");
+    let too_many = json!({ "keys": vec![issuer.jwk(); 101] }).to_string();
+    signing_keys.replace(too_many.as_bytes()).expect_err("too many");
     let token = issuer.sign(Some("e"), &claims());
-    assert!(login(&in_message(&token), &rule(&[]), &known).is_ok(), "the keys before stay");
+    assert!(
+        login(&bearer_message(&token), &oauth_config(&[]), &signing_keys).is_ok(),
+        "the keys before stay"
+    );
 }

@@ -3,9 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{ServerFirst, escape, signed, xor};
+use super::{ServerFirst, auth_message, escape, xor};
 use crate::rules::derive_scram_keys::{ITERATIONS, ScramHash};
-use crate::sasl::is_same;
+use crate::sasl::constant_time_eq;
 use crate::settings::sasl::LoginCredentials;
 
 /// No channel binding: `n,,` in base64.
@@ -33,38 +33,39 @@ impl ScramClientFirst {
     }
 
     /// The first message.
-    pub(in crate::sasl) fn first(&self) -> Vec<u8> {
+    pub(in crate::sasl) fn first_message(&self) -> Vec<u8> {
         format!("n,,{}", self.bare).into_bytes()
     }
 
     /// The second message, and the expected response of the server.
-    pub(in crate::sasl) fn second(
+    pub(in crate::sasl) fn final_message(
         &self,
         login: &LoginCredentials,
-        answer: &[u8],
+        response: &[u8],
     ) -> Result<(Vec<u8>, ScramServerSignature), String> {
-        const UNREADABLE: &str = "its SCRAM message is invalid";
-        let server_first = std::str::from_utf8(answer).map_err(|_| UNREADABLE)?;
-        let first = ServerFirst::read(server_first).ok_or(UNREADABLE)?;
-        if !first.nonce.starts_with(&self.nonce) || first.nonce.len() == self.nonce.len() {
+        const INVALID_MESSAGE: &str = "its SCRAM message is invalid";
+        let server_first = std::str::from_utf8(response).map_err(|_| INVALID_MESSAGE)?;
+        let challenge = ServerFirst::parse(server_first).ok_or(INVALID_MESSAGE)?;
+        if !challenge.nonce.starts_with(&self.nonce) || challenge.nonce.len() == self.nonce.len() {
             return Err("its nonce does not begin with this node's".to_owned());
         }
         let allowed = *ITERATIONS.start()..=ITERATIONS_MAX;
-        if !allowed.contains(&first.iterations) {
+        if !allowed.contains(&challenge.iterations) {
             return Err(format!(
                 "it requests {} iterations, more than the limit",
-                first.iterations
+                challenge.iterations
             ));
         }
         let password = &login.password.0;
-        let salted = self.mechanism.salted_password(password, &first.salt, first.iterations);
-        let without_proof = format!("{NO_BINDING},r={}", first.nonce);
-        let signed = signed(&self.bare, server_first, &without_proof);
+        let salted =
+            self.mechanism.salted_password(password, &challenge.salt, challenge.iterations);
+        let without_proof = format!("{NO_BINDING},r={}", challenge.nonce);
+        let signed_bytes = auth_message(&self.bare, server_first, &without_proof);
         let client_key = self.mechanism.hmac(&salted, b"Client Key");
-        let signature = self.mechanism.hmac(&self.mechanism.hash(&client_key), &signed);
+        let signature = self.mechanism.hmac(&self.mechanism.hash(&client_key), &signed_bytes);
         let proof = STANDARD.encode(xor(&client_key, &signature));
         let server_key = self.mechanism.hmac(&salted, b"Server Key");
-        let expected = ScramServerSignature(self.mechanism.hmac(&server_key, &signed));
+        let expected = ScramServerSignature(self.mechanism.hmac(&server_key, &signed_bytes));
         Ok((format!("{without_proof},p={proof}").into_bytes(), expected))
     }
 }
@@ -74,8 +75,9 @@ pub(in crate::sasl) struct ScramServerSignature(Vec<u8>);
 
 impl ScramServerSignature {
     /// Whether the server's last message contains it.
-    pub(in crate::sasl) fn is(&self, answer: &[u8]) -> bool {
-        let signature = answer.strip_prefix(b"v=").and_then(|it| STANDARD.decode(it).ok());
-        signature.is_some_and(|signature| is_same(&signature, &self.0))
+    pub(in crate::sasl) fn matches(&self, response: &[u8]) -> bool {
+        let signature =
+            response.strip_prefix(b"v=").and_then(|encoded| STANDARD.decode(encoded).ok());
+        signature.is_some_and(|signature| constant_time_eq(&signature, &self.0))
     }
 }

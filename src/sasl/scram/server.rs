@@ -6,12 +6,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{ClientFinal, ClientFirst, signed, unseal};
+use super::{ClientFinal, ClientFirst, auth_message, recover_client_key};
 use crate::ids::Secret;
 use crate::metrics::LoginFailure;
 use crate::rules::derive_scram_keys::{ITERATIONS, ScramHash};
 use crate::sasl::verify_credentials::{LoginRejection, VerificationContext, VerifiedProof};
-use crate::sasl::{DelegationTokenCredential, LoginRole, ScramCredential, is_same, name_for_log};
+use crate::sasl::{
+    DelegationTokenCredential, LoginRole, ScramCredential, constant_time_eq, name_for_log,
+};
 use crate::settings::sasl::{EnabledMechanism, Mechanism};
 
 /// A login after the server's first message.
@@ -25,7 +27,7 @@ pub(in crate::sasl) struct ScramChallenge {
     /// Whether the metadata log has one.
     is_stored: bool,
     /// The passwords of other controllers, if this is the user with which this node logs in to them.
-    controllers: Vec<Secret>,
+    controller_passwords: Vec<Secret>,
     token: Option<DelegationTokenCredential>,
     is_token: bool,
     /// The server's part of the nonce.
@@ -40,48 +42,52 @@ impl ScramChallenge {
         mechanism: ScramHash,
         message: &[u8],
         enabled: &EnabledMechanism,
-        VerificationContext { users, common, now, .. }: &VerificationContext<'_>,
+        VerificationContext { users, shared, now, .. }: &VerificationContext<'_>,
     ) -> Result<(Self, Vec<u8>), LoginRejection> {
-        let first = ClientFirst::read(message).ok_or_else(unreadable)?;
-        let user = first.user;
-        if first.authzid.is_some_and(|authzid| authzid != user) {
-            return Err(LoginRejection::for_another(&user));
+        let client_first = ClientFirst::parse(message).ok_or_else(malformed_message)?;
+        let user = client_first.user;
+        if client_first.authzid.is_some_and(|authzid| authzid != user) {
+            return Err(LoginRejection::authzid_mismatch(&user));
         }
-        let token = first.is_token.then(|| users.token(&user)).flatten();
+        let token = client_first.is_token.then(|| users.token(&user)).flatten();
         let token = token.filter(|token| token.ends > now.wall);
-        let stored = match first.is_token {
+        let stored = match client_first.is_token {
             true => None,
-            false => {
-                users.scram(&user, mechanism).filter(|it| it.iterations >= *ITERATIONS.start())
-            }
+            false => users
+                .scram(&user, mechanism)
+                .filter(|credential| credential.iterations >= *ITERATIONS.start()),
         };
-        let own = enabled.own.as_ref().filter(|own| !first.is_token && own.username == user);
-        let controllers = own.into_iter().flat_map(|own| {
-            [&own.password].into_iter().chain(&enabled.secondary_password).cloned()
+        let node_login = enabled
+            .own
+            .as_ref()
+            .filter(|node_login| !client_first.is_token && node_login.username == user);
+        let controller_passwords = node_login.into_iter().flat_map(|node_login| {
+            [&node_login.password].into_iter().chain(&enabled.secondary_password).cloned()
         });
         let is_stored = stored.is_some();
         let credential = stored.unwrap_or_else(|| ScramCredential {
-            salt: common.fake_salt(&user).into(),
+            salt: shared.fake_salt(&user).into(),
             iterations: *ITERATIONS.start(),
             ..ScramCredential::default()
         });
-        let nonce = common.nonce();
+        let nonce = shared.nonce();
         let salt = STANDARD.encode(&credential.salt.0);
-        let server_first = format!("r={}{nonce},s={salt},i={}", first.nonce, credential.iterations);
-        let answer = server_first.clone().into_bytes();
+        let server_first =
+            format!("r={}{nonce},s={salt},i={}", client_first.nonce, credential.iterations);
+        let response = server_first.clone().into_bytes();
         let challenge = Self {
             mechanism,
             credential,
             is_stored,
-            controllers: controllers.collect(),
+            controller_passwords: controller_passwords.collect(),
             token,
-            is_token: first.is_token,
+            is_token: client_first.is_token,
             nonce,
-            bare: first.bare.to_owned(),
+            bare: client_first.bare.to_owned(),
             server_first,
             user,
         };
-        Ok((challenge, answer))
+        Ok((challenge, response))
     }
 
     /// Checks the proof, and returns the signature that proves the server's knowledge of the password.
@@ -90,58 +96,69 @@ impl ScramChallenge {
         message: &[u8],
         verification: &VerificationContext<'_>,
     ) -> Result<(Vec<u8>, VerifiedProof), LoginRejection> {
-        let last = ClientFinal::read(message).ok_or_else(unreadable)?;
+        let client_final = ClientFinal::parse(message).ok_or_else(malformed_message)?;
         // librdkafka up to 2.0 puts its own part before both. Kafka checks only the end as well
         // (`ScramSaslServer.evaluateResponse`, 4.3.1).
-        if !last.nonce.ends_with(&self.nonce) {
+        if !client_final.nonce.ends_with(&self.nonce) {
             return Err(LoginRejection::without_text(
                 "its nonce differs from the server's".to_owned(),
             )
             .with_reason(LoginFailure::Malformed));
         }
-        let signed = signed(&self.bare, &self.server_first, last.without_proof);
-        let proves = |credential: &ScramCredential| {
+        let signed_bytes = auth_message(&self.bare, &self.server_first, client_final.without_proof);
+        let verify_proof = |credential: &ScramCredential| {
             let stored_key = &credential.stored_key.0;
-            let key = unseal(self.mechanism, stored_key, &signed, &last.proof)?;
-            let is_it = is_same(&self.mechanism.hash(&key), stored_key);
-            is_it.then(|| self.mechanism.hmac(&credential.server_key.0, &signed))
+            let key =
+                recover_client_key(self.mechanism, stored_key, &signed_bytes, &client_final.proof)?;
+            let is_match = constant_time_eq(&self.mechanism.hash(&key), stored_key);
+            is_match.then(|| self.mechanism.hmac(&credential.server_key.0, &signed_bytes))
         };
         let derive = |password: &Secret| {
             let ScramCredential { salt, iterations, .. } = &self.credential;
-            verification.common.derive(self.mechanism, &self.user, password, &salt.0, *iterations)
+            verification.shared.derive_credential(
+                self.mechanism,
+                &self.user,
+                password,
+                &salt.0,
+                *iterations,
+            )
         };
-        let (signature, proven) =
-            if let Some(DelegationTokenCredential { owner, hmac, ends }) = &self.token {
+        let (signature, proof) =
+            if let Some(DelegationTokenCredential { owner, hmac, ends: expiry_ms }) = &self.token {
                 let password = STANDARD.encode(&hmac.0).into_bytes().into();
-                let proven = VerifiedProof {
+                let proof = VerifiedProof {
                     principal: owner.clone(),
                     token_authenticated: true,
-                    ends: Some(*ends),
+                    expiry_ms: Some(*expiry_ms),
                     role: LoginRole::User,
                 };
-                (proves(&derive(&password)), proven)
-            } else if let Some(signature) = proves(&self.credential) {
+                (verify_proof(&derive(&password)), proof)
+            } else if let Some(signature) = verify_proof(&self.credential) {
                 let stored_key = &self.credential.stored_key.0;
-                let is_own = |password| is_same(&derive(password).stored_key.0, stored_key);
-                let is_controller = self.controllers.iter().any(is_own);
+                let matches_stored_key =
+                    |password| constant_time_eq(&derive(password).stored_key.0, stored_key);
+                let is_controller = self.controller_passwords.iter().any(matches_stored_key);
                 let role = if is_controller { LoginRole::Controller } else { LoginRole::User };
                 (Some(signature), VerifiedProof::user(&self.user, role))
             } else {
-                let signature = self.controllers.iter().find_map(|it| proves(&derive(it)));
+                let signature = self
+                    .controller_passwords
+                    .iter()
+                    .find_map(|password| verify_proof(&derive(password)));
                 if signature.is_some() && !verification.is_controller_client {
-                    return Err(self.for_controllers_only());
+                    return Err(self.controller_only_rejection());
                 }
                 (signature, VerifiedProof::user(&self.user, LoginRole::ControllerOnly))
             };
         let signature = signature.ok_or_else(|| {
             LoginRejection::without_text(self.failure_reason(verification.is_controller_client))
         })?;
-        Ok((format!("v={}", STANDARD.encode(signature)).into_bytes(), proven))
+        Ok((format!("v={}", STANDARD.encode(signature)).into_bytes(), proof))
     }
 
     /// Refuses a client that is no controller but uses a password that is only valid between controllers.
     /// Kafka refuses it in the same way, because it is not in the metadata log.
-    fn for_controllers_only(&self) -> LoginRejection {
+    fn controller_only_rejection(&self) -> LoginRejection {
         let user = name_for_log(&self.user);
         if self.is_stored {
             return LoginRejection::without_text(format!(
@@ -165,13 +182,13 @@ impl ScramChallenge {
     /// The reason for the log, which may reveal whether the user exists.
     fn failure_reason(&self, is_controller_client: bool) -> String {
         let user = name_for_log(&self.user);
-        let is_own_user = !self.controllers.is_empty();
-        match (self.is_token, self.is_stored || is_own_user) {
+        let is_node_user = !self.controller_passwords.is_empty();
+        match (self.is_token, self.is_stored || is_node_user) {
             (true, _) if self.token.is_some() => {
                 format!("the proof for delegation token {user} is wrong")
             }
             (true, _) => format!("delegation token {user} does not exist or has expired"),
-            (false, true) if is_own_user && is_controller_client => format!(
+            (false, true) if is_node_user && is_controller_client => format!(
                 "the password of user {user} is wrong: another controller has a different one in its sasl.jaas.config. Until all \
                  have the same, add secondary_password=\"...\" with that one to the sasl.jaas.config of this node"
             ),
@@ -181,7 +198,7 @@ impl ScramChallenge {
     }
 }
 
-fn unreadable() -> LoginRejection {
-    let why = "its SCRAM message is invalid".to_owned();
-    LoginRejection::without_text(why).with_reason(LoginFailure::Malformed)
+fn malformed_message() -> LoginRejection {
+    let reason = "its SCRAM message is invalid".to_owned();
+    LoginRejection::without_text(reason).with_reason(LoginFailure::Malformed)
 }

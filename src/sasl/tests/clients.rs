@@ -8,72 +8,80 @@ use crate::sasl::scram::client::ScramClientFirst;
 use crate::settings::sasl::LoginCredentials;
 
 /// Lets them talk until the client is in or one of them gives up.
-fn talk(
+fn run_exchange(
     client: &mut SaslClient,
     server: &mut SaslServer,
-    people: &People,
+    credentials: &TestCredentials,
 ) -> Result<AuthenticatedPrincipal, String> {
     let mut request = client.begin();
     for _ in 0..5 {
-        let (answer, who) = match server.take(request, people, at(0)) {
-            SaslServerStep::Send(answer) => (answer, None),
-            SaslServerStep::Authenticated(answer, who) => (answer, Some(who)),
-            SaslServerStep::Close(DelayedAuthFailure { answer: Some(answer), .. }) => {
-                (answer, None)
+        let (response, identity) = match server.take(request, credentials, clock_at(0)) {
+            SaslServerStep::Send(response) => (response, None),
+            SaslServerStep::Authenticated(response, identity) => (response, Some(identity)),
+            SaslServerStep::Close(DelayedAuthFailure { answer: Some(response), .. }) => {
+                (response, None)
             }
             SaslServerStep::Again => panic!("there are no tokens"),
             SaslServerStep::Close(_) => return Err(client.closed()),
         };
-        match client.next(answer)? {
+        match client.next(response)? {
             SaslClientStep::Send(next) => request = next,
             SaslClientStep::Authenticated { renew_after_ms } => {
-                let who = who.expect("both know it");
-                let end = who.session_ends.map(|end| end.ms_since(at(0).ticks));
+                let identity = identity.expect("both know it");
+                let end = identity.session_ends.map(|end| end.ms_since(clock_at(0).ticks));
                 assert_eq!(end.is_some(), renew_after_ms.is_some());
-                if let (Some(end), Some(renewed)) = (end, renew_after_ms) {
-                    assert!((end * 85 / 100..=end * 95 / 100).contains(&renewed), "{renewed}");
+                if let (Some(end), Some(renewal_ms)) = (end, renew_after_ms) {
+                    assert!(
+                        (end * 85 / 100..=end * 95 / 100).contains(&renewal_ms),
+                        "{renewal_ms}"
+                    );
                 }
-                return Ok(who);
+                return Ok(identity);
             }
         }
     }
     panic!("a login has no end");
 }
 
-fn meet(
-    dialled: Mechanism,
-    people: &People,
-    more: &[(&str, &str)],
+fn log_in(
+    outbound: Mechanism,
+    credentials: &TestCredentials,
+    overrides: &[(&str, &str)],
 ) -> Result<AuthenticatedPrincipal, String> {
-    let mut client = SaslClient::new(&keys(dialled, &[]), [3; 32]).expect("it dials");
-    let mut server = server(more);
-    let first = talk(&mut client, &mut server, people)?;
-    if first.session_ends.is_some() {
-        assert_eq!(talk(&mut client, &mut server, people), Ok(first.clone()), "renewed");
+    let mut client = SaslClient::new(&keys(outbound, &[]), [3; 32]).expect("it dials");
+    let mut server = server(overrides);
+    let client_first = run_exchange(&mut client, &mut server, credentials)?;
+    if client_first.session_ends.is_some() {
+        assert_eq!(
+            run_exchange(&mut client, &mut server, credentials),
+            Ok(client_first.clone()),
+            "renewed"
+        );
     }
-    Ok(first)
+    Ok(client_first)
 }
 
 #[test]
-fn controllers_get_in_by_each_mechanism() {
+fn controllers_authenticate_with_each_mechanism() {
     for mechanism in [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512] {
-        for more in [&[][..], &[("connections.max.reauth.ms", "70003")]] {
+        for overrides in [&[][..], &[("connections.max.reauth.ms", "70003")]] {
             // Nobody leads yet, and no password was ever committed.
-            let who = meet(mechanism, &People::default(), more).expect("it is this node's own");
-            assert_eq!((who.principal.as_str(), who.mechanism), ("User:c", mechanism));
+            let identity = log_in(mechanism, &TestCredentials::default(), overrides)
+                .expect("it is this node's own");
+            assert_eq!((identity.principal.as_str(), identity.mechanism), ("User:c", mechanism));
             // With SCRAM, Kafka would refuse a user without a credential.
             let is_user = mechanism == Mechanism::Plain;
             let role = if is_user { LoginRole::Controller } else { LoginRole::ControllerOnly };
-            assert_eq!((who.role, who.token_authenticated), (role, false));
+            assert_eq!((identity.role, identity.token_authenticated), (role, false));
         }
     }
 }
 
 /// The other side logs in as `c` with the password `s`, or `p` by PLAIN.
 #[test]
-fn only_the_password_of_the_controllers_own_entry_makes_a_controller() {
+fn controller_role_requires_the_jaas_entry_password() {
     use LoginRole::{Controller, ControllerOnly, User};
-    const AT: &str = "listener.name.c.scram-sha-512.sasl.jaas.config";
+    const SCRAM_JAAS_KEY: &str = "listener.name.c.scram-sha-512.sasl.jaas.config";
     let scram = Mechanism::ScramSha512;
     for (committed, entry, role) in [
         (Some("s"), "username=c password=s", Some(Controller)),
@@ -89,14 +97,16 @@ fn only_the_password_of_the_controllers_own_entry_makes_a_controller() {
         (Some("s"), "username=other password=s", Some(User)),
         (None, "username=other password=s secondary_password=s", None),
     ] {
-        let people = committed.iter().fold(People::default(), |people, password| {
-            people.with("c", ScramHash::Sha512, password)
-        });
+        let credentials =
+            committed.iter().fold(TestCredentials::default(), |credentials, password| {
+                credentials.with_user("c", ScramHash::Sha512, password)
+            });
         let entry = format!("{SCRAM} {entry};");
-        let found = meet(scram, &people, &[(AT, &entry)]).map(|who| who.role);
-        assert_eq!(found.as_ref().ok(), role.as_ref(), "{committed:?}, {entry}: {found:?}");
+        let actual =
+            log_in(scram, &credentials, &[(SCRAM_JAAS_KEY, &entry)]).map(|identity| identity.role);
+        assert_eq!(actual.as_ref().ok(), role.as_ref(), "{committed:?}, {entry}: {actual:?}");
     }
-    const PLAIN_AT: &str = "listener.name.c.plain.sasl.jaas.config";
+    const PLAIN_JAAS_KEY: &str = "listener.name.c.plain.sasl.jaas.config";
     for (entry, role) in [
         ("username=c password=p user_c=p", Some(Controller)),
         ("username=c password=new user_c=p", Some(User)),
@@ -106,37 +116,47 @@ fn only_the_password_of_the_controllers_own_entry_makes_a_controller() {
         ("username=other password=new user_c=new secondary_password=p", None),
     ] {
         let entry = format!("{PLAIN} {entry};");
-        let found = meet(Mechanism::Plain, &People::default(), &[(PLAIN_AT, &entry)]);
-        let found = found.map(|who| who.role);
-        assert_eq!(found.as_ref().ok(), role.as_ref(), "{entry}: {found:?}");
+        let actual =
+            log_in(Mechanism::Plain, &TestCredentials::default(), &[(PLAIN_JAAS_KEY, &entry)]);
+        let actual = actual.map(|identity| identity.role);
+        assert_eq!(actual.as_ref().ok(), role.as_ref(), "{entry}: {actual:?}");
     }
 }
 
 /// Kafka refuses it, too.
 #[test]
-fn a_password_that_is_only_in_the_controllers_files_admits_no_client() {
-    let same = |text| text;
+fn controller_only_password_is_rejected_for_clients() {
+    let unchanged = |text| text;
     for committed in [None, Some("new")] {
-        let mut line = Line::new(server(&[]));
+        let mut connection = TestConnection::new(server(&[]));
         if let Some(password) = committed {
-            line.people = People::default().with("c", ScramHash::Sha256, password);
-            assert_eq!(scram(&mut line, "n,,n=c,r=x", password, same), "0 in User:c");
-            line.server = server(&[]);
+            connection.credentials =
+                TestCredentials::default().with_user("c", ScramHash::Sha256, password);
+            assert_eq!(
+                scram_login(&mut connection, "n,,n=c,r=x", password, unchanged),
+                "0 in User:c"
+            );
+            connection.server = server(&[]);
         }
-        assert_eq!(scram(&mut line, "n,,n=c,r=x", "s", same), "58 later", "{committed:?}");
+        assert_eq!(
+            scram_login(&mut connection, "n,,n=c,r=x", "s", unchanged),
+            "58 later",
+            "{committed:?}"
+        );
     }
     // A command says what to do instead.
     let mut command = SaslKeys::clone(&keys(Mechanism::ScramSha256, &[]));
     command.enabled.clear();
     let mut client = SaslClient::new(&command, [3; 32]).expect("it dials");
-    let error = talk(&mut client, &mut server(&[]), &People::default()).expect_err("refused");
+    let error = run_exchange(&mut client, &mut server(&[]), &TestCredentials::default())
+        .expect_err("refused");
     assert!(error.contains("kafka-configs --alter --entity-type users --entity-name c"), "{error}");
 }
 
 #[test]
-fn a_client_says_what_has_to_change() {
+fn client_error_names_the_misconfiguration() {
     let entry = format!("{PLAIN} user_c=other;");
-    for (dialled, more, expected) in [
+    for (outbound, overrides, expected) in [
         (
             Mechanism::Plain,
             ("listener.name.c.plain.sasl.jaas.config", entry.as_str()),
@@ -148,90 +168,100 @@ fn a_client_says_what_has_to_change() {
             "its sasl.enabled.mechanisms lack SCRAM-SHA-256; they are SCRAM-SHA-512, PLAIN",
         ),
     ] {
-        let dials = ("sasl.mechanism.controller.protocol", "SCRAM-SHA-512");
-        let error = meet(dialled, &People::default(), &[dials, more]).expect_err(expected);
+        let outbound_setting = ("sasl.mechanism.controller.protocol", "SCRAM-SHA-512");
+        let error = log_in(outbound, &TestCredentials::default(), &[outbound_setting, overrides])
+            .expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
     let mut client = SaslClient::new(&keys(Mechanism::Plain, &[]), [3; 32]).expect("it dials");
     client.correlation = 6;
     client.begin();
     // What a listener without SASL answers.
-    let answer = Bytes::from_static(b"\0\0\0\x07\0\x22\0\0\0\0");
-    let error = client.next(answer).expect_err("no SASL");
+    let response = Bytes::from_static(b"\0\0\0\x07\0\x22\0\0\0\0");
+    let error = client.next(response).expect_err("no SASL");
     assert!(error.contains("does not use SASL"), "{error}");
-    for answer in ["", "\0\0\0\u{1}\0\0\0\0\0\0", "\0\0\0\n\0\0\u{7f}\0\0\0"] {
+    for response in ["", "\0\0\0\u{1}\0\0\0\0\0\0", "\0\0\0\n\0\0\u{7f}\0\0\0"] {
         client.begin();
-        client.next(Bytes::from_static(answer.as_bytes())).expect_err(answer);
+        client.next(Bytes::from_static(response.as_bytes())).expect_err(response);
     }
 }
 
 #[test]
-fn a_server_must_know_the_password_too() {
+fn client_rejects_forged_server_signature() {
     let mut client =
         SaslClient::new(&keys(Mechanism::ScramSha256, &[]), [3; 32]).expect("it dials");
     let mut server = server(&[]);
     let mut frame = client.begin();
     for _ in 0..2 {
-        let SaslServerStep::Send(answer) = server.take(frame, &People::default(), at(0)) else {
+        let SaslServerStep::Send(response) =
+            server.take(frame, &TestCredentials::default(), clock_at(0))
+        else {
             panic!("a step is missing");
         };
-        let SaslClientStep::Send(next) = client.next(answer).expect("so far it is right") else {
+        let SaslClientStep::Send(next) = client.next(response).expect("so far it is right") else {
             panic!("a step is missing");
         };
         frame = next;
     }
-    let SaslServerStep::Authenticated(answer, _) = server.take(frame, &People::default(), at(0))
+    let SaslServerStep::Authenticated(response, _) =
+        server.take(frame, &TestCredentials::default(), clock_at(0))
     else {
         panic!("it is in");
     };
-    let mut forged = answer.to_vec();
-    let place = forged.windows(2).position(|it| it == b"v=").expect("a signature");
-    forged[place + 2] ^= 1;
+    let mut forged = response.to_vec();
+    let index = forged.windows(2).position(|window| window == b"v=").expect("a signature");
+    forged[index + 2] ^= 1;
     let error = client.next(forged.into()).expect_err("forged");
     assert!(error.contains("does not know the password itself"), "{error}");
 }
 
 /// One SCRAM login by hand. `change` is applied to the second message's text before its proof.
-fn scram(line: &mut Line, first: &str, password: &str, change: fn(String) -> String) -> String {
+fn scram_login(
+    connection: &mut TestConnection,
+    client_first: &str,
+    password: &str,
+    change: fn(String) -> String,
+) -> String {
     let mechanism = ScramHash::Sha256;
-    assert_eq!(line.send("handshake 1 SCRAM-SHA-256"), "0");
-    let begun = line.login(1, first.as_bytes());
-    if begun != "0" {
-        return begun;
+    assert_eq!(connection.send("handshake 1 SCRAM-SHA-256"), "0");
+    let outcome = connection.login(1, client_first.as_bytes());
+    if outcome != "0" {
+        return outcome;
     }
-    let server_first = String::from_utf8(line.token.to_vec()).unwrap();
-    let read = scram::ServerFirst::read(&server_first).expect("a challenge");
-    let without_proof = change(format!("c=biws,r={}", read.nonce));
-    let bare = first.splitn(3, ',').last().unwrap();
+    let server_first = String::from_utf8(connection.token.to_vec()).unwrap();
+    let challenge = scram::ServerFirst::parse(&server_first).expect("a challenge");
+    let without_proof = change(format!("c=biws,r={}", challenge.nonce));
+    let bare = client_first.splitn(3, ',').last().unwrap();
     let signed = [bare, &server_first, &without_proof].join(",");
-    let salted = mechanism.salted_password(password.as_bytes(), &read.salt, read.iterations);
+    let salted =
+        mechanism.salted_password(password.as_bytes(), &challenge.salt, challenge.iterations);
     let key = mechanism.hmac(&salted, b"Client Key");
     let signature = mechanism.hmac(&mechanism.hash(&key), signed.as_bytes());
     let proof: Vec<u8> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
-    line.login(1, format!("{without_proof},p={}", STANDARD.encode(proof)).as_bytes())
+    connection.login(1, format!("{without_proof},p={}", STANDARD.encode(proof)).as_bytes())
 }
 
 #[test]
-fn scram_takes_and_refuses_what_kafka_does() {
-    let same = |text| text;
-    for (first, password, change, expected) in [
-        ("n,,n=a,r=x", "pw", same as fn(String) -> String, "0 in User:a"),
-        ("n,a=a,n=a,r=x", "pw", same, "0 in User:a"),
-        ("n,a=b,n=a,r=x", "pw", same, "58 later"),
-        ("n,,n=a,r=x,ext=1", "pw", same, "0 in User:a"),
-        ("n,,n=a,r=x,tokenauth=false", "pw", same, "0 in User:a"),
-        ("n,,n=a,r=x,tokenauth=true", "pw", same, "58 later"),
-        ("n,,n=a=2C=3Dö,r=x", "pö", same, "0 in User:a,=ö"),
-        ("n,,n=a,r=x", "wrong", same, "58 later"),
-        ("n,,n=a,r=x", "", same, "58 later"),
-        ("n,,n=nobody,r=x", "pw", same, "58 later"),
-        ("y,,n=a,r=x", "pw", same, "58 later"),
-        ("p=tls-unique,,n=a,r=x", "pw", same, "58 later"),
-        ("n,,m=1,n=a,r=x", "pw", same, "58 later"),
-        ("n,,n=a=2,r=x", "pw", same, "58 later"),
-        ("n,,n=,r=x", "pw", same, "58 later"),
-        ("n,,n=a,r=", "pw", same, "58 later"),
-        ("n,,n=a", "pw", same, "58 later"),
+fn scram_messages_are_validated_as_in_kafka() {
+    let unchanged = |text| text;
+    for (client_first, password, change, expected) in [
+        ("n,,n=a,r=x", "pw", unchanged as fn(String) -> String, "0 in User:a"),
+        ("n,a=a,n=a,r=x", "pw", unchanged, "0 in User:a"),
+        ("n,a=b,n=a,r=x", "pw", unchanged, "58 later"),
+        ("n,,n=a,r=x,ext=1", "pw", unchanged, "0 in User:a"),
+        ("n,,n=a,r=x,tokenauth=false", "pw", unchanged, "0 in User:a"),
+        ("n,,n=a,r=x,tokenauth=true", "pw", unchanged, "58 later"),
+        ("n,,n=a=2C=3Dö,r=x", "pö", unchanged, "0 in User:a,=ö"),
+        ("n,,n=a,r=x", "wrong", unchanged, "58 later"),
+        ("n,,n=a,r=x", "", unchanged, "58 later"),
+        ("n,,n=nobody,r=x", "pw", unchanged, "58 later"),
+        ("y,,n=a,r=x", "pw", unchanged, "58 later"),
+        ("p=tls-unique,,n=a,r=x", "pw", unchanged, "58 later"),
+        ("n,,m=1,n=a,r=x", "pw", unchanged, "58 later"),
+        ("n,,n=a=2,r=x", "pw", unchanged, "58 later"),
+        ("n,,n=,r=x", "pw", unchanged, "58 later"),
+        ("n,,n=a,r=", "pw", unchanged, "58 later"),
+        ("n,,n=a", "pw", unchanged, "58 later"),
         // Lies about the channel do no harm, since nothing is bound to it.
         ("n,,n=a,r=x", "pw", |text| text.replace("biws", "eSws"), "0 in User:a"),
         ("n,,n=a,r=x", "pw", |text| text + ",ext=1", "0 in User:a"),
@@ -239,24 +269,26 @@ fn scram_takes_and_refuses_what_kafka_does() {
         ("n,,n=a,r=x", "pw", |text| text + "x", "58 later"),
         ("n,,n=a,r=x", "pw", |text| text.replace("c=biws,", ""), "58 later"),
     ] {
-        let mut line = Line::new(server(&[]));
-        line.people = People::default().with("a", ScramHash::Sha256, "pw").with(
-            "a,=ö",
-            ScramHash::Sha256,
-            "pö",
+        let mut connection = TestConnection::new(server(&[]));
+        connection.credentials = TestCredentials::default()
+            .with_user("a", ScramHash::Sha256, "pw")
+            .with_user("a,=ö", ScramHash::Sha256, "pö");
+        assert_eq!(
+            scram_login(&mut connection, client_first, password, change),
+            expected,
+            "{client_first} {password}"
         );
-        assert_eq!(scram(&mut line, first, password, change), expected, "{first} {password}");
     }
 }
 
 #[test]
-fn the_scram_challenge_does_not_reveal_which_users_exist() {
+fn scram_challenge_hides_which_users_exist() {
     let challenge = |user: &str| {
-        let mut line = Line::new(server(&[]));
-        line.people = People::default().with("a", ScramHash::Sha256, "pw");
-        line.send("handshake 1 SCRAM-SHA-256");
-        assert_eq!(line.login(1, format!("n,,n={user},r=x").as_bytes()), "0");
-        let text = String::from_utf8(line.token.to_vec()).unwrap();
+        let mut connection = TestConnection::new(server(&[]));
+        connection.credentials = TestCredentials::default().with_user("a", ScramHash::Sha256, "pw");
+        connection.send("handshake 1 SCRAM-SHA-256");
+        assert_eq!(connection.login(1, format!("n,,n={user},r=x").as_bytes()), "0");
+        let text = String::from_utf8(connection.token.to_vec()).unwrap();
         text.split_once(",s=").expect("a salt").1.to_owned()
     };
     assert_eq!(challenge("nobody"), challenge("nobody"));
@@ -265,25 +297,25 @@ fn the_scram_challenge_does_not_reveal_which_users_exist() {
 }
 
 #[test]
-fn weak_hashes_prove_nothing() {
-    let mut line = Line::new(server(&[]));
-    line.people = People::default().with("a", ScramHash::Sha256, "pw");
+fn credential_with_too_few_iterations_is_rejected() {
+    let mut connection = TestConnection::new(server(&[]));
+    connection.credentials = TestCredentials::default().with_user("a", ScramHash::Sha256, "pw");
     let weak = ScramHash::Sha256.salted_password(b"pw", b"salt", 4095);
     let weak = ScramHash::Sha256.credential("a", b"salt".to_vec(), &weak, 4095);
-    line.people.scram.insert(("a".to_owned(), ScramHash::Sha256), weak);
-    assert_eq!(scram(&mut line, "n,,n=a,r=x", "pw", |text| text), "58 later");
+    connection.credentials.scram.insert(("a".to_owned(), ScramHash::Sha256), weak);
+    assert_eq!(scram_login(&mut connection, "n,,n=a,r=x", "pw", |text| text), "58 later");
 }
 
 #[test]
-fn a_delegation_token_speaks_for_its_owner() {
+fn delegation_token_authenticates_as_its_owner() {
     let hmac = b"hmac of id".to_vec();
     let password = STANDARD.encode(&hmac);
-    let token = |ends| DelegationTokenCredential {
+    let token = |expiry_ms| DelegationTokenCredential {
         owner: "User:o".to_owned(),
         hmac: hmac.clone().into(),
-        ends,
+        ends: expiry_ms,
     };
-    for (first, ends, expected) in [
+    for (client_first, expiry_ms, expected) in [
         ("n,,n=id,r=x,tokenauth=true", 5_000, "0 in User:o"),
         ("n,,n=id,r=x", 5_000, "58 later"),
         ("n,,n=id,r=x,tokenauth=true", 0, "58 later"),
@@ -291,37 +323,42 @@ fn a_delegation_token_speaks_for_its_owner() {
         // This node's own name is no token.
         ("n,,n=c,r=x,tokenauth=true", 5_000, "58 later"),
     ] {
-        let mut line = Line::new(server(&[("connections.max.reauth.ms", "9000")]));
-        line.people.tokens.insert("id".to_owned(), token(at(ends).wall));
-        assert_eq!(scram(&mut line, first, &password, |text| text), expected, "{first}");
+        let mut connection = TestConnection::new(server(&[("connections.max.reauth.ms", "9000")]));
+        connection.credentials.tokens.insert("id".to_owned(), token(clock_at(expiry_ms).wall));
+        assert_eq!(
+            scram_login(&mut connection, client_first, &password, |text| text),
+            expected,
+            "{client_first}"
+        );
         if expected.starts_with("0 in") {
-            assert_eq!(line.lifetime, 5_000);
+            assert_eq!(connection.lifetime, 5_000);
         }
     }
 }
 
 /// The example of RFC 7677.
 #[test]
-fn the_messages_are_those_of_the_standard() {
+fn scram_messages_match_rfc_7677() {
     let login =
         LoginCredentials { username: "user".to_owned(), password: b"pencil".to_vec().into() };
-    let proof = ScramClientFirst::new(ScramHash::Sha256, &login, "rOprNGfwEbeRWgbNEkqO".to_owned());
-    assert_eq!(proof.first(), b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
-    let answer =
+    let client =
+        ScramClientFirst::new(ScramHash::Sha256, &login, "rOprNGfwEbeRWgbNEkqO".to_owned());
+    assert_eq!(client.first_message(), b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
+    let response =
         b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-    let (second, expected) = proof.second(&login, answer).expect("valid");
+    let (client_final, expected) = client.final_message(&login, response).expect("valid");
     assert_eq!(
-        String::from_utf8(second).unwrap(),
+        String::from_utf8(client_final).unwrap(),
         "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
          p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
     );
-    assert!(expected.is(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-    assert!(!expected.is(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5="));
-    for wrong in ["r=rOprNGfwEbeRWgbNEkqO,s=YQ==,i=4096", "r=x,s=YQ==,i=4096", "e=other-error"] {
-        assert!(proof.second(&login, wrong.as_bytes()).is_err(), "{wrong}");
+    assert!(expected.matches(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
+    assert!(!expected.matches(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5="));
+    for invalid in ["r=rOprNGfwEbeRWgbNEkqO,s=YQ==,i=4096", "r=x,s=YQ==,i=4096", "e=other-error"] {
+        assert!(client.final_message(&login, invalid.as_bytes()).is_err(), "{invalid}");
     }
     for iterations in ["1", "4095", "65537", "99999999999"] {
-        let answer = format!("r=rOprNGfwEbeRWgbNEkqOx,s=YQ==,i={iterations}");
-        assert!(proof.second(&login, answer.as_bytes()).is_err(), "{iterations}");
+        let response = format!("r=rOprNGfwEbeRWgbNEkqOx,s=YQ==,i={iterations}");
+        assert!(client.final_message(&login, response.as_bytes()).is_err(), "{iterations}");
     }
 }

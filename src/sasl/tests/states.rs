@@ -5,20 +5,20 @@ use crate::ids::header::PEER_KEY_MIN;
 
 /// Each step is `what is sent: what comes of it`, one after another on one connection.
 #[track_caller]
-fn check(more: &[(&str, &str)], steps: &[&str]) -> Line {
-    let mut line = Line::new(server(more));
+fn check(overrides: &[(&str, &str)], steps: &[&str]) -> TestConnection {
+    let mut connection = TestConnection::new(server(overrides));
     for step in steps {
-        let (sent, expected) = step.split_once(": ").expect("what is sent: what comes");
-        match sent.strip_prefix("after ") {
-            Some(ms) => line.ms += ms.parse::<i64>().unwrap(),
-            None => assert_eq!(line.send(sent), expected, "{sent} of {steps:?}"),
+        let (command, expected) = step.split_once(": ").expect("what is sent: what comes");
+        match command.strip_prefix("after ") {
+            Some(ms) => connection.now_ms += ms.parse::<i64>().unwrap(),
+            None => assert_eq!(connection.send(command), expected, "{command} of {steps:?}"),
         }
     }
-    line
+    connection
 }
 
 #[test]
-fn before_the_handshake() {
+fn requests_before_handshake_follow_kafka() {
     for steps in [
         &["versions 0: 0", "handshake 1 PLAIN: 0"][..],
         &["versions 9: 35", "nameless 3: 42", "versions 3: 0", "handshake 0 PLAIN: 0"],
@@ -37,7 +37,7 @@ fn before_the_handshake() {
 }
 
 #[test]
-fn between_headers() {
+fn requests_after_handshake_v1_follow_kafka() {
     for steps in [
         &["handshake 1 PLAIN: 0", "login 0 /c/p: 0 in User:c", "metadata: Request"][..],
         &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b", "handshake 1 PLAIN: Request"],
@@ -55,19 +55,19 @@ fn between_headers() {
 }
 
 #[test]
-fn without_headers() {
+fn handshake_v0_uses_raw_tokens() {
     for steps in [
         &["handshake 0 PLAIN: 0", "raw /c/p: raw in User:c", "metadata: Request"][..],
         &["handshake 0 PLAIN: 0", "raw /c/x: later"],
         &["handshake 0 PLAIN: 0", "login 1 /c/p: later"],
     ] {
-        let line = check(&[], steps);
-        assert_eq!(line.token, "");
+        let connection = check(&[], steps);
+        assert_eq!(connection.token, "");
     }
 }
 
 #[test]
-fn plain_tokens() {
+fn plain_tokens_are_validated() {
     for (token, expected) in [
         ("/b/q", "0 in User:b"),
         ("/b/", "58 later"),
@@ -80,23 +80,23 @@ fn plain_tokens() {
         check(&[], &["handshake 1 PLAIN: 0", &format!("login 1 {token}: {expected}")]);
     }
     for (token, expected) in [(&b"b\0b\0q"[..], "0 in User:b"), (b"c\0b\0q", "58 later")] {
-        let mut line = check(&[], &["handshake 1 PLAIN: 0"]);
-        assert_eq!(line.login(1, token), expected, "{}", token.escape_ascii());
+        let mut connection = check(&[], &["handshake 1 PLAIN: 0"]);
+        assert_eq!(connection.login(1, token), expected, "{}", token.escape_ascii());
     }
 }
 
-const HOUR: (&str, &str) = ("connections.max.reauth.ms", "3600000");
+const HOURLY_REAUTH: (&str, &str) = ("connections.max.reauth.ms", "3600000");
 
 #[test]
 fn sessions_are_renewed() {
-    let begun = ["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"];
-    let check = |steps: &[&str]| check(&[HOUR], &[&begun[..], steps].concat());
-    let again = ["handshake 1 PLAIN: 0", "login 2 /b/q: 0 in User:b", "metadata: Request"];
+    let login_steps = ["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"];
+    let check = |steps: &[&str]| check(&[HOURLY_REAUTH], &[&login_steps[..], steps].concat());
+    let reauth_steps = ["handshake 1 PLAIN: 0", "login 2 /b/q: 0 in User:b", "metadata: Request"];
     assert_eq!(check(&[]).lifetime, 3_600_000);
-    assert_eq!(check(&again).lifetime, 3_600_000);
+    assert_eq!(check(&reauth_steps).lifetime, 3_600_000);
     // Not twice within a second.
-    check(&[&again[..], &["after 999: ", "handshake 1 PLAIN: Request"]].concat());
-    check(&[&again[..], &["after 1000: "], &again].concat());
+    check(&[&reauth_steps[..], &["after 999: ", "handshake 1 PLAIN: Request"]].concat());
+    check(&[&reauth_steps[..], &["after 1000: "], &reauth_steps].concat());
     // In its middle nothing else is heard.
     check(&["handshake 1 PLAIN: 0", "metadata: later"]);
     check(&["handshake 1 PLAIN: 0", "login 1 /c/p: 58 later"]);
@@ -106,56 +106,61 @@ fn sessions_are_renewed() {
     // Afterwards only a renewal.
     check(&["after 3600000: ", "metadata: Request"]);
     check(&["after 3600001: ", "metadata: SessionExpired", "login 1 /b/q: SessionExpired"]);
-    check(&[&["after 3600001: "], &again[..]].concat());
+    check(&[&["after 3600001: "], &reauth_steps[..]].concat());
 }
 
 #[test]
-fn controllers_go_on_talking_when_their_session_is_over() {
-    for (login, private) in [
+fn peer_requests_continue_after_session_expiry() {
+    for (login, expected) in [
         ("/c/p: 0 in User:c", ExpectedFrame::Request),
         ("/b/q: 0 in User:b", ExpectedFrame::SessionExpired),
     ] {
         let steps = ["handshake 1 PLAIN: 0", &format!("login 1 {login}"), "after 3600001: "];
-        let line = check(&[HOUR], &[&steps[..], &["metadata: SessionExpired"]].concat());
-        assert_eq!(line.server.expected_frame(PEER_KEY_MIN, at(line.ms).ticks), private, "{login}");
+        let connection =
+            check(&[HOURLY_REAUTH], &[&steps[..], &["metadata: SessionExpired"]].concat());
+        assert_eq!(
+            connection.server.expected_frame(PEER_KEY_MIN, clock_at(connection.now_ms).ticks),
+            expected,
+            "{login}"
+        );
     }
 }
 
 #[test]
-fn each_mechanism_has_its_own_time() {
-    let more = [HOUR, ("listener.name.c.plain.connections.max.reauth.ms", "0")];
-    let line = check(&more, &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"]);
-    assert_eq!(line.lifetime, 0);
+fn reauth_interval_is_per_mechanism() {
+    let overrides = [HOURLY_REAUTH, ("listener.name.c.plain.connections.max.reauth.ms", "0")];
+    let connection = check(&overrides, &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"]);
+    assert_eq!(connection.lifetime, 0);
 }
 
 #[test]
-fn long_frames_are_for_those_who_are_in() {
-    let more = [("sasl.server.max.receive.size", "40")];
-    let mut line = check(&more, &["handshake 1 PLAIN: 0"]);
-    assert_eq!(line.server.frame_bytes_max(), Some(40));
-    assert_eq!(line.login(1, &[b'x'; 40]), "closed");
-    let line = check(&more, &["handshake 1 PLAIN: 0", "login 1 /c/p: 0 in User:c"]);
-    assert_eq!(line.server.frame_bytes_max(), None);
+fn frame_limit_applies_only_before_authentication() {
+    let overrides = [("sasl.server.max.receive.size", "40")];
+    let mut connection = check(&overrides, &["handshake 1 PLAIN: 0"]);
+    assert_eq!(connection.server.frame_bytes_max(), Some(40));
+    assert_eq!(connection.login(1, &[b'x'; 40]), "closed");
+    let connection = check(&overrides, &["handshake 1 PLAIN: 0", "login 1 /c/p: 0 in User:c"]);
+    assert_eq!(connection.server.frame_bytes_max(), None);
 }
 
 #[test]
-fn what_failed_is_said_in_the_log_and_counted() {
-    let ending = |steps: &[&str], token: &str| {
-        let mut line = check(&[], steps);
+fn failure_has_log_detail_and_metric_reason() {
+    let failed_login = |steps: &[&str], token: &str| {
+        let mut connection = check(&[], steps);
         let request = SaslAuthenticateRequest::default()
             .with_auth_bytes(Bytes::from(token.replace('/', "\0")));
-        let frame = request_codec::request("x", ApiKey::SaslAuthenticate, 1, 1, &request);
-        match line.server.take(frame, &line.people, at(0)) {
-            SaslServerStep::Close(ending) => (ending.reason, ending.why),
+        let frame = request_codec::encode_request("x", ApiKey::SaslAuthenticate, 1, 1, &request);
+        match connection.server.take(frame, &connection.credentials, clock_at(0)) {
+            SaslServerStep::Close(failure) => (failure.reason, failure.why),
             other => panic!("{other:?}"),
         }
     };
-    let (reason, why) = ending(&["handshake 1 PLAIN: 0"], "/c\n2026 INFO/x");
+    let (reason, detail) = failed_login(&["handshake 1 PLAIN: 0"], "/c\n2026 INFO/x");
     assert_eq!(reason, LoginFailure::Credentials);
-    assert_eq!(why, "the JAAS entry of PLAIN has no user c\\n2026 INFO");
-    let (_, why) = ending(&["handshake 1 PLAIN: 0"], &format!("/{}/x", "ä".repeat(1_000)));
-    assert!(why.chars().count() < 150, "{why}");
-    let (reason, why) = ending(&[], "/c/p");
+    assert_eq!(detail, "the JAAS entry of PLAIN has no user c\\n2026 INFO");
+    let (_, detail) = failed_login(&["handshake 1 PLAIN: 0"], &format!("/{}/x", "ä".repeat(1_000)));
+    assert!(detail.chars().count() < 150, "{detail}");
+    let (reason, detail) = failed_login(&[], "/c/p");
     assert_eq!(reason, LoginFailure::NotTried);
-    assert!(why.contains("SaslAuthenticate") && why.contains("SASL_SSL"), "{why}");
+    assert!(detail.contains("SaslAuthenticate") && detail.contains("SASL_SSL"), "{detail}");
 }

@@ -55,7 +55,7 @@ pub(super) struct KubernetesProvider {
 
 impl KubernetesProvider {
     /// The provider of this Java class, if it is one of them.
-    pub(super) fn of_class(class: &str, separator: Option<&str>) -> Option<Self> {
+    pub(super) fn from_class(class: &str, separator: Option<&str>) -> Option<Self> {
         let kind = match class.strip_prefix(PACKAGE)? {
             "KubernetesSecretConfigProvider" => ObjectKind::Secret,
             "KubernetesConfigMapConfigProvider" => ObjectKind::ConfigMap,
@@ -71,9 +71,10 @@ impl KubernetesProvider {
             None => (None, path),
         };
         let is_name = |text: &str| {
-            let allowed =
-                |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b".-".contains(&it);
-            !text.is_empty() && text.bytes().all(allowed) && !text.bytes().all(|it| it == b'.')
+            let allowed = |byte: u8| {
+                byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-".contains(&byte)
+            };
+            !text.is_empty() && text.bytes().all(allowed) && !text.bytes().all(|byte| byte == b'.')
         };
         if !is_name(name) || !namespace.is_none_or(is_name) {
             return Err(format!("{path} is not the name of a {:?}, or NAMESPACE/NAME", self.kind));
@@ -93,12 +94,12 @@ impl KubernetesProvider {
     ) -> Result<String, String> {
         let pattern = GlobBuilder::new(key).literal_separator(true).backslash_escape(true).build();
         let pattern = pattern.map_err(|error| error.to_string())?.compile_matcher();
-        let found: Vec<&str> = entries
+        let values: Vec<&str> = entries
             .iter()
             .filter(|(name, _)| pattern.is_match(name))
             .map(|(_, value)| value.as_str())
             .collect();
-        Ok(found.join(&self.separator))
+        Ok(values.join(&self.separator))
     }
 }
 
@@ -107,13 +108,13 @@ mod tests {
     use super::*;
 
     fn provider(class: &str, separator: Option<&str>) -> KubernetesProvider {
-        KubernetesProvider::of_class(&format!("{PACKAGE}{class}"), separator)
+        KubernetesProvider::from_class(&format!("{PACKAGE}{class}"), separator)
             .expect("a known class")
     }
 
     /// The expected values are those of Strimzi's provider 1.2.2.
     #[test]
-    fn a_key_is_a_pattern_over_the_entries() {
+    fn key_is_a_glob_over_entry_names() {
         let entries = [("b.crt", "B"), ("a.crt", "A"), ("a.key", "K"), ("c", "C"), ("a-b.crt", "")];
         let entries = entries.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let secret = provider("KubernetesSecretConfigProvider", None);
@@ -130,26 +131,26 @@ mod tests {
         ] {
             assert_eq!(secret.value(&entries, key).as_deref(), Ok(expected), "{key}");
         }
-        let joined = provider("KubernetesConfigMapConfigProvider", Some(";"));
-        assert_eq!(joined.value(&entries, "?.*").as_deref(), Ok("A;K;B"));
+        let config_map = provider("KubernetesConfigMapConfigProvider", Some(";"));
+        assert_eq!(config_map.value(&entries, "?.*").as_deref(), Ok("A;K;B"));
         assert!(secret.value(&entries, "[a").is_err());
     }
 
     #[test]
-    fn a_path_names_an_object() {
+    fn path_is_parsed_as_object_reference() {
         let secret = provider("KubernetesSecretConfigProvider", None);
-        let shown = |path| secret.object(path).map(|object| object.to_string());
-        assert_eq!(shown("kafka/tls.1").as_deref(), Ok("Secret kafka/tls.1"));
-        assert_eq!(shown("tls").as_deref(), Ok("Secret tls"));
+        let display = |path| secret.object(path).map(|object| object.to_string());
+        assert_eq!(display("kafka/tls.1").as_deref(), Ok("Secret kafka/tls.1"));
+        assert_eq!(display("tls").as_deref(), Ok("Secret tls"));
         for path in ["", "/a", "a/", "a/b/c", "a/../b", "..", "A", "a b", "a?x", "a%2f"] {
-            assert!(shown(path).is_err(), "{path}");
+            assert!(display(path).is_err(), "{path}");
         }
     }
 
     #[test]
-    fn other_classes_are_not_this_providers() {
+    fn unknown_provider_class_is_not_matched() {
         for class in ["KubernetesSecretConfigProvider", "io.strimzi.kafka.EnvVarConfigProvider"] {
-            assert!(KubernetesProvider::of_class(class, None).is_none());
+            assert!(KubernetesProvider::from_class(class, None).is_none());
         }
     }
 }

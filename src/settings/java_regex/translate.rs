@@ -55,7 +55,7 @@ const CATEGORIES: [(char, &str); 7] = [
 #[derive(Clone, Copy, Default)]
 struct Flags {
     ignores_case: bool,
-    dot_is_all: bool,
+    is_dotall: bool,
     is_unix: bool,
     is_multiline: bool,
     has_comments: bool,
@@ -63,38 +63,38 @@ struct Flags {
 
 /// The meaning of one character or escape.
 enum Atom {
-    Letter(char),
+    Char(char),
     /// One of these letters, or all others.
     Set(&'static [Range], bool),
     /// The same by the name of a category.
     Category(String, bool),
     /// No letter.
-    Place(char),
+    Anchor(char),
 }
 
 /// Translates a pattern. The error says what is not supported.
 pub(super) fn translate(pattern: &str) -> Result<String, String> {
-    let (letters, flags) = (pattern.chars().collect(), Flags::default());
-    let mut translator = Translator { letters, at: 0, out: String::new(), flags };
-    translator.pattern()?;
+    let (chars, flags) = (pattern.chars().collect(), Flags::default());
+    let mut translator = Translator { chars, position: 0, out: String::new(), flags };
+    translator.translate_pattern()?;
     Ok(translator.out)
 }
 
 struct Translator {
-    letters: Vec<char>,
-    at: usize,
+    chars: Vec<char>,
+    position: usize,
     out: String,
     flags: Flags,
 }
 
 impl Translator {
     fn rest(&self) -> &[char] {
-        self.letters.get(self.at..).unwrap_or_default()
+        self.chars.get(self.position..).unwrap_or_default()
     }
 
     fn next(&mut self) -> Option<char> {
         let next = self.rest().first().copied();
-        self.at += usize::from(next.is_some());
+        self.position += usize::from(next.is_some());
         next
     }
 
@@ -102,112 +102,113 @@ impl Translator {
     fn skip(&mut self, text: &str) -> bool {
         let length = text.chars().count();
         let is_next = self.rest().iter().take(length).copied().eq(text.chars());
-        self.at += if is_next { length } else { 0 };
+        self.position += if is_next { length } else { 0 };
         is_next
     }
 
     /// So many letters.
     fn take(&mut self, count: usize) -> String {
-        let taken: String = self.rest().iter().take(count).collect();
-        self.at += taken.chars().count();
-        taken
+        let text: String = self.rest().iter().take(count).collect();
+        self.position += text.chars().count();
+        text
     }
 
     /// The text before this character; the character is skipped.
-    fn until(&mut self, end: char) -> Option<String> {
-        let length = self.rest().iter().position(|it| *it == end)?;
+    fn take_until(&mut self, end: char) -> Option<String> {
+        let length = self.rest().iter().position(|ch| *ch == end)?;
         let text = self.take(length);
         self.next();
         Some(text)
     }
 
-    fn pattern(&mut self) -> Result<(), String> {
-        let mut outer = Vec::new();
+    fn translate_pattern(&mut self) -> Result<(), String> {
+        let mut outer_flags = Vec::new();
         let mut after_quantifier = false;
-        while let Some(letter) = self.next() {
+        while let Some(ch) = self.next() {
             let was_quantifier = std::mem::take(&mut after_quantifier);
-            match letter {
-                _ if self.flags.has_comments && is_space(letter) => {}
+            match ch {
+                _ if self.flags.has_comments && is_space(ch) => {}
                 '#' if self.flags.has_comments => {
-                    let is_comment = |it: &&char| !['\n', '\r'].contains(*it);
-                    self.at += self.rest().iter().take_while(is_comment).count();
+                    let is_comment = |ch: &&char| !['\n', '\r'].contains(*ch);
+                    self.position += self.rest().iter().take_while(is_comment).count();
                 }
                 '\\' if self.skip("Q") => {
-                    for letter in self.quoted() {
-                        self.letter(letter);
+                    for ch in self.read_quoted() {
+                        self.push_literal(ch);
                     }
                 }
-                '\\' => match self.escape()? {
-                    Atom::Letter(letter) => self.letter(letter),
-                    Atom::Place(place) => self.out.extend(['\\', place]),
+                '\\' => match self.parse_escape()? {
+                    Atom::Char(ch) => self.push_literal(ch),
+                    Atom::Anchor(anchor) => self.out.extend(['\\', anchor]),
                     set => {
                         self.out.push('[');
-                        self.atom(&set);
+                        self.push_atom(&set);
                         self.out.push(']');
                     }
                 },
-                '[' => self.class()?,
-                '.' if self.flags.dot_is_all => self.out.push_str("(?s:.)"),
+                '[' => self.translate_class()?,
+                '.' if self.flags.is_dotall => self.out.push_str("(?s:.)"),
                 '.' if self.flags.is_unix => self.out.push_str(r"[^\n]"),
-                '.' => self.atom(&Atom::Set(TERMINATORS, true)),
+                '.' => self.push_atom(&Atom::Set(TERMINATORS, true)),
                 '^' | '$' if self.flags.is_multiline => {
-                    self.out.extend(["(?m:", letter.encode_utf8(&mut [0; 4]), ")"])
+                    self.out.extend(["(?m:", ch.encode_utf8(&mut [0; 4]), ")"])
                 }
-                '^' | '$' | '|' => self.out.push(letter),
+                '^' | '$' | '|' => self.out.push(ch),
                 '(' => {
                     let before = self.flags;
-                    if self.group()? {
-                        outer.push(before);
+                    if self.translate_group()? {
+                        outer_flags.push(before);
                     }
                 }
                 ')' => {
-                    self.flags = outer.pop().ok_or("a ) closes no group")?;
+                    self.flags = outer_flags.pop().ok_or("a ) closes no group")?;
                     self.out.push(')');
                 }
                 '+' if was_quantifier => {
                     return Err("possessive quantifiers are not supported".to_owned());
                 }
                 '*' | '+' | '?' => {
-                    let is_lazy = was_quantifier && letter == '?';
+                    let is_lazy = was_quantifier && ch == '?';
                     if was_quantifier && !is_lazy
                         || is_lazy && matches!(self.rest(), ['*' | '+' | '?', ..])
                     {
-                        return Err(format!("its quantifier {letter} has nothing to repeat"));
+                        return Err(format!("its quantifier {ch} has nothing to repeat"));
                     }
                     after_quantifier = !is_lazy;
-                    self.out.push(letter);
+                    self.out.push(ch);
                 }
                 '{' => {
-                    let is_times = |it: &String| {
-                        it.starts_with(|it: char| it.is_ascii_digit())
-                            && it.chars().all(|it| it.is_ascii_digit() || it == ',')
+                    let is_repetition = |text: &String| {
+                        text.starts_with(|ch: char| ch.is_ascii_digit())
+                            && text.chars().all(|ch| ch.is_ascii_digit() || ch == ',')
                     };
-                    let times = self.until('}').filter(is_times);
-                    let times = times.ok_or("a { that is no quantifier needs a backslash")?;
-                    self.out.extend(["{", &times, "}"]);
+                    let repetition = self.take_until('}').filter(is_repetition);
+                    let repetition =
+                        repetition.ok_or("a { that is no quantifier needs a backslash")?;
+                    self.out.extend(["{", &repetition, "}"]);
                     after_quantifier = true;
                 }
-                other => self.letter(other),
+                other => self.push_literal(other),
             }
         }
         Ok(())
     }
 
     /// After `(`. Returns whether a group begins there, and not only flags.
-    fn group(&mut self) -> Result<bool, String> {
+    fn translate_group(&mut self) -> Result<bool, String> {
         if !self.skip("?") {
             self.out.push('(');
             return Ok(true);
         }
-        if ["=", "!", "<=", "<!"].iter().any(|it| self.skip(it)) {
+        if ["=", "!", "<=", "<!"].iter().any(|prefix| self.skip(prefix)) {
             return Err("lookahead and lookbehind are not supported".to_owned());
         }
         if self.skip(">") {
             return Err("independent groups, (?>...), are not supported".to_owned());
         }
         if self.skip("<") {
-            let is_name = |it: &String| it.chars().all(|it| it.is_ascii_alphanumeric());
-            let name = self.until('>').filter(is_name);
+            let is_name = |text: &String| text.chars().all(|text| text.is_ascii_alphanumeric());
+            let name = self.take_until('>').filter(is_name);
             let name = name.ok_or("the name of a group must be letters and digits")?;
             self.out.extend(["(?<", &name, ">"]);
             return Ok(true);
@@ -217,7 +218,7 @@ impl Translator {
             match self.next().ok_or("unclosed group")? {
                 '-' => is_on = false,
                 'i' => flags.ignores_case = is_on,
-                's' => flags.dot_is_all = is_on,
+                's' => flags.is_dotall = is_on,
                 'd' => flags.is_unix = is_on,
                 'm' => flags.is_multiline = is_on,
                 'x' => flags.has_comments = is_on,
@@ -232,19 +233,19 @@ impl Translator {
     }
 
     /// After `[`.
-    fn class(&mut self) -> Result<(), String> {
+    fn translate_class(&mut self) -> Result<(), String> {
         self.out.push('[');
         if self.skip("^") {
             self.out.push('^');
         }
         let mut is_first = true;
         loop {
-            let letter = self.next().ok_or("unclosed character class")?;
-            let atom = match letter {
+            let ch = self.next().ok_or("unclosed character class")?;
+            let atom = match ch {
                 // A `]` at the beginning does not end the set.
                 ']' if !is_first => break,
                 '[' => {
-                    self.class()?;
+                    self.translate_class()?;
                     is_first = false;
                     continue;
                 }
@@ -256,27 +257,27 @@ impl Translator {
                     self.out.push_str("&&");
                     continue;
                 }
-                _ if self.flags.has_comments && is_space(letter) => continue,
+                _ if self.flags.has_comments && is_space(ch) => continue,
                 '\\' if self.skip("Q") => {
-                    for letter in self.quoted() {
-                        self.range((letter, letter));
+                    for ch in self.read_quoted() {
+                        self.push_range((ch, ch));
                     }
                     is_first = false;
                     continue;
                 }
-                '\\' => self.escape()?,
-                other => Atom::Letter(other),
+                '\\' => self.parse_escape()?,
+                other => Atom::Char(other),
             };
             is_first = false;
             match (atom, self.rest()) {
-                (Atom::Letter(first), ['-', end, ..]) if !['[', ']'].contains(end) => {
+                (Atom::Char(first), ['-', end, ..]) if !['[', ']'].contains(end) => {
                     self.next();
                     let last = match self.next() {
-                        Some('\\') => self.escape()?,
-                        last => Atom::Letter(last.unwrap_or_default()),
+                        Some('\\') => self.parse_escape()?,
+                        last => Atom::Char(last.unwrap_or_default()),
                     };
                     match last {
-                        Atom::Letter(last) if first <= last => self.range((first, last)),
+                        Atom::Char(last) if first <= last => self.push_range((first, last)),
                         _ => {
                             return Err(
                                 "a range of letters has no end, or one before its beginning"
@@ -285,10 +286,10 @@ impl Translator {
                         }
                     }
                 }
-                (Atom::Place(place), _) => {
-                    return Err(format!("\\{place} is not supported in a character class"));
+                (Atom::Anchor(anchor), _) => {
+                    return Err(format!("\\{anchor} is not supported in a character class"));
                 }
-                (atom, _) => self.atom(&atom),
+                (atom, _) => self.push_atom(&atom),
             }
         }
         self.out.push(']');
@@ -296,59 +297,60 @@ impl Translator {
     }
 
     /// After `\Q`.
-    fn quoted(&mut self) -> Vec<char> {
-        let mut quoted = Vec::new();
+    fn read_quoted(&mut self) -> Vec<char> {
+        let mut chars = Vec::new();
         while !self.skip("\\E") {
-            let Some(letter) = self.next() else { break };
-            quoted.push(letter);
+            let Some(ch) = self.next() else { break };
+            chars.push(ch);
         }
-        quoted
+        chars
     }
 
     /// After a backslash.
-    fn escape(&mut self) -> Result<Atom, String> {
-        let letter = self.next().ok_or("nothing follows its last backslash")?;
-        let is_upper = letter.is_ascii_uppercase();
-        let code = match letter {
+    fn parse_escape(&mut self) -> Result<Atom, String> {
+        let ch = self.next().ok_or("nothing follows its last backslash")?;
+        let is_upper = ch.is_ascii_uppercase();
+        let code = match ch {
             'd' | 'D' => return Ok(Atom::Set(DIGITS, is_upper)),
             'w' | 'W' => return Ok(Atom::Set(WORD, is_upper)),
             's' | 'S' => return Ok(Atom::Set(SPACES, is_upper)),
             'h' | 'H' => return Ok(Atom::Set(BLANKS, is_upper)),
             'v' | 'V' => return Ok(Atom::Set(LINE_ENDS, is_upper)),
-            'p' | 'P' => return self.property(is_upper),
-            'A' | 'z' | 'b' | 'B' => return Ok(Atom::Place(letter)),
-            't' => return Ok(Atom::Letter('\t')),
-            'n' => return Ok(Atom::Letter('\n')),
-            'r' => return Ok(Atom::Letter('\r')),
-            'f' => return Ok(Atom::Letter('\x0C')),
-            'a' => return Ok(Atom::Letter('\x07')),
-            'e' => return Ok(Atom::Letter('\x1B')),
-            'x' if self.skip("{") => self.until('}').unwrap_or_default(),
+            'p' | 'P' => return self.parse_property(is_upper),
+            'A' | 'z' | 'b' | 'B' => return Ok(Atom::Anchor(ch)),
+            't' => return Ok(Atom::Char('\t')),
+            'n' => return Ok(Atom::Char('\n')),
+            'r' => return Ok(Atom::Char('\r')),
+            'f' => return Ok(Atom::Char('\x0C')),
+            'a' => return Ok(Atom::Char('\x07')),
+            'e' => return Ok(Atom::Char('\x1B')),
+            'x' if self.skip("{") => self.take_until('}').unwrap_or_default(),
             'x' if self.rest().len() >= 2 => self.take(2),
             'u' if self.rest().len() >= 4 => self.take(4),
             '1'..='9' | 'k' => return Err("back references are not supported".to_owned()),
             other if other.is_ascii_alphanumeric() => {
                 return Err(format!("\\{other} is not supported"));
             }
-            other => return Ok(Atom::Letter(other)),
+            other => return Ok(Atom::Char(other)),
         };
-        let found = u32::from_str_radix(&code, 16).ok().and_then(char::from_u32);
-        found.map(Atom::Letter).ok_or_else(|| format!("{code} is no character code"))
+        let decoded = u32::from_str_radix(&code, 16).ok().and_then(char::from_u32);
+        decoded.map(Atom::Char).ok_or_else(|| format!("{code} is no character code"))
     }
 
     /// After `\p`.
-    fn property(&mut self, is_negated: bool) -> Result<Atom, String> {
-        let name = if self.skip("{") { self.until('}').unwrap_or_default() } else { self.take(1) };
-        if let Some((_, ranges)) = CLASSES.iter().find(|(known, _)| *known == name) {
+    fn parse_property(&mut self, is_negated: bool) -> Result<Atom, String> {
+        let name =
+            if self.skip("{") { self.take_until('}').unwrap_or_default() } else { self.take(1) };
+        if let Some((_, ranges)) = CLASSES.iter().find(|(class_name, _)| *class_name == name) {
             return Ok(Atom::Set(ranges, is_negated));
         }
         let category = name.strip_prefix("Is").unwrap_or(&name);
-        let mut letters = category.chars();
-        let (first, second, more) = (letters.next(), letters.next(), letters.next());
-        let known = CATEGORIES.iter().find(|(known, _)| Some(*known) == first);
-        match known {
-            Some((_, seconds))
-                if more.is_none() && second.is_none_or(|it| seconds.contains(it)) =>
+        let mut chars = category.chars();
+        let (first, second, third) = (chars.next(), chars.next(), chars.next());
+        let entry = CATEGORIES.iter().find(|(entry, _)| Some(*entry) == first);
+        match entry {
+            Some((_, subcategories))
+                if third.is_none() && second.is_none_or(|ch| subcategories.contains(ch)) =>
             {
                 Ok(Atom::Category(category.to_owned(), is_negated))
             }
@@ -356,61 +358,62 @@ impl Translator {
         }
     }
 
-    fn letter(&mut self, letter: char) {
-        match self.flags.ignores_case && letter.is_ascii_alphabetic() {
+    fn push_literal(&mut self, character: char) {
+        match self.flags.ignores_case && character.is_ascii_alphabetic() {
             true => {
                 self.out.push('[');
-                self.range((letter, letter));
+                self.push_range((character, character));
                 self.out.push(']');
             }
-            false => self.out.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4]))),
+            false => self.out.push_str(&regex::escape(character.encode_utf8(&mut [0; 4]))),
         }
     }
 
     /// Writes it as a part of a set, or as a set of its own if it is a negated one.
-    fn atom(&mut self, atom: &Atom) {
+    fn push_atom(&mut self, atom: &Atom) {
         match atom {
-            Atom::Letter(letter) => self.range((*letter, *letter)),
+            Atom::Char(ch) => self.push_range((*ch, *ch)),
             Atom::Set(ranges, is_negated) => {
                 self.out.push_str(if *is_negated { "[^" } else { "" });
-                ranges.iter().for_each(|range| self.range(*range));
+                ranges.iter().for_each(|range| self.push_range(*range));
                 self.out.push_str(if *is_negated { "]" } else { "" });
             }
             Atom::Category(name, is_negated) => {
                 let kind = if *is_negated { 'P' } else { 'p' };
                 // Then Java treats letters of one case like those of the others.
-                let is_of_case = self.flags.ignores_case && ["Lu", "Ll", "Lt"].contains(&&**name);
-                let names: &[&str] = if is_of_case { &["Lu", "Ll", "Lt"] } else { &[name] };
+                let is_case_category =
+                    self.flags.ignores_case && ["Lu", "Ll", "Lt"].contains(&&**name);
+                let names: &[&str] = if is_case_category { &["Lu", "Ll", "Lt"] } else { &[name] };
                 for name in names {
                     write!(self.out, "\\{kind}{{{name}}}").expect("a String takes everything");
                 }
             }
-            Atom::Place(_) => {}
+            Atom::Anchor(_) => {}
         }
     }
 
     /// Writes it as a part of a set, in both cases if the flag requires it.
-    fn range(&mut self, (first, last): Range) {
-        let mut put = |first: char, last: char| {
+    fn push_range(&mut self, (first, last): Range) {
+        let mut push = |first: char, last: char| {
             write!(self.out, "\\x{{{:X}}}-\\x{{{:X}}}", first as u32, last as u32)
                 .expect("a String takes everything");
         };
-        put(first, last);
+        push(first, last);
         if !self.flags.ignores_case {
             return;
         }
-        for (from, to, change) in [
+        for (from, to, convert_case) in [
             ('a', 'z', char::to_ascii_uppercase as fn(&char) -> char),
             ('A', 'Z', char::to_ascii_lowercase),
         ] {
             let (from, to) = (from.max(first), to.min(last));
             if from <= to {
-                put(change(&from), change(&to));
+                push(convert_case(&from), convert_case(&to));
             }
         }
     }
 }
 
-fn is_space(letter: char) -> bool {
-    SPACES.iter().any(|(first, last)| (*first..=*last).contains(&letter))
+fn is_space(ch: char) -> bool {
+    SPACES.iter().any(|(first, last)| (*first..=*last).contains(&ch))
 }

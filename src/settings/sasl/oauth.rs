@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use hyper::Uri;
 
-use super::{JaasEntry, Mechanism, PerListenerKeys, mechanism_value, whole};
+use super::{JaasEntry, Mechanism, PerListenerKeys, mechanism_value, parse_integer};
 use crate::settings::tls::TlsKeys;
 use crate::text_normalization::list;
 
@@ -67,15 +67,15 @@ impl OauthKeys {
         entry: Option<&JaasEntry>,
     ) -> Result<Self, String> {
         // Without it, the same file would work here but leave a Kafka controller open to everyone.
-        let why = "since without it Kafka accepts tokens without a signature";
-        check_class(scoped, HANDLER, &VALIDATORS, why)?;
+        let reason = "since without it Kafka accepts tokens without a signature";
+        check_class(scoped, HANDLER, &VALIDATORS, reason)?;
         let text = |key: &str| {
-            let found =
+            let setting =
                 mechanism_value(scoped, Mechanism::OauthBearer, &format!("sasl.oauthbearer.{key}"));
-            found.filter(|(_, value)| !value.is_empty())
+            setting.filter(|(_, value)| !value.is_empty())
         };
         let number = |key, range, default| match text(key) {
-            Some((name, value)) => whole(&name, value, range),
+            Some((name, value)) => parse_integer(&name, value, range),
             None => Ok(default),
         };
         let (name, url) = text("jwks.endpoint.url").ok_or_else(|| {
@@ -94,9 +94,9 @@ impl OauthKeys {
         let expected_audience: Vec<String> = list(audience).map(str::to_owned).collect();
         let expected_issuer = text("expected.issuer").map(|(_, value)| value.to_owned());
         // Otherwise a token of another tenant of the same provider would be accepted (CVE-2026-110952).
-        let check = |is_set: bool, what: &str, claim: &str| {
-            let allow = format!("allow.unverified.{what}");
-            let is_allowed = match text(&allow) {
+        let check = |is_set: bool, kind: &str, claim: &str| {
+            let allow_key = format!("allow.unverified.{kind}");
+            let is_allowed = match text(&allow_key) {
                 None => false,
                 Some((_, value)) if value.eq_ignore_ascii_case("false") => false,
                 Some((_, value)) if value.eq_ignore_ascii_case("true") => true,
@@ -108,14 +108,14 @@ impl OauthKeys {
                 return Ok(());
             }
             Err(format!(
-                "OAUTHBEARER needs a line sasl.oauthbearer.expected.{what}=... with the claim {claim} of the tokens to accept, as \
-                 since Kafka 4.4. To accept any {what}, write sasl.oauthbearer.{allow}=true"
+                "OAUTHBEARER needs a line sasl.oauthbearer.expected.{kind}=... with the claim {claim} of the tokens to accept, as \
+                 since Kafka 4.4. To accept any {kind}, write sasl.oauthbearer.{allow_key}=true"
             ))
         };
         check(expected_issuer.is_some(), "issuer", "iss")?;
         check(!expected_audience.is_empty(), "audience", "aud")?;
         Ok(Self {
-            jwks_endpoint_url: place(&name, url)?,
+            jwks_endpoint_url: parse_endpoint(&name, url)?,
             jwks_endpoint_refresh_ms: number("jwks.endpoint.refresh.ms", 0..=i64::MAX, 3_600_000)?,
             jwks_endpoint_retry_backoff_ms: number(
                 "jwks.endpoint.retry.backoff.ms",
@@ -134,7 +134,7 @@ impl OauthKeys {
                 .map_or("scope", |(_, value)| value)
                 .to_owned(),
             sub_claim_name: text("sub.claim.name").map_or("sub", |(_, value)| value).to_owned(),
-            tls: tls(scoped, entry)?,
+            tls: read_tls_keys(scoped, entry)?,
         })
     }
 }
@@ -144,37 +144,40 @@ pub(super) fn check_class(
     scoped: &PerListenerKeys<'_>,
     key: &str,
     classes: &[&str; 2],
-    why: &str,
+    reason: &str,
 ) -> Result<(), String> {
     let name = Mechanism::OauthBearer.name();
-    let full = scoped.name_of(name, key);
+    let full_key = scoped.name_of(name, key);
     match scoped.of(name, key) {
         Some(class) if classes.contains(&class) => Ok(()),
-        None | Some("") => Err(format!("OAUTHBEARER needs a line {full}={}, {why}", classes[0])),
+        None | Some("") => {
+            Err(format!("OAUTHBEARER needs a line {full_key}={}, {reason}", classes[0]))
+        }
         Some(class) => Err(format!(
-            "{full}={class}: it must be {}, since YAKt cannot run Java classes",
+            "{full_key}={class}: it must be {}, since YAKt cannot run Java classes",
             classes[0]
         )),
     }
 }
 
 /// The TLS options of the JAAS entry for https addresses.
-pub(super) fn tls(
+pub(super) fn read_tls_keys(
     scoped: &PerListenerKeys<'_>,
     entry: Option<&JaasEntry>,
 ) -> Result<Option<TlsKeys>, String> {
     let options = entry.into_iter().flat_map(JaasEntry::options);
     let options = options.filter(|(option, _)| option.starts_with("ssl."));
-    let given: BTreeMap<String, String> =
+    let properties: BTreeMap<String, String> =
         options.map(|(option, value)| (option.to_owned(), value.to_owned())).collect();
-    let read = (!given.is_empty()).then(|| TlsKeys::read(&PerListenerKeys::new(&given, ""), false));
+    let keys = (!properties.is_empty())
+        .then(|| TlsKeys::read(&PerListenerKeys::new(&properties, ""), false));
     let key = scoped.name_of(Mechanism::OauthBearer.name(), "sasl.jaas.config");
-    read.transpose().map_err(|why| format!("{key}: {why}"))
+    keys.transpose().map_err(|reason| format!("{key}: {reason}"))
 }
 
 /// Parses the URL in this key.
-pub(super) fn place(name: &str, url: &str) -> Result<OauthEndpoint, String> {
-    OauthEndpoint::read(url).ok_or_else(|| {
+pub(super) fn parse_endpoint(name: &str, url: &str) -> Result<OauthEndpoint, String> {
+    OauthEndpoint::parse(url).ok_or_else(|| {
         format!(
             "{name} must be like https://host/path, http://host/path or file:/path, without a user"
         )
@@ -182,7 +185,7 @@ pub(super) fn place(name: &str, url: &str) -> Result<OauthEndpoint, String> {
 }
 
 impl OauthEndpoint {
-    fn read(url: &str) -> Option<Self> {
+    fn parse(url: &str) -> Option<Self> {
         if let Some(path) = url.strip_prefix("file:") {
             // file:/path and file:///path are the same.
             let path = path.strip_prefix("//").unwrap_or(path);
@@ -191,8 +194,8 @@ impl OauthEndpoint {
         let uri: Uri = url.parse().ok()?;
         let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
         let has_host = uri.host().is_some_and(|host| !host.is_empty());
-        let names_user = uri.authority().is_some_and(|it| it.as_str().contains('@'));
-        (is_http && has_host && !names_user).then_some(Self::Http(uri))
+        let has_user = uri.authority().is_some_and(|authority| authority.as_str().contains('@'));
+        (is_http && has_host && !has_user).then_some(Self::Http(uri))
     }
 }
 
@@ -202,7 +205,12 @@ impl fmt::Display for OauthEndpoint {
         match self {
             Self::File(path) => path.display().fmt(f),
             Self::Http(uri) => {
-                write!(f, "{}{}", uri.authority().map_or("", |it| it.as_str()), uri.path())
+                write!(
+                    f,
+                    "{}{}",
+                    uri.authority().map_or("", |authority| authority.as_str()),
+                    uri.path()
+                )
             }
         }
     }
@@ -213,16 +221,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_of_keys() {
+    fn endpoint_urls_are_parsed() {
         for (url, path) in [("file:/a/b", "/a/b"), ("file:///a/b", "/a/b")] {
-            assert_eq!(OauthEndpoint::read(url), Some(OauthEndpoint::File(path.into())));
+            assert_eq!(OauthEndpoint::parse(url), Some(OauthEndpoint::File(path.into())));
         }
         for url in ["https://h/keys?a=b", "http://h:8080", "https://[::1]:1/"] {
-            assert!(matches!(OauthEndpoint::read(url), Some(OauthEndpoint::Http(_))), "{url}");
+            assert!(matches!(OauthEndpoint::parse(url), Some(OauthEndpoint::Http(_))), "{url}");
         }
         for url in ["", "h/keys", "ftp://h/", "https://", "file:a", "file://h/a", "https://a:b@h/"]
         {
-            assert_eq!(OauthEndpoint::read(url), None, "{url}");
+            assert_eq!(OauthEndpoint::parse(url), None, "{url}");
         }
     }
 }

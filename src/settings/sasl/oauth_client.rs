@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
-use super::oauth::{OauthEndpoint, check_class, place, tls};
-use super::{JaasEntry, Mechanism, PerListenerKeys, mechanism_value, whole};
+use super::oauth::{OauthEndpoint, check_class, parse_endpoint, read_tls_keys};
+use super::{JaasEntry, Mechanism, PerListenerKeys, mechanism_value, parse_integer};
 use crate::ids::Secret;
 use crate::settings::tls::TlsKeys;
 
@@ -15,7 +15,7 @@ const HANDLERS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
 ];
-const RETRIEVERS: &str = "org.apache.kafka.common.security.oauthbearer.";
+const RETRIEVER_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 const ASSERTION_FILE: &str = "assertion.file";
 
 /// Where tokens come from.
@@ -66,15 +66,15 @@ impl OauthClientKeys {
         scoped: &PerListenerKeys<'_>,
         entry: Option<&JaasEntry>,
     ) -> Result<Self, String> {
-        let why = "since without it Kafka creates tokens without a signature";
-        check_class(scoped, HANDLER, &HANDLERS, why)?;
-        let by_name = |name: &str| {
-            let found = mechanism_value(scoped, Mechanism::OauthBearer, name);
-            found.filter(|(_, value)| !value.is_empty())
+        let reason = "since without it Kafka creates tokens without a signature";
+        check_class(scoped, HANDLER, &HANDLERS, reason)?;
+        let lookup = |name: &str| {
+            let setting = mechanism_value(scoped, Mechanism::OauthBearer, name);
+            setting.filter(|(_, value)| !value.is_empty())
         };
-        let text = |key: &str| by_name(&format!("sasl.oauthbearer.{key}"));
-        let millis = |key, default| match by_name(key) {
-            Some((name, value)) => whole(&name, value, 0..=i64::MAX),
+        let text = |key: &str| lookup(&format!("sasl.oauthbearer.{key}"));
+        let millis = |key, default| match lookup(key) {
+            Some((name, value)) => parse_integer(&name, value, 0..=i64::MAX),
             None => Ok(default),
         };
         let (name, url) = text("token.endpoint.url").ok_or_else(|| {
@@ -84,34 +84,38 @@ impl OauthClientKeys {
              node's token"
             )
         })?;
-        let token_endpoint_url = place(&name, url)?;
+        let token_endpoint_url = parse_endpoint(&name, url)?;
         // The key takes precedence over the option of the JAAS entry.
-        let said = |key: &str, option: &str| {
-            let by_option = || entry?.get(option).map(str::trim).filter(|it| !it.is_empty());
-            text(key).map(|(_, value)| value).or_else(by_option).map(str::to_owned)
+        let key_or_option = |key: &str, option: &str| {
+            let option_value =
+                || entry?.get(option).map(str::trim).filter(|value| !value.is_empty());
+            text(key).map(|(_, value)| value).or_else(option_value).map(str::to_owned)
         };
         let is_file = matches!(token_endpoint_url, OauthEndpoint::File(_));
         let class = text("jwt.retriever.class");
         let retriever = class.as_ref().map_or("DefaultJwtRetriever", |(_, class)| {
-            class.strip_prefix(RETRIEVERS).unwrap_or_default()
+            class.strip_prefix(RETRIEVER_PACKAGE).unwrap_or_default()
         });
         let assertion = text(ASSERTION_FILE).map(|(_, path)| PathBuf::from(path));
-        let id = said("client.credentials.client.id", "clientId");
+        let id = key_or_option("client.credentials.client.id", "clientId");
         let proof = match (retriever, is_file) {
             ("DefaultJwtRetriever" | "FileJwtRetriever", true) => OauthClientAuth::None,
             ("JwtBearerJwtRetriever", false) => {
-                OauthClientAuth::Exchange(assertion.ok_or_else(|| no_assertion(scoped))?)
+                OauthClientAuth::Exchange(assertion.ok_or_else(|| missing_assertion_error(scoped))?)
             }
             ("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever", false) => match assertion {
                 Some(file) => OauthClientAuth::Assertion { id, file },
-                None if text("assertion.claim.iss").is_some() => return Err(no_assertion(scoped)),
+                None if text("assertion.claim.iss").is_some() => {
+                    return Err(missing_assertion_error(scoped));
+                }
                 None => {
-                    let secret = said("client.credentials.client.secret", "clientSecret");
+                    let secret = key_or_option("client.credentials.client.secret", "clientSecret");
                     let (Some(id), Some(secret)) = (id, secret) else {
-                        return Err(no_credentials(scoped));
+                        return Err(missing_credentials_error(scoped));
                     };
-                    let encodes = text("header.urlencode");
-                    let is_encoded = encodes.is_some_and(|(_, it)| it.eq_ignore_ascii_case("true"));
+                    let urlencode = text("header.urlencode");
+                    let is_encoded =
+                        urlencode.is_some_and(|(_, value)| value.eq_ignore_ascii_case("true"));
                     OauthClientAuth::Secret { id, secret: secret.into_bytes().into(), is_encoded }
                 }
             },
@@ -126,20 +130,20 @@ impl OauthClientKeys {
         Ok(Self {
             token_endpoint_url,
             proof,
-            scope: said("scope", "scope"),
+            scope: key_or_option("scope", "scope"),
             sasl_login_retry_backoff_ms: millis("sasl.login.retry.backoff.ms", 100)?,
             sasl_login_retry_backoff_max_ms: millis("sasl.login.retry.backoff.max.ms", 10_000)?,
-            tls: tls(scoped, entry)?,
+            tls: read_tls_keys(scoped, entry)?,
         })
     }
 }
 
-fn no_assertion(scoped: &PerListenerKeys<'_>) -> String {
+fn missing_assertion_error(scoped: &PerListenerKeys<'_>) -> String {
     let name = scoped.name("sasl.oauthbearer.assertion.file");
     format!("YAKt does not sign assertions: {name} must name a file with a signed one")
 }
 
-fn no_credentials(scoped: &PerListenerKeys<'_>) -> String {
+fn missing_credentials_error(scoped: &PerListenerKeys<'_>) -> String {
     let name = scoped.name("sasl.oauthbearer.client.credentials.client");
     format!(
         "{name}.id and {name}.secret must be set, with which this node gets its token; or clientId \

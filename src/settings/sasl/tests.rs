@@ -8,17 +8,17 @@ const VALIDATOR: &str = "@oauthbearer.sasl.server.callback.handler.class=\
 
 /// What `key=value` lines say to the listener CONTROLLER; `@` in front of a key stands for its prefix, and PLAIN
 /// and SCRAM in a value for the login module.
-fn read(lines: &[&str], dials: bool) -> Result<SaslKeys, String> {
-    let given = lines.iter().map(|line| {
+fn read(lines: &[&str], is_outbound: bool) -> Result<SaslKeys, String> {
+    let properties = lines.iter().map(|line| {
         let (key, value) = line.split_once('=').expect("key=value");
         let value = value.replace("PLAIN!", PLAIN).replace("SCRAM!", SCRAM);
         (key.replace('@', "listener.name.controller."), value)
     });
-    SaslKeys::read(&PerListenerKeys::new(&given.collect(), "CONTROLLER"), dials)
+    SaslKeys::read(&PerListenerKeys::new(&properties.collect(), "CONTROLLER"), is_outbound)
 }
 
 #[test]
-fn everything_is_found_where_it_belongs() {
+fn listener_and_mechanism_keys_are_read() {
     let keys = read(
         &[
             "sasl.enabled.mechanisms=GSSAPI",
@@ -38,8 +38,8 @@ fn everything_is_found_where_it_belongs() {
         username: username.to_owned(),
         password: password.as_bytes().to_vec().into(),
     };
-    let found: Vec<_> = keys.enabled.iter().map(|it| it.mechanism).collect();
-    assert_eq!(found, [Mechanism::Plain, Mechanism::ScramSha512]);
+    let mechanisms: Vec<_> = keys.enabled.iter().map(|enabled| enabled.mechanism).collect();
+    assert_eq!(mechanisms, [Mechanism::Plain, Mechanism::ScramSha512]);
     let plain = keys.of(Mechanism::Plain).expect("enabled");
     assert_eq!(plain.own, Some(user("c", "p")));
     assert_eq!(plain.users.keys().collect::<Vec<_>>(), ["b", "c"]);
@@ -53,12 +53,15 @@ fn everything_is_found_where_it_belongs() {
     assert_eq!(keys.connection_failed_authentication_delay_ms, 0);
     assert_eq!(keys.sasl_server_max_receive_size, 1000);
     assert!(keys.notes.is_empty() && keys.of(Mechanism::ScramSha256).is_none());
-    let shown = format!("{keys:?}");
-    assert!(!shown.contains("q r") && !shown.contains(&format!("{:?}", b"q r")), "{shown}");
+    let debug_output = format!("{keys:?}");
+    assert!(
+        !debug_output.contains("q r") && !debug_output.contains(&format!("{:?}", b"q r")),
+        "{debug_output}"
+    );
 }
 
 #[test]
-fn kafkas_defaults_count_where_nothing_is_said() {
+fn unset_keys_have_kafka_defaults() {
     let keys = read(&["sasl.enabled.mechanisms=SCRAM-SHA-256"], false).expect("valid");
     let scram = keys.of(Mechanism::ScramSha256).expect("enabled");
     assert_eq!((scram.connections_max_reauth_ms, &scram.own), (0, &None));
@@ -68,7 +71,7 @@ fn kafkas_defaults_count_where_nothing_is_said() {
 }
 
 #[test]
-fn what_cannot_work_is_named_with_what_would() {
+fn invalid_configuration_error_names_the_fix() {
     let enabled = "sasl.enabled.mechanisms=PLAIN";
     let entry = "@plain.sasl.jaas.config=PLAIN! username=c password=p user_c=p;";
     let scram = "@scram-sha-256.sasl.jaas.config=SCRAM! username=c password=p;";
@@ -185,7 +188,7 @@ fn what_cannot_work_is_named_with_what_would() {
 }
 
 #[test]
-fn controllers_log_in_by_tokens_too() {
+fn outbound_oauth_login_is_read_and_validated() {
     let entry = "@oauthbearer.sasl.jaas.config=\
                  org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId=c \
                  clientSecret=secret;";
@@ -199,22 +202,23 @@ fn controllers_log_in_by_tokens_too() {
         "sasl.oauthbearer.expected.audience=a",
         VALIDATOR,
     ];
-    let read = |more: &[&str]| read(&[&common[..], more].concat(), true);
+    let read = |extra_lines: &[&str]| read(&[&common[..], extra_lines].concat(), true);
     let url = "@oauthbearer.sasl.oauthbearer.token.endpoint.url=https://h/token?a=secret";
     let keys = read(&[entry, handler, url, "sasl.login.retry.backoff.ms=7"]).expect("valid");
-    let Some(OutboundLogin::Token(tokens)) = &keys.outbound else { panic!("a token") };
-    assert_eq!(tokens.token_endpoint_url.to_string(), "h/token");
-    assert_eq!((tokens.sasl_login_retry_backoff_ms, tokens.scope.as_deref()), (7, None));
+    let Some(OutboundLogin::Token(client_keys)) = &keys.outbound else { panic!("a token") };
+    assert_eq!(client_keys.token_endpoint_url.to_string(), "h/token");
+    assert_eq!((client_keys.sasl_login_retry_backoff_ms, client_keys.scope.as_deref()), (7, None));
     assert!(keys.notes.is_empty());
     let class = "sasl.oauthbearer.jwt.retriever.class";
     let retriever =
         format!("{class}=org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever");
     let file = "sasl.oauthbearer.token.endpoint.url=file:/token";
-    let kafkas = format!("{class}=org.apache.kafka.common.security.oauthbearer.FileJwtRetriever");
-    for more in [&[entry, handler, file][..], &[entry, handler, file, &kafkas]] {
-        assert!(read(more).is_ok(), "{more:?}");
+    let file_retriever =
+        format!("{class}=org.apache.kafka.common.security.oauthbearer.FileJwtRetriever");
+    for extra_lines in [&[entry, handler, file][..], &[entry, handler, file, &file_retriever]] {
+        assert!(read(extra_lines).is_ok(), "{extra_lines:?}");
     }
-    for (more, expected) in [
+    for (extra_lines, expected) in [
         (
             &[handler, url][..],
             "OAUTHBEARER needs a line listener.name.controller.oauthbearer.sasl.j",
@@ -222,26 +226,29 @@ fn controllers_log_in_by_tokens_too() {
         (&[entry, url], "since without it Kafka creates tokens without a signature"),
         (&[entry, handler], "needs listener.name.controller.sasl.oauthbearer.token.endpoint.url"),
         (&[entry, handler, url, &retriever], "YAKt does not sign assertions"),
-        (&[entry, handler, url, &kafkas], "FileJwtRetriever: it must be one of Kafka's classes"),
+        (
+            &[entry, handler, url, &file_retriever],
+            "FileJwtRetriever: it must be one of Kafka's classes",
+        ),
         (&[entry, handler, url, "sasl.oauthbearer.jwt.retriever.class=a.B"], "=a.B: it must be"),
         (
             &[&entry.replace("clientSecret=secret", ""), handler, url],
             "sasl.oauthbearer.client.credentials.client.id and",
         ),
     ] {
-        let error = read(more).expect_err(expected);
+        let error = read(extra_lines).expect_err(expected);
         assert!(error.contains(expected) && !error.contains("secret\""), "{error}");
     }
 }
 
 #[test]
 fn controllers_that_would_refuse_each_other_are_noted() {
-    let dials = "sasl.mechanism.controller.protocol=PLAIN";
+    let outbound_mechanism = "sasl.mechanism.controller.protocol=PLAIN";
     let note = |lines: &[&str]| read(lines, true).expect("valid").notes.concat();
     let entry = "@plain.sasl.jaas.config=PLAIN! username=c password=p;";
-    let missing = note(&["sasl.enabled.mechanisms=PLAIN", dials, entry]);
+    let missing = note(&["sasl.enabled.mechanisms=PLAIN", outbound_mechanism, entry]);
     assert!(missing.contains("has no user_c with the password of username=\"c\""), "{missing}");
-    let other = note(&["@sasl.enabled.mechanisms=SCRAM-SHA-256", dials, entry]);
+    let other = note(&["@sasl.enabled.mechanisms=SCRAM-SHA-256", outbound_mechanism, entry]);
     assert!(
         other.contains("listener.name.controller.sasl.enabled.mechanisms does not contain it"),
         "{other}"
@@ -249,7 +256,7 @@ fn controllers_that_would_refuse_each_other_are_noted() {
 }
 
 #[test]
-fn signed_tokens_have_their_rules() {
+fn oauth_validation_keys_are_read() {
     let keys = read(
         &[
             "sasl.enabled.mechanisms=OAUTHBEARER",
@@ -264,35 +271,39 @@ fn signed_tokens_have_their_rules() {
         false,
     );
     let keys = keys.expect("valid");
-    let oauth = keys.of(Mechanism::OauthBearer).and_then(|it| it.oauth.as_ref()).expect("there");
+    let oauth =
+        keys.of(Mechanism::OauthBearer).and_then(|enabled| enabled.oauth.as_ref()).expect("there");
     assert_eq!((oauth.expected_audience.join("+").as_str(), oauth.clock_skew_seconds), ("a+b", 5));
     assert_eq!(
         (oauth.expected_issuer.as_deref(), oauth.sub_claim_name.as_str()),
         (Some("i"), "sub")
     );
     assert_eq!(oauth.jwks_endpoint_refresh_ms, 3_600_000);
-    let trusted = oauth.tls.as_ref().and_then(|it| it.trust_store.as_ref()).expect("a store");
-    assert_eq!(trusted.password.as_ref().map(|it| it.0.as_slice()), Some(&b"secret"[..]));
+    let trust_store = oauth.tls.as_ref().and_then(|tls| tls.trust_store.as_ref()).expect("a store");
+    assert_eq!(
+        trust_store.password.as_ref().map(|password| password.0.as_slice()),
+        Some(&b"secret"[..])
+    );
     assert!(!format!("{keys:?}").contains("secret"));
 }
 
 /// CVE-2026-110952: without them a token of any other tenant of the same provider gets in.
 #[test]
-fn tokens_of_any_issuer_or_audience_are_accepted_only_where_the_file_says_so() {
-    let authorizer = |more: &[&str]| {
+fn unverified_issuer_or_audience_needs_opt_in() {
+    let validate = |extra_lines: &[&str]| {
         let common = [
             "sasl.enabled.mechanisms=OAUTHBEARER",
             VALIDATOR,
             "sasl.oauthbearer.jwks.endpoint.url=https://h/keys",
         ];
-        read(&[&common[..], more].concat(), false).map(|_| ())
+        read(&[&common[..], extra_lines].concat(), false).map(|_| ())
     };
     let (issuer, audience) =
         ("sasl.oauthbearer.expected.issuer=i", "@sasl.oauthbearer.expected.audience=a");
     let any_issuer = "sasl.oauthbearer.allow.unverified.issuer=TRUE";
     let any_audience = "@oauthbearer.sasl.oauthbearer.allow.unverified.audience=true";
     for lines in [[issuer, audience], [any_issuer, audience], [issuer, any_audience]] {
-        assert_eq!(authorizer(&lines), Ok(()), "{lines:?}");
+        assert_eq!(validate(&lines), Ok(()), "{lines:?}");
     }
     for (lines, expected) in [
         (&[][..], "needs a line sasl.oauthbearer.expected.issuer=... with the claim iss"),
@@ -305,7 +316,7 @@ fn tokens_of_any_issuer_or_audience_are_accepted_only_where_the_file_says_so() {
             "=a.Strict: it must",
         ),
     ] {
-        let error = authorizer(lines).expect_err(expected);
+        let error = validate(lines).expect_err(expected);
         assert!(error.contains(expected), "{lines:?}: {error}");
     }
 }

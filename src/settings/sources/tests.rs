@@ -4,7 +4,7 @@ use super::*;
 use crate::rules::config_keys;
 
 /// A complete configuration of a controller.
-const WHOLE: &str = "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\n\
+const CONTROLLER_CONFIG: &str = "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\n\
                      listeners=CONTROLLER://a:1\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n";
 
 fn load(
@@ -20,10 +20,11 @@ fn load(
     });
     let environment = environment.iter().map(|(name, value)| ((*name).into(), (*value).into()));
     let overrides: Vec<String> = overrides.iter().map(|text| (*text).into()).collect();
-    let kafkas: Vec<&str> = config_keys::BROKER.iter().map(|key| key.name).collect();
+    let kafka_keys: Vec<&str> = config_keys::BROKER.iter().map(|key| key.name).collect();
     let shorten = |text: String| text.replace(&format!("{}/", directory.path().display()), "");
-    match Settings::load(file, environment, &overrides, KafkaKeys(&kafkas), &|_| Err(String::new()))
-    {
+    match Settings::load(file, environment, &overrides, KafkaKeys(&kafka_keys), &|_| {
+        Err(String::new())
+    }) {
         Ok(mut settings) => {
             settings.formation_errors =
                 settings.formation_errors.into_iter().map(shorten).collect();
@@ -34,7 +35,7 @@ fn load(
 }
 
 #[track_caller]
-fn doubts(file: &str, expected: &[&str]) {
+fn assert_formation_errors(file: &str, expected: &[&str]) {
     assert_eq!(
         load(Some(file.as_bytes()), &[], &[]).expect(file).formation_errors,
         expected,
@@ -43,94 +44,103 @@ fn doubts(file: &str, expected: &[&str]) {
 }
 
 #[track_caller]
-fn refused(file: &str, expected: &str) {
+fn assert_rejected(file: &str, expected: &str) {
     assert_eq!(load(Some(file.as_bytes()), &[], &[]).expect_err(file), expected);
 }
 
 #[test]
-fn a_whole_file_and_one_that_only_adds_settings_raise_no_doubt() {
-    doubts(WHOLE, &[]);
-    doubts("num.partitions=3\nyakt.http.listeners=http://127.0.0.1:0\nlog.dirs=/srv/yakt", &[]);
-    doubts("process.roles=controller\nbroker.id=1\nlisteners=CONTROLLER://:0", &[]);
+fn valid_configurations_have_no_formation_errors() {
+    assert_formation_errors(CONTROLLER_CONFIG, &[]);
+    assert_formation_errors(
+        "num.partitions=3\nyakt.http.listeners=http://127.0.0.1:0\nlog.dirs=/srv/yakt",
+        &[],
+    );
+    assert_formation_errors(
+        "process.roles=controller\nbroker.id=1\nlisteners=CONTROLLER://:0",
+        &[],
+    );
     let settings = load(None, &[], &["listeners=CONTROLLER://127.0.0.1:19093", "node.id=5"]);
     assert_eq!(settings.expect("valid").formation_errors, Vec::<String>::new());
 }
 
 #[test]
-fn a_controller_says_all_that_apache_wants_to_know() {
-    let without = |from: &str, to: &str| WHOLE.replace(from, to);
-    doubts(
-        &without("voters=", "voter="),
+fn missing_controller_keys_are_reported() {
+    let replaced = |from: &str, to: &str| CONTROLLER_CONFIG.replace(from, to);
+    assert_formation_errors(
+        &replaced("voters=", "voter="),
         &["server.properties describes a controller without controller.quorum.voters or \
            controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is no key: \
            controller.quorum.voters is"],
     );
-    doubts(
-        &without("listeners=", "listener="),
+    assert_formation_errors(
+        &replaced("listeners=", "listener="),
         &[
             "server.properties describes a controller without listeners; it has listener, which is no key: listeners \
            is",
         ],
     );
     // The default node id is not among the voters, but the missing keys are reported first.
-    refused(
-        &without("node.id", "Node.Id"),
+    assert_rejected(
+        &replaced("node.id", "Node.Id"),
         "server.properties describes a controller without node.id; it has Node.Id, which is no key: node.id is",
     );
-    doubts(
+    assert_formation_errors(
         "node.id=1\nnum.partitions=3",
         &["server.properties describes a controller without process.roles=controller, listeners, \
            controller.quorum.voters or controller.quorum.bootstrap.servers"],
     );
-    refused(
+    assert_rejected(
         "broker.id=0\nlog.dirs=a\ncontroller.listener.names=CTRL\nzookeeper.connect=localhost:2181",
         "server.properties describes a controller without process.roles=controller, listeners, \
          controller.quorum.voters or controller.quorum.bootstrap.servers; with zookeeper.connect it is the file \
          of a broker before Kafka 4.0",
     );
-    doubts("", &["server.properties has no keys"]);
+    assert_formation_errors("", &["server.properties has no keys"]);
 }
 
 #[test]
-fn a_file_of_something_else_is_refused() {
-    let no = "server.properties is not the configuration of a controller: ";
-    refused(
+fn non_controller_file_is_rejected() {
+    let prefix = "server.properties is not the configuration of a controller: ";
+    assert_rejected(
         "log4j.rootLogger=INFO",
-        &format!("{no}it has no key of a controller; log4j.rootLogger is none"),
+        &format!("{prefix}it has no key of a controller; log4j.rootLogger is none"),
     );
-    refused(
+    assert_rejected(
         "{\"process.roles\": \"controller\", \"node.id\": \"7\"}",
-        &format!("{no}it must have lines like node.id=1, not JSON"),
+        &format!("{prefix}it must have lines like node.id=1, not JSON"),
     );
-    refused(
+    assert_rejected(
         "{\n  \"node.id\": 7,\n  \"listeners\": \"CONTROLLER://a:1\"\n}\n",
-        &format!("{no}it must have lines like node.id=1, not JSON"),
+        &format!("{prefix}it must have lines like node.id=1, not JSON"),
     );
-    refused(
+    assert_rejected(
         "bootstrap.servers=localhost:9092\ncompression.type=none",
-        &format!("{no}with bootstrap.servers it is the file of a client"),
+        &format!("{prefix}with bootstrap.servers it is the file of a client"),
     );
 }
 
 #[test]
-fn a_file_for_a_broker_says_what_its_owner_needs() {
-    refused(
-        &WHOLE.replace("roles=controller", "roles=broker,controller"),
+fn broker_role_is_rejected_with_a_hint() {
+    assert_rejected(
+        &CONTROLLER_CONFIG.replace("roles=controller", "roles=broker,controller"),
         "process.roles=broker,controller: YAKt is only the controller. `yakt split \
          server.properties` writes one file for it and one for the broker, which needs another node.id",
     );
-    refused(
-        &WHOLE.replace("roles=controller", "roles=broker"),
+    assert_rejected(
+        &CONTROLLER_CONFIG.replace("roles=controller", "roles=broker"),
         "process.roles=broker: this is the configuration of a broker, for kafka-server-start.sh; \
          YAKt needs that of a controller",
     );
 }
 
 #[test]
-fn what_can_hardly_be_meant_is_a_doubt() {
-    let with = |key: &str, value: &str| format!("{WHOLE}{key}={value}");
-    let settings =
-        load(Some(with("controller.quorum.voters", "1@a:1,\\ \n 2@b:1").as_bytes()), &[], &[]);
+fn implausible_values_are_formation_errors() {
+    let config_with = |key: &str, value: &str| format!("{CONTROLLER_CONFIG}{key}={value}");
+    let settings = load(
+        Some(config_with("controller.quorum.voters", "1@a:1,\\ \n 2@b:1").as_bytes()),
+        &[],
+        &[],
+    );
     assert_eq!(
         settings.expect("valid").formation_errors,
         [
@@ -138,11 +148,11 @@ fn what_can_hardly_be_meant_is_a_doubt() {
           backslash must be the last character of this one"
         ]
     );
-    doubts(
-        &with("controller.quorum.voters", "1@a:1,2@a:1"),
+    assert_formation_errors(
+        &config_with("controller.quorum.voters", "1@a:1,2@a:1"),
         &["controller.quorum.voters: 1 and 2 have the same address, a:1"],
     );
-    for (directory, why) in [
+    for (directory, reason) in [
         ("\"/srv/a\"", "quotes are part of the name; leave them out"),
         ("~/a", "no shell replaces ~ and $ here; write the whole path"),
         ("$HOME/a", "no shell replaces ~ and $ here; write the whole path"),
@@ -153,29 +163,32 @@ fn what_can_hardly_be_meant_is_a_doubt() {
         ("file:///srv/a", "it must be a path, not a URL"),
         ("C:/kafka", "there are no drives here; write a path like /srv/kafka"),
     ] {
-        doubts(&with("log.dirs", directory), &[&format!("log.dirs={directory}: {why}")]);
+        assert_formation_errors(
+            &config_with("log.dirs", directory),
+            &[&format!("log.dirs={directory}: {reason}")],
+        );
     }
-    doubts(
-        &with("log.dirs", "/srv/für"),
+    assert_formation_errors(
+        &config_with("log.dirs", "/srv/für"),
         &[
             "log.dirs=/srv/fÃ¼r: Java's properties files are no UTF-8; for /srv/für write /srv/f\\u00FCr",
         ],
     );
-    doubts(&with("log.dirs", "/srv/f\\u00FCr,/srv/a b,/srv/a#b"), &[]);
+    assert_formation_errors(&config_with("log.dirs", "/srv/f\\u00FCr,/srv/a b,/srv/a#b"), &[]);
 }
 
 #[test]
-fn a_file_is_the_same_in_utf_16() {
-    let marked = format!("\u{feff}{}", WHOLE.replace('\n', "\r\n"));
-    let utf_16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let expected = load(Some(WHOLE.as_bytes()), &[], &[]).expect("valid").given;
-    for text in [marked.as_bytes(), &utf_16] {
+fn bom_and_utf_16_files_are_decoded() {
+    let with_bom = format!("\u{feff}{}", CONTROLLER_CONFIG.replace('\n', "\r\n"));
+    let utf_16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let expected = load(Some(CONTROLLER_CONFIG.as_bytes()), &[], &[]).expect("valid").given;
+    for text in [with_bom.as_bytes(), &utf_16] {
         assert_eq!(load(Some(text), &[], &[]).expect("valid").given, expected);
     }
 }
 
 #[test]
-fn every_key_of_kafkas_counts_from_the_environment_as_from_a_file() {
+fn kafka_keys_are_read_from_the_environment() {
     let environment = [
         ("KAFKA_LOG_RETENTION_HOURS", "2"),
         ("KAFKA_MESSAGE_MAX_BYTES", "5000000 \r"),
@@ -183,15 +196,15 @@ fn every_key_of_kafkas_counts_from_the_environment_as_from_a_file() {
         ("KAFKA_CFG_MIN_INSYNC_REPLICAS", "5"),
         ("KAFKA_MIN_INSYNC_REPLICAS", "2"),
     ];
-    let settings = load(Some(WHOLE.as_bytes()), &environment, &[]).expect("valid");
+    let settings = load(Some(CONTROLLER_CONFIG.as_bytes()), &environment, &[]).expect("valid");
     assert_eq!(settings.given["log.retention.hours"], "2");
     assert_eq!(settings.given["message.max.bytes"], "5000000");
     assert_eq!((settings.num_partitions, settings.min_insync_replicas), (4, 2));
 }
 
 #[test]
-fn the_environment_describes_a_controller_as_a_file_does() {
-    let whole = [
+fn environment_alone_can_configure_a_controller() {
+    let variables = [
         ("KAFKA_CFG_NODE_ID", "1"),
         ("KAFKA_CFG_PROCESS_ROLES", "controller"),
         ("KAFKA_CFG_LISTENERS", "CONTROLLER://:9093"),
@@ -199,13 +212,14 @@ fn the_environment_describes_a_controller_as_a_file_does() {
         ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "0@kafka-0:9093,1@kafka-1:9093"),
     ];
     for prefix in ["KAFKA_CFG_", "KAFKA_"] {
-        let named = whole.map(|(name, value)| (name.replace("KAFKA_CFG_", prefix), value));
-        let named: Vec<(&str, &str)> =
-            named.iter().map(|(name, value)| (&**name, *value)).collect();
-        let settings = load(None, &named, &[]).expect("valid");
+        let environment =
+            variables.map(|(name, value)| (name.replace("KAFKA_CFG_", prefix), value));
+        let environment: Vec<(&str, &str)> =
+            environment.iter().map(|(name, value)| (&**name, *value)).collect();
+        let settings = load(None, &environment, &[]).expect("valid");
         assert_eq!((settings.node_id.0, settings.controller_quorum_voters.len()), (1, 2));
         assert_eq!(settings.formation_errors, Vec::<String>::new());
-        let settings = load(None, &named[..4], &[]).expect("valid");
+        let settings = load(None, &environment[..4], &[]).expect("valid");
         assert_eq!(
             settings.formation_errors,
             ["the environment describes a controller without controller.quorum.voters or \
@@ -215,7 +229,7 @@ fn the_environment_describes_a_controller_as_a_file_does() {
 }
 
 #[test]
-fn a_variable_that_nearly_sets_a_key_is_named() {
+fn misspelled_environment_variable_is_reported() {
     let environment = [
         ("YAKT_HTTP_LISTENER", "http://:80"),
         ("KAFKA_CONTROLLER_QUORUM_VOTER", "1@a:1"),
@@ -223,20 +237,20 @@ fn a_variable_that_nearly_sets_a_key_is_named() {
         ("KAFKA_HEAP_OPTS", "-Xmx1G"),
         ("KAFKA_JMX_PORT", "9999"),
     ];
-    let said = |name: &str, meant: &str| {
-        format!("{name} in the environment has no effect; the name must be {meant}")
+    let note = |name: &str, suggestion: &str| {
+        format!("{name} in the environment has no effect; the name must be {suggestion}")
     };
-    let voter = said("KAFKA_CONTROLLER_QUORUM_VOTER", "KAFKA_CONTROLLER_QUORUM_VOTERS");
-    let http = said("YAKT_HTTP_LISTENER", "YAKT_HTTP_LISTENERS");
+    let voter = note("KAFKA_CONTROLLER_QUORUM_VOTER", "KAFKA_CONTROLLER_QUORUM_VOTERS");
+    let http = note("YAKT_HTTP_LISTENER", "YAKT_HTTP_LISTENERS");
     let settings = load(None, &environment, &[]).expect("valid");
     assert_eq!((settings.notes, settings.formation_errors.len()), (vec![voter.clone(), http], 0));
     let node = [("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_NODE_ID", "1"), environment[1]];
-    let doubts = load(None, &node, &[]).expect("valid").formation_errors;
-    assert!(doubts[0].ends_with(&voter), "{doubts:?}");
+    let errors = load(None, &node, &[]).expect("valid").formation_errors;
+    assert!(errors[0].ends_with(&voter), "{errors:?}");
 }
 
 #[test]
-fn what_kubernetes_injects_is_no_setting() {
+fn kubernetes_service_variables_are_ignored() {
     let mut environment = Vec::new();
     for service in
         ["YAKT", "KAFKA", "KAFKA_CONTROLLER", "KAFKA_LISTENERS", "KAFKA_LOG", "YAKT_HTTP"]
@@ -244,11 +258,11 @@ fn what_kubernetes_injects_is_no_setting() {
         let port = "tcp://10.0.0.1:9093";
         environment.extend(
             ["PORT", "PORT_9093_TCP", "SERVICE_PORT_HTTP"]
-                .map(|it| (format!("{service}_{it}"), port)),
+                .map(|suffix| (format!("{service}_{suffix}"), port)),
         );
         environment.extend(
             ["SERVICE_HOST", "PORT_9093_TCP_ADDR"]
-                .map(|it| (format!("{service}_{it}"), "10.0.0.1")),
+                .map(|suffix| (format!("{service}_{suffix}"), "10.0.0.1")),
         );
     }
     let environment: Vec<(&str, &str)> =
@@ -259,16 +273,16 @@ fn what_kubernetes_injects_is_no_setting() {
         (0, 0, 0)
     );
     // No key has an environment variable with such a name.
-    let kafkas: Vec<&str> = config_keys::BROKER.iter().map(|key| key.name).collect();
-    for key in KafkaKeys(&kafkas).all() {
+    let kafka_keys: Vec<&str> = config_keys::BROKER.iter().map(|key| key.name).collect();
+    for key in KafkaKeys(&kafka_keys).all() {
         let name = supported_keys::environment_name(key);
-        let is_injected = ["_PORT", "_SERVICE_HOST", "_ADDR", "_PROTO"];
-        assert!(!is_injected.iter().any(|end| name.ends_with(end)), "{name}");
+        let injected_suffixes = ["_PORT", "_SERVICE_HOST", "_ADDR", "_PROTO"];
+        assert!(!injected_suffixes.iter().any(|suffix| name.ends_with(suffix)), "{name}");
     }
 }
 
 #[test]
-fn a_directory_that_was_made_with_a_comma_in_its_name_goes_on() {
+fn existing_log_dir_with_comma_is_kept() {
     let root = tempfile::tempdir().expect("a directory");
     let name = format!("{}/one,two", root.path().display());
     let load = || {
@@ -283,9 +297,9 @@ fn a_directory_that_was_made_with_a_comma_in_its_name_goes_on() {
 }
 
 #[test]
-fn what_a_provider_would_look_up_is_not_taken_as_it_is_written() {
-    let refused_by = |environment: &[(&str, &str)], file: &str| {
-        let file = format!("{}{file}", WHOLE.replace("log.dirs=data\n", ""));
+fn unresolved_provider_variable_is_rejected() {
+    let assert_unresolved = |environment: &[(&str, &str)], file: &str| {
+        let file = format!("{}{file}", CONTROLLER_CONFIG.replace("log.dirs=data\n", ""));
         let error = load(Some(file.as_bytes()), environment, &[]).expect_err("must be refused");
         assert_eq!(
             error,
@@ -294,11 +308,11 @@ fn what_a_provider_would_look_up_is_not_taken_as_it_is_written() {
         );
     };
     let directory = |environment: &[(&str, &str)], file: &str| {
-        let file = format!("{}{file}", WHOLE.replace("log.dirs=data\n", ""));
+        let file = format!("{}{file}", CONTROLLER_CONFIG.replace("log.dirs=data\n", ""));
         load(Some(file.as_bytes()), environment, &[]).expect("valid").metadata_log_dir
     };
-    refused_by(&[], "config.providers=env\nlog.dirs=${env:DATA}");
-    refused_by(&[("KAFKA_CONFIG_PROVIDERS", "env")], "log.dirs=/a,${env:DATA}");
+    assert_unresolved(&[], "config.providers=env\nlog.dirs=${env:DATA}");
+    assert_unresolved(&[("KAFKA_CONFIG_PROVIDERS", "env")], "log.dirs=/a,${env:DATA}");
     let file = "config.providers=env\nlog.dirs=${env:DATA}\nssl.key.password=${env:KEY}";
     assert_eq!(directory(&[("KAFKA_LOG_DIRS", "/data")], file), PathBuf::from("/data"));
     // With its class the variable is looked up. Without a provider it is text, as in Kafka.
@@ -311,7 +325,7 @@ fn what_a_provider_would_look_up_is_not_taken_as_it_is_written() {
 }
 
 #[test]
-fn the_environment_sets_keys_of_a_single_listener() {
+fn environment_sets_per_listener_keys() {
     let environment = [
         ("KAFKA_LISTENER_NAME_CONTROLLER_SCRAM___SHA___512_SASL_JAAS_CONFIG", "a"),
         ("KAFKA_CFG_LISTENER_NAME_PLANE__1_SSL_KEY_PASSWORD", "b"),
@@ -319,10 +333,10 @@ fn the_environment_sets_keys_of_a_single_listener() {
         ("KAFKA_LISTENERSNAME_X", "d"),
     ];
     let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let given = from_environment(environment, KafkaKeys::default());
+    let properties = from_environment(environment, KafkaKeys::default());
     let expected = [
         ("listener.name.controller.scram-sha-512.sasl.jaas.config", "a"),
         ("listener.name.plane_1.ssl.key.password", "c"),
     ];
-    assert_eq!(given, expected.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+    assert_eq!(properties, expected.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
 }

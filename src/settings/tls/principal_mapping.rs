@@ -29,7 +29,7 @@ enum PrincipalMappingRule {
 
 #[derive(Clone, Copy, Debug)]
 enum LetterCase {
-    Kept,
+    Unchanged,
     Lower,
     Upper,
 }
@@ -51,12 +51,13 @@ impl PrincipalMappingRules {
         while !rest.is_empty() {
             let after = match rest.strip_prefix("RULE:") {
                 Some(rule) => {
-                    let (pattern, rule) = part(rule).ok_or_else(|| malformed(rest))?;
-                    let (replacement, rule) = part(rule).ok_or_else(|| malformed(rest))?;
+                    let (pattern, rule) = split_at_slash(rule).ok_or_else(|| malformed(rest))?;
+                    let (replacement, rule) =
+                        split_at_slash(rule).ok_or_else(|| malformed(rest))?;
                     let (case, rule) = match rule.as_bytes().first() {
                         Some(b'L') => (LetterCase::Lower, &rule[1..]),
                         Some(b'U') => (LetterCase::Upper, &rule[1..]),
-                        _ => (LetterCase::Kept, rule),
+                        _ => (LetterCase::Unchanged, rule),
                     };
                     rules.push(PrincipalMappingRule::replace(pattern, replacement, case)?);
                     rule
@@ -94,21 +95,21 @@ fn malformed(rule: &str) -> String {
 }
 
 /// Up to the next slash without a backslash before it.
-fn part(text: &str) -> Option<(&str, &str)> {
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
-    let end = text.find(|letter: char| {
-        let ends = letter == '/' && !escaped;
-        escaped = letter == '\\' && !escaped;
-        ends
+    let end = text.find(|ch: char| {
+        let is_end = ch == '/' && !escaped;
+        escaped = ch == '\\' && !escaped;
+        is_end
     })?;
     Some((&text[..end], &text[end + 1..]))
 }
 
 impl PrincipalMappingRule {
     fn replace(pattern: &str, replacement: &str, case: LetterCase) -> Result<Self, String> {
-        let wrong = |why| format!("its pattern {pattern} cannot be used: {why}");
-        let pattern = JavaRegex::of_java(pattern).map_err(wrong)?;
-        let replacement = pieces(replacement, &pattern.part)?;
+        let invalid = |reason| format!("its pattern {pattern} cannot be used: {reason}");
+        let pattern = JavaRegex::of_java(pattern).map_err(invalid)?;
+        let replacement = parse_replacement(replacement, &pattern.part)?;
         Ok(Self::Replace { pattern, replacement, case })
     }
 
@@ -121,7 +122,7 @@ impl PrincipalMappingRule {
         }
         let name = replace_all(&pattern.part, subject, replacement)?;
         Some(match case {
-            LetterCase::Kept => name,
+            LetterCase::Unchanged => name,
             LetterCase::Lower => name.to_lowercase(),
             LetterCase::Upper => name.to_uppercase(),
         })
@@ -130,83 +131,82 @@ impl PrincipalMappingRule {
 
 /// `String.replaceAll`. Unlike in Rust, an empty rest directly after a match is another match.
 fn replace_all(pattern: &Regex, subject: &str, replacement: &[ReplacementPart]) -> Option<String> {
-    let (mut name, mut kept, mut from) = (String::new(), 0, 0);
-    while let Some(found) = pattern.captures_at(subject, from) {
-        let whole = found.get(0)?;
-        name.push_str(&subject[kept..whole.start()]);
-        replacement.iter().for_each(|piece| piece.append_to(&mut name, &found));
+    let (mut name, mut copied_end, mut from) = (String::new(), 0, 0);
+    while let Some(captures) = pattern.captures_at(subject, from) {
+        let matched = captures.get(0)?;
+        name.push_str(&subject[copied_end..matched.start()]);
+        replacement.iter().for_each(|part| part.append_to(&mut name, &captures));
         if name.len() > NAME_BYTES_MAX {
             return None;
         }
-        kept = whole.end();
-        from = kept;
-        if whole.is_empty() {
-            let Some(letter) = subject[kept..].chars().next() else {
+        copied_end = matched.end();
+        from = copied_end;
+        if matched.is_empty() {
+            let Some(ch) = subject[copied_end..].chars().next() else {
                 break;
             };
-            from += letter.len_utf8();
+            from += ch.len_utf8();
         }
     }
-    name.push_str(&subject[kept..]);
+    name.push_str(&subject[copied_end..]);
     Some(name)
 }
 
 impl ReplacementPart {
-    fn append_to(&self, name: &mut String, found: &Captures<'_>) {
+    fn append_to(&self, name: &mut String, captures: &Captures<'_>) {
         let group = match self {
             Self::Text(text) => return name.push_str(text),
-            Self::Group(number) => found.get(*number),
-            Self::Named(group) => found.name(group),
+            Self::Group(number) => captures.get(*number),
+            Self::Named(group) => captures.name(group),
         };
         name.push_str(group.map_or("", |group| group.as_str()));
     }
 }
 
 /// The parts of a replacement. As in Kafka, `$4` is plain text if the pattern has fewer groups.
-fn pieces(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
-    let wrong = |why: &str| format!("its replacement {text} cannot be used: {why}");
+fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
+    let invalid = |reason: &str| format!("its replacement {text} cannot be used: {reason}");
     let groups = pattern.captures_len() - 1;
-    let mut pieces = Vec::new();
+    let mut parts = Vec::new();
     let mut literal = String::new();
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        let piece = match letter {
+    let mut chars = text.chars();
+    while let Some(ch) = chars.next() {
+        let part = match ch {
             '\\' => {
                 literal.push(
-                    letters.next().ok_or_else(|| wrong("nothing follows its last backslash"))?,
+                    chars.next().ok_or_else(|| invalid("nothing follows its last backslash"))?,
                 );
                 continue;
             }
-            '$' if letters.as_str().starts_with('{') => {
-                let (name, rest) = letters.as_str()[1..].split_once('}').unwrap_or_default();
+            '$' if chars.as_str().starts_with('{') => {
+                let (name, rest) = chars.as_str()[1..].split_once('}').unwrap_or_default();
                 if !pattern.capture_names().any(|group| group == Some(name)) {
-                    return Err(wrong("the pattern has no group of that name"));
+                    return Err(invalid("the pattern has no group of that name"));
                 }
-                letters = rest.chars();
+                chars = rest.chars();
                 ReplacementPart::Named(name.to_owned())
             }
             '$' => {
-                let digits = letters.as_str();
-                let first = digits.chars().next().and_then(|it| it.to_digit(10));
+                let digits = chars.as_str();
+                let first = digits.chars().next().and_then(|ch| ch.to_digit(10));
                 let mut number =
-                    first.ok_or_else(|| wrong("a $ that is no group needs a backslash"))?;
+                    first.ok_or_else(|| invalid("a $ that is no group needs a backslash"))?;
                 if number as usize > groups {
                     if groups == 0 {
-                        return Err(wrong("the pattern has no group"));
+                        return Err(invalid("the pattern has no group"));
                     }
                     literal.push('$');
                     continue;
                 }
-                letters.next();
-                while let Some(next) =
-                    letters.as_str().chars().next().and_then(|it| it.to_digit(10))
+                chars.next();
+                while let Some(next) = chars.as_str().chars().next().and_then(|ch| ch.to_digit(10))
                 {
-                    let longer = number.saturating_mul(10).saturating_add(next);
-                    if longer as usize > groups {
+                    let extended = number.saturating_mul(10).saturating_add(next);
+                    if extended as usize > groups {
                         break;
                     }
-                    number = longer;
-                    letters.next();
+                    number = extended;
+                    chars.next();
                 }
                 ReplacementPart::Group(number as usize)
             }
@@ -216,14 +216,14 @@ fn pieces(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
             }
         };
         if !literal.is_empty() {
-            pieces.push(ReplacementPart::Text(std::mem::take(&mut literal)));
+            parts.push(ReplacementPart::Text(std::mem::take(&mut literal)));
         }
-        pieces.push(piece);
+        parts.push(part);
     }
     if !literal.is_empty() {
-        pieces.push(ReplacementPart::Text(literal));
+        parts.push(ReplacementPart::Text(literal));
     }
-    Ok(pieces)
+    Ok(parts)
 }
 
 #[cfg(test)]
@@ -232,15 +232,15 @@ mod tests {
 
     #[track_caller]
     fn check(rules: &str, subject: &str, name: Option<&str>) {
-        let found = PrincipalMappingRules::parse(rules).expect("good rules").name_of(subject);
-        assert_eq!(found.as_deref(), name, "{rules} of {subject}");
+        let actual = PrincipalMappingRules::parse(rules).expect("good rules").name_of(subject);
+        assert_eq!(actual.as_deref(), name, "{rules} of {subject}");
     }
 
     const SUBJECT: &str = "CN=kafka1,OU=ops,O=Acme,L=Ort,ST=Bayern,C=DE";
 
     /// Each as Kafka 4.3.1 maps it.
     #[test]
-    fn names_are_made_as_kafka_makes_them() {
+    fn principal_names_match_kafka() {
         check("DEFAULT", SUBJECT, Some(SUBJECT));
         check("RULE:.*/x/", SUBJECT, Some("xx"));
         check("RULE:^CN=(.*?),.*$/$1/", SUBJECT, Some("kafka1"));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_matches_is_what_java_matches() {
+    fn rule_matching_follows_java_semantics() {
         check(r"RULE:^CN=(\w+)$/$1/", "CN=größe", None);
         check(r"RULE:^CN=(\w+)$/$1/", "CN=a_1", Some("a_1"));
         check(r"RULE:^CN=([\w.-]+)$/$1/", "CN=a.b-1", Some("a.b-1"));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     /// Features of Java that Rust's engine lacks, or has only with large tables.
-    const MISSING: [&str; 17] = [
+    const UNSUPPORTED_PATTERNS: [&str; 17] = [
         r"\p{Lower}*+",
         "a{2}+",
         "a?+",
@@ -291,30 +291,31 @@ mod tests {
 
     /// `tests/data/patterns/Judge.java` describes how the file was created.
     #[test]
-    fn patterns_mean_what_they_mean_in_java() {
-        let judged = include_str!("../../../tests/data/patterns/judged.tsv");
-        let mut wrong = Vec::new();
-        for line in judged.lines() {
+    fn patterns_match_recorded_java_results() {
+        let java_results = include_str!("../../../tests/data/patterns/judged.tsv");
+        let mut mismatches = Vec::new();
+        for line in java_results.lines() {
             let [pattern, text, java] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
             let text = text.replace("\\n", "\n").replace("\\r", "\r");
-            let ours = match PrincipalMappingRule::replace(pattern, "<$0>", LetterCase::Kept) {
-                Err(_) if MISSING.contains(&pattern) => continue,
-                Err(why) => format!("error {why}"),
+            let actual = match PrincipalMappingRule::replace(pattern, "<$0>", LetterCase::Unchanged)
+            {
+                Err(_) if UNSUPPORTED_PATTERNS.contains(&pattern) => continue,
+                Err(reason) => format!("error {reason}"),
                 Ok(rule) => {
-                    rule.apply(&text).map_or_else(|| "no".to_owned(), |it| format!("yes {it}"))
+                    rule.apply(&text).map_or_else(|| "no".to_owned(), |name| format!("yes {name}"))
                 }
             };
-            let ours = ours.replace('\n', "\\n").replace('\r', "\\r");
-            if ours != java && !(ours.starts_with("error") && java.starts_with("error")) {
-                wrong.push(format!("{line}, ours: {ours}"));
+            let actual = actual.replace('\n', "\\n").replace('\r', "\\r");
+            if actual != java && !(actual.starts_with("error") && java.starts_with("error")) {
+                mismatches.push(format!("{line}, ours: {actual}"));
             }
         }
-        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     }
 
     #[test]
-    fn what_cannot_be_had_is_refused() {
-        for (rules, why) in [
+    fn unsupported_rules_are_rejected() {
+        for (rules, reason) in [
             ("default", "its rules must be DEFAULT or RULE:pattern/replacement/"),
             ("RULE:a/b", "but RULE:a/b is not"),
             ("RULE:a/b/l,DEFAULT", "but RULE:a/b/l is not"),
@@ -330,7 +331,7 @@ mod tests {
             ("RULE:((a{1000}){1000}){1000}/b/", "size"),
         ] {
             let error = PrincipalMappingRules::parse(rules).expect_err(rules);
-            assert!(error.contains(why), "{rules}: {error}");
+            assert!(error.contains(reason), "{rules}: {error}");
         }
     }
 }

@@ -5,19 +5,19 @@ use super::*;
 /// The keys of a listener called CONTROLLER.
 fn read(text: &str, is_sasl: bool) -> Result<TlsKeys, String> {
     let entries = text.lines().filter_map(|line| line.trim().split_once('='));
-    let given: BTreeMap<String, String> =
+    let properties: BTreeMap<String, String> =
         entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    TlsKeys::read(&PerListenerKeys::new(&given, "CONTROLLER"), is_sasl)
+    TlsKeys::read(&PerListenerKeys::new(&properties, "CONTROLLER"), is_sasl)
 }
 
 #[track_caller]
-fn refused(text: &str, why: &str) {
+fn assert_rejected(text: &str, expected: &str) {
     let error = read(text, false).expect_err(text);
-    assert!(error.starts_with(why), "{text}: {error}");
+    assert!(error.starts_with(expected), "{text}: {error}");
 }
 
 #[test]
-fn nothing_set_is_kafkas_default() {
+fn unset_keys_have_kafka_defaults() {
     let keys = read("", false).unwrap();
     assert_eq!(
         (keys.key_store, keys.trust_store, keys.client_auth),
@@ -29,7 +29,7 @@ fn nothing_set_is_kafkas_default() {
 }
 
 #[test]
-fn a_store_is_a_file_or_text() {
+fn store_is_a_file_or_inline_pem() {
     let keys = read(
         "listener.name.controller.ssl.keystore.location=/own.jks
         ssl.keystore.location=/other.jks
@@ -41,31 +41,34 @@ fn a_store_is_a_file_or_text() {
         false,
     );
     let keys = keys.unwrap();
-    let own = keys.key_store.unwrap();
-    assert_eq!(own.key, "listener.name.controller.ssl.keystore.location");
-    assert_eq!(own.content, StoreLocation::File(PathBuf::from("/own.jks")));
+    let key_store = keys.key_store.unwrap();
+    assert_eq!(key_store.key, "listener.name.controller.ssl.keystore.location");
+    assert_eq!(key_store.content, StoreLocation::File(PathBuf::from("/own.jks")));
     assert_eq!(
-        (own.password, own.key_password),
+        (key_store.password, key_store.key_password),
         (Some(Secret(b"secret".to_vec())), Some(Secret(Vec::new())))
     );
-    let trusted = keys.trust_store.unwrap();
-    assert_eq!(trusted.key, "ssl.truststore.certificates");
+    let trust_store = keys.trust_store.unwrap();
+    assert_eq!(trust_store.key, "ssl.truststore.certificates");
     assert_eq!(
-        (trusted.content, trusted.password),
+        (trust_store.content, trust_store.password),
         (StoreLocation::Text(Secret(b"PEM".to_vec())), None)
     );
 }
 
 #[test]
-fn no_secret_is_shown() {
+fn debug_output_hides_secrets() {
     let text = "ssl.keystore.key=hush\nssl.keystore.certificate.chain=hush\nssl.key.password=hush
         ssl.truststore.location=/t\nssl.truststore.password=hush";
-    let shown = format!("{:?}", read(text, false).unwrap());
-    assert!(shown.contains("ssl.key.password") && !shown.contains("hush"), "{shown}");
+    let debug_output = format!("{:?}", read(text, false).unwrap());
+    assert!(
+        debug_output.contains("ssl.key.password") && !debug_output.contains("hush"),
+        "{debug_output}"
+    );
 }
 
 #[test]
-fn on_a_sasl_listener_only_its_own_key_asks_for_certificates() {
+fn sasl_listener_needs_prefixed_client_auth_key() {
     let keys = read("ssl.client.auth=required", true).unwrap();
     assert_eq!(keys.client_auth, ClientAuth::None);
     assert_eq!(
@@ -81,7 +84,7 @@ fn on_a_sasl_listener_only_its_own_key_asks_for_certificates() {
 }
 
 #[test]
-fn what_is_not_spoken_is_noted_and_the_rest_goes_on() {
+fn unsupported_protocols_and_suites_are_noted() {
     let keys = read(
         "ssl.enabled.protocols=TLSv1.2, TLSv1.1,TLSv1
         ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA,TLS_AES_128_GCM_SHA256
@@ -104,43 +107,49 @@ fn what_is_not_spoken_is_noted_and_the_rest_goes_on() {
 }
 
 #[test]
-fn what_cannot_be_had_is_refused_by_name() {
-    refused("ssl.engine.factory.class=a.B", "ssl.engine.factory.class=a.B: it must be empty");
-    refused(
+fn invalid_value_error_names_the_key() {
+    assert_rejected(
+        "ssl.engine.factory.class=a.B",
+        "ssl.engine.factory.class=a.B: it must be empty",
+    );
+    assert_rejected(
         "listener.name.controller.principal.builder.class=a.B",
         "listener.name.controller.principal.builder.class=a.B: it must be empty or org.apache.kafka.",
     );
-    refused(
+    assert_rejected(
         "ssl.keystore.location=/a\nssl.keystore.type=BCFKS",
         "ssl.keystore.type=BCFKS: it must be PEM, PKCS12 or JKS; convert other stores",
     );
-    refused(
+    assert_rejected(
         "ssl.keystore.key=a",
         "ssl.keystore.key: listener.name.controller.ssl.keystore.certificate.chain must",
     );
-    refused(
+    assert_rejected(
         "ssl.truststore.location=/a\nssl.truststore.certificates=b",
         "ssl.truststore.location=/a: ssl.truststore.certificates is set as well; leave one of them out",
     );
-    refused("ssl.client.auth=yes", "ssl.client.auth=yes: it must be none, requested or required");
-    refused("ssl.client.auth=", "ssl.client.auth=: it must be none, requested or required");
-    refused(
+    assert_rejected(
+        "ssl.client.auth=yes",
+        "ssl.client.auth=yes: it must be none, requested or required",
+    );
+    assert_rejected("ssl.client.auth=", "ssl.client.auth=: it must be none, requested or required");
+    assert_rejected(
         "ssl.enabled.protocols=TLSv1.1",
         "ssl.enabled.protocols=TLSv1.1: it must have TLSv1.2 or TLSv1.3",
     );
-    refused(
+    assert_rejected(
         "ssl.enabled.protocols=TLSv1.3\nssl.cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA",
         "ssl.cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA: it must have one of TLS_AES_256_GCM_SHA384, TLS_AES_128",
     );
-    refused(
+    assert_rejected(
         "ssl.endpoint.identification.algorithm=no",
         "ssl.endpoint.identification.algorithm=no: it must be https",
     );
-    refused(
+    assert_rejected(
         "ssl.principal.mapping.rules=RULE:(?=a)/b/",
         "ssl.principal.mapping.rules=RULE:(?=a)/b/: its pattern (?=a) cannot be used: lookahead",
     );
-    refused("ssl.allow.dn.changes=1", "ssl.allow.dn.changes=1: it must be true or false");
+    assert_rejected("ssl.allow.dn.changes=1", "ssl.allow.dn.changes=1: it must be true or false");
     // A type without a store is nobody's mistake.
     assert!(read("ssl.truststore.type=BCFKS", false).is_ok());
 }

@@ -21,22 +21,22 @@ pub enum MigrationStep {
     StartEmpty,
 }
 
-/// Decides for the voter `own`. `peers` has all other voters, by id.
-pub fn next_step(own: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationStep {
-    if own.stage == MigrationStage::Exported {
+/// Decides for the voter `local`. `peers` has all other voters, by id.
+pub fn next_step(local: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationStep {
+    if local.stage == MigrationStage::Exported {
         return after_export(peers);
     }
     // A log that is not sealed was never compared with the selected one.
-    let may_drop_log = own.stage == MigrationStage::Sealed || own.log.is_none();
-    if let Some(step) = follow_selected_voter(own, peers).filter(|_| may_drop_log) {
+    let may_drop_log = local.stage == MigrationStage::Sealed || local.log.is_none();
+    if let Some(step) = follow_selected_voter(local, peers).filter(|_| may_drop_log) {
         return step;
     }
-    let mut reports = vec![own];
+    let mut reports = vec![local];
     let mut missing = Vec::new();
     for (id, peer) in peers {
-        match report_of(own, *id, peer) {
+        match report_of(local, *id, peer) {
             Ok(report) => reports.push(report),
-            Err(why) => missing.push(format!("controller {id} {why}")),
+            Err(reason) => missing.push(format!("controller {id} {reason}")),
         }
     }
     if !missing.is_empty() {
@@ -51,17 +51,17 @@ pub fn next_step(own: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationStep
             reports.len()
         ));
     }
-    if own.stage == MigrationStage::Stopped {
+    if local.stage == MigrationStage::Stopped {
         return MigrationStep::Seal;
     }
-    if let Some(late) = reports.iter().find(|report| report.stage == MigrationStage::Stopped) {
+    if let Some(unsealed) = reports.iter().find(|report| report.stage == MigrationStage::Stopped) {
         return MigrationStep::Wait(format!(
             "controller {} has not reached all other controllers yet",
-            late.node_id
+            unsealed.node_id
         ));
     }
     let newest = reports.iter().max_by_key(|report| (report.log, Reverse(report.node_id)));
-    match (newest.map(|report| report.node_id).filter(|id| *id != own.node_id), own.target) {
+    match (newest.map(|report| report.node_id).filter(|id| *id != local.node_id), local.target) {
         (Some(id), _) => {
             MigrationStep::Wait(format!("controller {id} has the newest log, and converts it"))
         }
@@ -79,23 +79,23 @@ fn after_export(peers: &[(i32, PeerState)]) -> MigrationStep {
 }
 
 /// The step of a voter whose log is not needed, if the selected one is converted already.
-fn follow_selected_voter(own: &VoterReport, peers: &[(i32, PeerState)]) -> Option<MigrationStep> {
+fn follow_selected_voter(local: &VoterReport, peers: &[(i32, PeerState)]) -> Option<MigrationStep> {
     let count = |state: PeerState| peers.iter().filter(|(_, peer)| *peer == state).count();
-    if own.target == MigrationTarget::Yakt {
+    if local.target == MigrationTarget::Yakt {
         return (count(PeerState::Yakt { has_log: true }) > 0).then_some(MigrationStep::StartEmpty);
     }
     let has_exported = |(id, peer): &&(i32, PeerState)| {
-        report_of(own, *id, peer).is_ok_and(|report| report.stage == MigrationStage::Exported)
+        report_of(local, *id, peer).is_ok_and(|report| report.stage == MigrationStage::Exported)
     };
     if let Some((id, _)) = peers.iter().find(has_exported) {
         return Some(MigrationStep::Download(*id));
     }
-    (count(PeerState::Kafka) > own.voters.len() / 2).then_some(MigrationStep::StartEmpty)
+    (count(PeerState::Kafka) > local.voters.len() / 2).then_some(MigrationStep::StartEmpty)
 }
 
 /// The report of a voter that takes part in the same migration; else the rest of a sentence that begins with its name.
 fn report_of<'a>(
-    own: &VoterReport,
+    local: &VoterReport,
     id: i32,
     peer: &'a PeerState,
 ) -> Result<&'a VoterReport, String> {
@@ -103,15 +103,15 @@ fn report_of<'a>(
         PeerState::Migrating(report) => report,
         PeerState::Kafka => return Err("runs Apache Kafka".to_owned()),
         PeerState::Yakt { .. } => return Err("runs YAKt".to_owned()),
-        PeerState::Unknown(why) => return Err(format!("does not answer: {why}")),
+        PeerState::Unknown(reason) => return Err(format!("does not answer: {reason}")),
     };
     if report.node_id != id {
         Err(format!("has the same address as node {}", report.node_id))
-    } else if report.cluster_id != own.cluster_id {
+    } else if report.cluster_id != local.cluster_id {
         Err(format!("belongs to cluster {}", report.cluster_id))
-    } else if report.voters != own.voters {
+    } else if report.voters != local.voters {
         Err("has other controller.quorum.voters".to_owned())
-    } else if report.target != own.target {
+    } else if report.target != local.target {
         Err(format!("migrates to {}", report.target))
     } else {
         Ok(report)

@@ -44,9 +44,9 @@ const CHUNK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Further connections are closed at once.
 const CONNECTIONS_MAX: usize = 256;
 /// A connection is closed if a request and its response take longer.
-const EXCHANGED_WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a connection could not be accepted.
-const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize, Deserialize)]
 enum MigrationRequest {
@@ -77,7 +77,7 @@ impl ReportServer {
         let mut connections = JoinSet::new();
         loop {
             let Ok((socket, _)) = listener.accept().await else {
-                sleep(ACCEPT_AGAIN_AFTER).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             };
             while connections.try_join_next().is_some() {}
@@ -85,7 +85,7 @@ impl ReportServer {
                 let (server, mut stream) = (Arc::clone(&server), server.security.accept(socket));
                 connections.spawn(async move {
                     while let Ok(Ok(())) =
-                        timeout(EXCHANGED_WITHIN, server.exchange(&mut stream)).await
+                        timeout(REQUEST_TIMEOUT, server.exchange(&mut stream)).await
                     {
                     }
                 });
@@ -99,7 +99,7 @@ impl ReportServer {
         let mut frame = vec![0; length];
         stream.read_exact(&mut frame).await?;
         let (correlation_id, request) = parse_request(frame.into())?;
-        let field = match self.authorize(stream).and_then(|()| self.answer(&request)) {
+        let field = match self.authorize(stream).and_then(|()| self.handle_request(&request)) {
             Ok(result) => (TAG, result.into()),
             Err(error) => (ERROR_TAG, format!("{error:#}").into()),
         };
@@ -124,7 +124,7 @@ impl ReportServer {
         Ok(())
     }
 
-    fn answer(&self, request: &MigrationRequest) -> Result<Vec<u8>> {
+    fn handle_request(&self, request: &MigrationRequest) -> Result<Vec<u8>> {
         match request {
             MigrationRequest::Report => Ok(serde_json::to_vec(&*self.report.borrow())?),
             MigrationRequest::ListFiles => {
@@ -158,18 +158,21 @@ fn parse_request(mut frame: Bytes) -> Result<(i32, MigrationRequest)> {
 
 /// The path of a file directly in this folder.
 fn file_in(folder: &Path, name: &str) -> Result<PathBuf> {
-    ensure!(Path::new(name).file_name().is_some_and(|it| it == name), "{name} is no file name");
+    ensure!(
+        Path::new(name).file_name().is_some_and(|file_name| file_name == name),
+        "{name} is no file name"
+    );
     Ok(folder.join(name))
 }
 
 async fn send(
     peer: &mut ControllerConnection,
-    asked: &MigrationRequest,
+    migration_request: &MigrationRequest,
 ) -> Result<ApiVersionsResponse> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name("yakt".into())
         .with_client_software_version(env!("CARGO_PKG_VERSION").into())
-        .with_unknown_tagged_field(TAG, serde_json::to_vec(asked)?.into());
+        .with_unknown_tagged_field(TAG, serde_json::to_vec(migration_request)?.into());
     let response = peer.send(&request, VERSION).await?;
     if let Some(message) = response.unknown_tagged_fields.get(&ERROR_TAG) {
         bail!("{}", String::from_utf8_lossy(message));
@@ -180,7 +183,7 @@ async fn send(
 
 /// Finds out what runs at this address. It does not ask a YAKt node whether it has a log.
 pub async fn ask_peer(security: &ConnectionSecurity, address: &HostAndPort) -> PeerState {
-    let asking = async {
+    let probe = async {
         let mut peer = ControllerConnection::open(security, address).await?;
         let response = send(&mut peer, &MigrationRequest::Report).await?;
         // YAKt's elections do not use Kafka's requests.
@@ -191,7 +194,7 @@ pub async fn ask_peer(security: &ConnectionSecurity, address: &HostAndPort) -> P
             None => PeerState::Yakt { has_log: false },
         })
     };
-    asking.await.unwrap_or_else(|error| PeerState::Unknown(format!("{error:#}")))
+    probe.await.unwrap_or_else(|error| PeerState::Unknown(format!("{error:#}")))
 }
 
 /// Copies the exported files of the voter at this address into a folder.
@@ -201,19 +204,19 @@ pub async fn download(
     folder: &Path,
 ) -> Result<()> {
     let mut peer = ControllerConnection::open(security, address).await?;
-    let mut ask = async |request: MigrationRequest| {
+    let mut fetch = async |request: MigrationRequest| {
         let mut response = send(&mut peer, &request).await?;
         response.unknown_tagged_fields.remove(&TAG).context("it does not migrate any more")
     };
     let files: Vec<(String, u64)> =
-        serde_json::from_slice(&ask(MigrationRequest::ListFiles).await?)?;
+        serde_json::from_slice(&fetch(MigrationRequest::ListFiles).await?)?;
     for (name, size) in files {
         let path = file_in(folder, &name)?;
         let context = || format!("cannot write {}", path.display());
         let mut file = File::create(&path).with_context(context)?;
         let mut position = 0;
         while position < size {
-            let chunk = ask(MigrationRequest::ReadFile { name: name.clone(), position }).await?;
+            let chunk = fetch(MigrationRequest::ReadFile { name: name.clone(), position }).await?;
             ensure!(!chunk.is_empty(), "{name} ends at byte {position} of {size}");
             file.write_all(&chunk).with_context(context)?;
             position += chunk.len() as u64;
@@ -250,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_export_is_served_and_only_to_the_migration() {
+    async fn only_exported_files_are_served_to_peers() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let content: Vec<u8> = (0..=250).cycle().take(CHUNK_BYTES_MAX as usize + 9).collect();
         fs::create_dir(from.path().join("exported")).unwrap();
@@ -264,17 +267,17 @@ mod tests {
 
         let mut peer = ControllerConnection::open(&security, &address).await.unwrap();
         let outside = MigrationRequest::ReadFile { name: "../other".to_owned(), position: 0 };
-        let refused = send(&mut peer, &outside).await.unwrap_err();
-        assert_eq!(refused.to_string(), "../other is no file name");
+        let error = send(&mut peer, &outside).await.unwrap_err();
+        assert_eq!(error.to_string(), "../other is no file name");
         peer.send(&ApiVersionsRequest::default(), VERSION).await.expect_err("a broker's request");
     }
 
     #[tokio::test]
-    async fn with_an_authorizer_only_super_users_are_answered() {
+    async fn authorizer_restricts_access_to_super_users() {
         let root = tempfile::tempdir().unwrap();
         let settings = Settings { authorizer_is_set: true, ..Settings::default() };
         let address = server(settings, root.path()).await;
-        let refused = PeerState::Unknown("User:ANONYMOUS is not in its super.users".to_owned());
-        assert_eq!(ask_peer(&ConnectionSecurity::none(), &address).await, refused);
+        let expected = PeerState::Unknown("User:ANONYMOUS is not in its super.users".to_owned());
+        assert_eq!(ask_peer(&ConnectionSecurity::none(), &address).await, expected);
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::tls::testing::{openssl, run};
 
 /// Keys and certificates of an authority, and of one node by it, all as openssl writes them.
-struct Made {
+struct StoreFixture {
     folder: TempDir,
     trusted: String,
     /// The node's certificate and the authority's.
@@ -12,7 +12,7 @@ struct Made {
     key: Vec<u8>,
 }
 
-impl Made {
+impl StoreFixture {
     /// With a key of this kind, in the words of `openssl genpkey`.
     fn new(kind: &[&str]) -> Self {
         let folder = TempDir::new().unwrap();
@@ -29,18 +29,18 @@ impl Made {
     }
 
     /// The key as openssl writes it with these arguments.
-    fn key_by(&self, arguments: &[&str]) -> String {
+    fn convert_key(&self, arguments: &[&str]) -> String {
         String::from_utf8(openssl(arguments, &self.key)).unwrap()
     }
 
     /// A store that openssl makes of key and chain.
-    fn pkcs12(&self, name: &str, more: &[&str]) -> String {
-        let (store, both) = (path(&self.folder, name), self.both());
+    fn pkcs12(&self, name: &str, extra_args: &[&str]) -> String {
+        let (store, combined_pem) = (path(&self.folder, name), self.combined_pem());
         let arguments = [
             "pkcs12",
             "-export",
             "-in",
-            &both,
+            &combined_pem,
             "-out",
             &store,
             "-name",
@@ -48,43 +48,44 @@ impl Made {
             "-passout",
             "pass:secret",
         ];
-        openssl(&[&arguments, more].concat(), b"");
+        openssl(&[&arguments, extra_args].concat(), b"");
         store
     }
 
     /// The same store as keytool writes it.
-    fn by_keytool(&self, name: &str, kind: &str, more: &[&str]) -> String {
+    fn keytool_store(&self, name: &str, kind: &str, extra_args: &[&str]) -> String {
         let (from, store) = (self.pkcs12(&format!("{name}.from"), &[]), path(&self.folder, name));
         let arguments =
             ["-importkeystore", "-noprompt", "-srckeystore", &from, "-srcstorepass", "secret"];
         let to = ["-destkeystore", &store, "-deststoretype", kind, "-deststorepass", "secret"];
-        run("keytool", &[&arguments[..], &to, more].concat(), b"");
+        run("keytool", &[&arguments[..], &to, extra_args].concat(), b"");
         store
     }
 
-    fn both(&self) -> String {
+    fn combined_pem(&self) -> String {
         self.file("both.pem", &format!("{}{}", String::from_utf8_lossy(&self.key), self.chain))
     }
 
     /// A client with this key store uses the created certificate.
     #[track_caller]
-    fn check(&self, own: &[(&str, &str)]) {
-        let server = node(&self.both(), &self.trusted, &[]).unwrap();
+    fn check(&self, properties: &[(&str, &str)]) {
+        let server = node(&self.combined_pem(), &self.trusted, &[]).unwrap();
         let trust = [("ssl.truststore.location", self.trusted.as_str())];
-        let client = Tls::load(&keys(&[own, &trust].concat()), ALL)
-            .unwrap_or_else(|error| panic!("{own:?}: {error}"));
-        let shown = shake(&server, &client, "one").unwrap();
+        let client = Tls::load(&keys(&[properties, &trust].concat()), ALL)
+            .unwrap_or_else(|error| panic!("{properties:?}: {error}"));
+        let peer_chain = handshake(&server, &client, "one").unwrap();
         let expected = CertificateInfo::read(&pem::blocks(&self.chain).unwrap()[0].der).unwrap();
-        assert_eq!(CertificateInfo::read(&shown[0]).unwrap(), expected, "{own:?}");
-        assert_eq!(shown.len(), 2, "{own:?}");
+        assert_eq!(CertificateInfo::read(&peer_chain[0]).unwrap(), expected, "{properties:?}");
+        assert_eq!(peer_chain.len(), 2, "{properties:?}");
     }
 
     #[track_caller]
-    fn refused(&self, own: &[(&str, &str)], why: &str) {
+    fn assert_rejected(&self, properties: &[(&str, &str)], expected: &str) {
         let trust = [("ssl.truststore.location", self.trusted.as_str())];
-        let error = Tls::load(&keys(&[own, &trust].concat()), ALL).expect_err(why).to_string();
+        let error =
+            Tls::load(&keys(&[properties, &trust].concat()), ALL).expect_err(expected).to_string();
         let error = error.replace(self.folder.path().to_str().unwrap(), "DIR");
-        assert!(error.starts_with(why), "{error}");
+        assert!(error.starts_with(expected), "{error}");
     }
 }
 
@@ -93,128 +94,139 @@ const PASSWORD: (&str, &str) = ("ssl.keystore.password", "secret");
 const KEY_PASSWORD: (&str, &str) = ("ssl.key.password", "hush");
 
 #[test]
-fn keys_come_as_pem_of_every_kind() {
+fn all_pem_key_formats_are_loaded() {
     for (kind, plain) in [
         (&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"][..], "ec"),
         (&["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"], "rsa"),
     ] {
-        let made = Made::new(kind);
-        made.check(&[(LOCATION, &made.both())]);
+        let fixture = StoreFixture::new(kind);
+        fixture.check(&[(LOCATION, &fixture.combined_pem())]);
         // PKCS#1 and SEC1, the certificate before the key.
         let old: &[&str] = if plain == "rsa" { &[plain, "-traditional"] } else { &[plain] };
-        let old = made.key_by(old);
+        let old = fixture.convert_key(old);
         assert!(!old.contains("BEGIN PRIVATE"), "{old}");
-        made.check(&[(LOCATION, &made.file("old.pem", &(made.chain.clone() + &old)))]);
-        for (name, more) in [("pbes2", &[][..]), ("pbes1", &["-v1", "PBE-SHA1-3DES"])] {
-            let text = made.key_by(&[&["pkcs8", "-topk8", "-passout", "pass:hush"], more].concat())
-                + &made.chain;
-            let file = made.file(name, &text);
-            made.check(&[(LOCATION, &file), KEY_PASSWORD]);
-            let wrong = ("ssl.key.password", "x");
-            let why = format!(
+        fixture.check(&[(LOCATION, &fixture.file("old.pem", &(fixture.chain.clone() + &old)))]);
+        for (name, extra_args) in [("pbes2", &[][..]), ("pbes1", &["-v1", "PBE-SHA1-3DES"])] {
+            let text = fixture
+                .convert_key(&[&["pkcs8", "-topk8", "-passout", "pass:hush"], extra_args].concat())
+                + &fixture.chain;
+            let file = fixture.file(name, &text);
+            fixture.check(&[(LOCATION, &file), KEY_PASSWORD]);
+            let wrong_password = ("ssl.key.password", "x");
+            let expected = format!(
                 "ssl.keystore.location=DIR/{name}: ssl.key.password is wrong for its private key"
             );
-            made.refused(&[(LOCATION, &file), wrong], &why);
-            let why = format!(
+            fixture.assert_rejected(&[(LOCATION, &file), wrong_password], &expected);
+            let expected = format!(
                 "ssl.keystore.location=DIR/{name}: its private key is encrypted, and ssl.key.password is"
             );
-            made.refused(&[(LOCATION, &file)], &why);
+            fixture.assert_rejected(&[(LOCATION, &file)], &expected);
         }
     }
-    let made = Made::new(&["-algorithm", "ED25519"]);
-    made.check(&[(LOCATION, &made.both())]);
+    let fixture = StoreFixture::new(&["-algorithm", "ED25519"]);
+    fixture.check(&[(LOCATION, &fixture.combined_pem())]);
 }
 
 #[test]
-fn certificates_and_keys_may_stand_in_the_configuration() {
-    let made = Made::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384"]);
-    let key = String::from_utf8(made.key.clone()).unwrap();
+fn inline_pem_in_configuration_is_loaded() {
+    let fixture = StoreFixture::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384"]);
+    let key = String::from_utf8(fixture.key.clone()).unwrap();
     for line_end in ["\n", " ", "\\n", "\\n\n", ""] {
-        let (key, chain) = (key.replace('\n', line_end), made.chain.replace('\n', line_end));
-        made.check(&[("ssl.keystore.key", &key), ("ssl.keystore.certificate.chain", &chain)]);
+        let (key, chain) = (key.replace('\n', line_end), fixture.chain.replace('\n', line_end));
+        fixture.check(&[("ssl.keystore.key", &key), ("ssl.keystore.certificate.chain", &chain)]);
     }
-    made.refused(
-        &[("ssl.keystore.key", "hush"), ("ssl.keystore.certificate.chain", &made.chain)],
+    fixture.assert_rejected(
+        &[("ssl.keystore.key", "hush"), ("ssl.keystore.certificate.chain", &fixture.chain)],
         "ssl.keystore.key: it has no private key",
     );
 }
 
 #[test]
-fn stores_come_as_every_tool_writes_them() {
-    let made = Made::new(&["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]);
+fn openssl_and_keytool_key_stores_are_loaded() {
+    let fixture = StoreFixture::new(&["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]);
     let mut stores = vec![
-        made.pkcs12("openssl.p12", &[]),
-        made.pkcs12("legacy.p12", &["-legacy"]),
-        made.by_keytool("keytool.p12", "PKCS12", &[]),
-        made.by_keytool("keytool.jks", "JKS", &[]),
+        fixture.pkcs12("openssl.p12", &[]),
+        fixture.pkcs12("legacy.p12", &["-legacy"]),
+        fixture.keytool_store("keytool.p12", "PKCS12", &[]),
+        fixture.keytool_store("keytool.jks", "JKS", &[]),
     ];
     // The type that is said says nothing.
     for (store, kind) in stores.iter().zip(["JKS", "PEM", "JKS", "PKCS12"]) {
-        made.check(&[(LOCATION, store), PASSWORD, ("ssl.keystore.type", kind)]);
+        fixture.check(&[(LOCATION, store), PASSWORD, ("ssl.keystore.type", kind)]);
         let name = Path::new(store).file_name().unwrap().to_str().unwrap();
-        let why = |rest: &str| format!("ssl.keystore.location=DIR/{name}: {rest}");
-        let wrong = ("ssl.keystore.password", "secret1");
-        made.refused(&[(LOCATION, store), wrong], &why("ssl.keystore.password is wrong"));
-        let whole = fs::read(store).unwrap();
-        for cut in [1, whole.len() / 2, whole.len() - 1] {
-            let half = path(&made.folder, "half");
-            fs::write(&half, &whole[..cut]).unwrap();
-            made.refused(&[(LOCATION, &half), PASSWORD], "ssl.keystore.location=DIR/half: ");
+        let expected = |rest: &str| format!("ssl.keystore.location=DIR/{name}: {rest}");
+        let wrong_password = ("ssl.keystore.password", "secret1");
+        fixture.assert_rejected(
+            &[(LOCATION, store), wrong_password],
+            &expected("ssl.keystore.password is wrong"),
+        );
+        let original = fs::read(store).unwrap();
+        for cut in [1, original.len() / 2, original.len() - 1] {
+            let truncated = path(&fixture.folder, "half");
+            fs::write(&truncated, &original[..cut]).unwrap();
+            fixture.assert_rejected(
+                &[(LOCATION, &truncated), PASSWORD],
+                "ssl.keystore.location=DIR/half: ",
+            );
         }
     }
-    let more = ["-srcalias", "n", "-destkeypass", "hushhush"];
-    stores.push(made.by_keytool("two.jks", "JKS", &more));
-    made.check(&[(LOCATION, &stores[4]), PASSWORD, ("ssl.key.password", "hushhush")]);
-    let why =
+    let extra_args = ["-srcalias", "n", "-destkeypass", "hushhush"];
+    stores.push(fixture.keytool_store("two.jks", "JKS", &extra_args));
+    fixture.check(&[(LOCATION, &stores[4]), PASSWORD, ("ssl.key.password", "hushhush")]);
+    let expected =
         "ssl.keystore.location=DIR/two.jks: ssl.keystore.password is wrong for its private key";
-    made.refused(&[(LOCATION, &stores[4]), PASSWORD], why);
+    fixture.assert_rejected(&[(LOCATION, &stores[4]), PASSWORD], expected);
     // Another key before it.
-    let two =
+    let generate_args =
         ["-genkeypair", "-alias", "a", "-dname", "CN=a", "-keyalg", "EC", "-keystore", &stores[3]];
-    run("keytool", &[&two[..], &["-storepass", "secret", "-keypass", "secret"]].concat(), b"");
+    run(
+        "keytool",
+        &[&generate_args[..], &["-storepass", "secret", "-keypass", "secret"]].concat(),
+        b"",
+    );
     let tls = Tls::load(&keys(&[(LOCATION, &stores[3]), PASSWORD]), TlsUse::default()).unwrap();
-    let news = log_lines(&tls, &made.folder);
+    let lines = log_lines(&tls, &fixture.folder);
     assert!(
-        news.len() == 1
-            && news[0].contains(
+        lines.len() == 1
+            && lines[0].contains(
                 "; it has 2 private keys, and each peer gets the first one that it supports: "
             ),
-        "{news:?}"
+        "{lines:?}"
     );
-    assert_eq!(log_lines(&tls, &made.folder), Vec::<String>::new());
-    let jceks = made.by_keytool("a.jceks", "JCEKS", &[]);
-    made.refused(
+    assert_eq!(log_lines(&tls, &fixture.folder), Vec::<String>::new());
+    let jceks = fixture.keytool_store("a.jceks", "JCEKS", &[]);
+    fixture.assert_rejected(
         &[(LOCATION, &jceks), PASSWORD],
         "ssl.keystore.location=DIR/a.jceks: its type JCEKS is not",
     );
 }
 
 #[test]
-fn trust_stores_come_as_every_tool_writes_them() {
-    let made = Made::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"]);
-    let server = node(&made.both(), &made.trusted, &[]).unwrap();
+fn openssl_and_keytool_trust_stores_are_loaded() {
+    let fixture = StoreFixture::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"]);
+    let server = node(&fixture.combined_pem(), &fixture.trusted, &[]).unwrap();
     let check = |store: &str, password: Option<&str>| {
-        let mut given = vec![("ssl.truststore.location", store)];
-        given.extend(password.map(|password| ("ssl.truststore.password", password)));
-        let client = Tls::load(&keys(&given), TlsUse { dials: true, ..TlsUse::default() });
+        let mut properties = vec![("ssl.truststore.location", store)];
+        properties.extend(password.map(|password| ("ssl.truststore.password", password)));
+        let client = Tls::load(&keys(&properties), TlsUse { dials: true, ..TlsUse::default() });
         let client = client.unwrap_or_else(|error| panic!("{store}: {error}"));
         // Without a certificate of its own it does not get in, but it believes the server.
-        let error = shake(&server, &client, "one").unwrap_err();
+        let error = handshake(&server, &client, "one").unwrap_err();
         assert!(
             error.starts_with("server: ") && error.contains("no certificates"),
             "{store}: {error}"
         );
     };
-    check(&made.trusted, None);
+    check(&fixture.trusted, None);
     for kind in ["JKS", "PKCS12"] {
-        let store = path(&made.folder, kind);
+        let store = path(&fixture.folder, kind);
         let arguments = [
             "-importcert",
             "-noprompt",
             "-alias",
             "ca",
             "-file",
-            &made.trusted,
+            &fixture.trusted,
             "-keystore",
             &store,
         ];
@@ -225,13 +237,22 @@ fn trust_stores_come_as_every_tool_writes_them() {
         );
         check(&store, Some("secret"));
     }
-    check(&path(&made.folder, "JKS"), None);
-    let store = path(&made.folder, "openssl");
-    let arguments =
-        ["pkcs12", "-export", "-nokeys", "-in", &made.trusted, "-out", &store, "-passout", "pass:"];
+    check(&path(&fixture.folder, "JKS"), None);
+    let store = path(&fixture.folder, "openssl");
+    let arguments = [
+        "pkcs12",
+        "-export",
+        "-nokeys",
+        "-in",
+        &fixture.trusted,
+        "-out",
+        &store,
+        "-passout",
+        "pass:",
+    ];
     openssl(&arguments, b"");
     check(&store, None);
-    let der = path(&made.folder, "der");
-    openssl(&["x509", "-in", &made.trusted, "-outform", "der", "-out", &der], b"");
+    let der = path(&fixture.folder, "der");
+    openssl(&["x509", "-in", &fixture.trusted, "-outform", "der", "-out", &der], b"");
     check(&der, None);
 }

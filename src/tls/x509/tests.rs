@@ -4,7 +4,7 @@ use super::*;
 use crate::tls::testing::openssl;
 
 /// A certificate that openssl makes for this subject, in openssl's way to write one.
-fn made(subject: &str) -> CertificateInfo {
+fn generate_certificate(subject: &str) -> CertificateInfo {
     let arguments =
         ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
     let arguments =
@@ -15,8 +15,8 @@ fn made(subject: &str) -> CertificateInfo {
 
 /// Each as Java 17 writes it.
 #[test]
-fn subjects_are_written_as_java_writes_them() {
-    for (given, expected) in [
+fn subject_format_matches_java() {
+    for (subject, expected) in [
         (
             "/C=DE/ST=Bayern/L=Ort/O=Acme/OU=ops/CN=kafka1",
             "CN=kafka1,OU=ops,O=Acme,L=Ort,ST=Bayern,C=DE",
@@ -34,6 +34,6 @@ fn subjects_are_written_as_java_writes_them() {
         ("/CN=a b  ", "CN=a b\\ \\ "),
         ("/CN=a\\+b\\\\c=d;e<f>\"g\"", "CN=a\\+b\\\\c\\=d\\;e\\<f\\>\\\"g\\\""),
     ] {
-        assert_eq!(made(given).subject, expected, "{given}");
+        assert_eq!(generate_certificate(subject).subject, expected, "{subject}");
     }
 }

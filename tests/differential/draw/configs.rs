@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Ask, BROKERS, text};
-use crate::encoded_request::Question;
+use super::{BROKERS, Generator, text};
+use crate::encoded_request::EncodedRequest;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -108,32 +108,32 @@ const GROUP_KEYS: &[(&str, &[&str])] = &[
 ];
 
 /// A key and a value for a topic.
-pub(crate) fn topic_entry(ask: &mut Ask<'_>) -> (StrBytes, Option<StrBytes>) {
-    entry(ask, TOPIC)
+pub(crate) fn topic_entry(generator: &mut Generator<'_>) -> (StrBytes, Option<StrBytes>) {
+    entry(generator, TOPIC)
 }
 
-fn entry(ask: &mut Ask<'_>, kind: i8) -> (StrBytes, Option<StrBytes>) {
+fn entry(generator: &mut Generator<'_>, kind: i8) -> (StrBytes, Option<StrBytes>) {
     let keys = match kind {
         BROKER => BROKER_KEYS,
         CLIENT_METRICS => CLIENT_METRICS_KEYS,
         GROUP => GROUP_KEYS,
         _ => TOPIC_KEYS,
     };
-    let (key, values) = ask.one_of(keys);
-    let value = match ask.below(50) {
+    let (key, values) = generator.one_of(keys);
+    let value = match generator.below(50) {
         0 => None,
         // Elsewhere the value would be in the error message, and be too long for Kafka's answer.
-        1..=2 if kind != BROKER => Some(ask.one_of(values).to_owned()),
+        1..=2 if kind != BROKER => Some(generator.one_of(values).to_owned()),
         1 => Some("y".repeat(32_767)),
         2 => Some("y".repeat(32_768)),
-        _ => Some(ask.one_of(values).to_owned()),
+        _ => Some(generator.one_of(values).to_owned()),
     };
-    (text(key), value.map(|it| text(&it)))
+    (text(key), value.map(|value| text(&value)))
 }
 
 /// A kind of resource and the name of one.
-fn resource(ask: &mut Ask<'_>) -> (i8, StrBytes) {
-    let kind = ask.one_of(&[
+fn resource(generator: &mut Generator<'_>) -> (i8, StrBytes) {
+    let kind = generator.one_of(&[
         TOPIC,
         TOPIC,
         TOPIC,
@@ -150,40 +150,40 @@ fn resource(ask: &mut Ask<'_>) -> (i8, StrBytes) {
         -1,
     ]);
     let name = match kind {
-        TOPIC => ask.topic_name(),
+        TOPIC => generator.topic_name(),
         BROKER => {
             // Below metadata.version 3.7 Kafka knows no controllers but those in its configuration.
-            let controllers = ask.image.controllers().next();
+            let controllers = generator.image.controllers().next();
             let controller = controllers.map_or("1", |_| "3000");
-            text(ask.one_of(&["", "", "1", "2", controller, "7", "-1", "one", "01"]))
+            text(generator.one_of(&["", "", "1", "2", controller, "7", "-1", "one", "01"]))
         }
-        BROKER_LOGGER => text(ask.one_of(&["1", "7", "", "one"])),
+        BROKER_LOGGER => text(generator.one_of(&["1", "7", "", "one"])),
         CLIENT_METRICS | GROUP => {
             let long = "g".repeat(1_000);
-            text(ask.one_of(&["", "g1", "g1", "g2", "g2", "m1", "m1", "é", &long]))
+            text(generator.one_of(&["", "g1", "g1", "g2", "g2", "m1", "m1", "é", &long]))
         }
-        _ => text(ask.one_of(&["u1", "u2", "u3"])),
+        _ => text(generator.one_of(&["u1", "u2", "u3"])),
     };
     (kind, name)
 }
 
 /// Keeps the first of all resources of unknown types that have the same name: where there are two,
 /// Kafka does not answer, see the epilogue.
-fn keep_answerable<T>(resources: &mut Vec<T>, of: impl Fn(&T) -> (i8, StrBytes)) {
+fn dedup_unknown_resources<T>(resources: &mut Vec<T>, key_of: impl Fn(&T) -> (i8, StrBytes)) {
     let mut seen = BTreeSet::new();
-    resources.retain(|it| {
-        let (kind, name) = of(it);
+    resources.retain(|resource| {
+        let (kind, name) = key_of(resource);
         KINDS.contains(&kind) || seen.insert(name)
     });
 }
 
 /// IncrementalAlterConfigs.
-pub(crate) fn incremental_alter(ask: &mut Ask<'_>) -> Result<Question> {
-    let mut resources = ask.several(|ask| {
-        let (kind, name) = resource(ask);
-        let configs = ask.several(|ask| {
-            let (key, value) = entry(ask, kind);
-            let operation = ask.one_of(&[0, 0, 0, 0, 1, 2, 3]);
+pub(crate) fn incremental_alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut resources = generator.several(|generator| {
+        let (kind, name) = resource(generator);
+        let configs = generator.several(|generator| {
+            let (key, value) = entry(generator, kind);
+            let operation = generator.one_of(&[0, 0, 0, 0, 1, 2, 3]);
             // Kafka's controller resigns over these: see the epilogue.
             let value = if operation >= 2 { value.or_else(|| Some(text("a"))) } else { value };
             incremental::AlterableConfig::default()
@@ -196,20 +196,22 @@ pub(crate) fn incremental_alter(ask: &mut Ask<'_>) -> Result<Question> {
             .with_resource_name(name)
             .with_configs(configs)
     });
-    keep_answerable(&mut resources, |it| (it.resource_type, it.resource_name.clone()));
+    dedup_unknown_resources(&mut resources, |resource| {
+        (resource.resource_type, resource.resource_name.clone())
+    });
     let request = IncrementalAlterConfigsRequest::default()
         .with_resources(resources)
-        .with_validate_only(ask.chance(15));
-    let version = ask.version::<IncrementalAlterConfigsRequest>();
-    Question::new(&request, version)
+        .with_validate_only(generator.chance(15));
+    let version = generator.version::<IncrementalAlterConfigsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// AlterConfigs.
-pub(crate) fn alter(ask: &mut Ask<'_>) -> Result<Question> {
-    let mut resources = ask.several(|ask| {
-        let (kind, name) = resource(ask);
-        let configs = ask.several(|ask| {
-            let (key, value) = entry(ask, kind);
+pub(crate) fn alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut resources = generator.several(|generator| {
+        let (kind, name) = resource(generator);
+        let configs = generator.several(|generator| {
+            let (key, value) = entry(generator, kind);
             legacy::AlterableConfig::default().with_name(key).with_value(value)
         });
         legacy::AlterConfigsResource::default()
@@ -217,37 +219,40 @@ pub(crate) fn alter(ask: &mut Ask<'_>) -> Result<Question> {
             .with_resource_name(name)
             .with_configs(configs)
     });
-    keep_answerable(&mut resources, |it| (it.resource_type, it.resource_name.clone()));
-    let request =
-        AlterConfigsRequest::default().with_resources(resources).with_validate_only(ask.chance(15));
-    let version = ask.version::<AlterConfigsRequest>();
-    Question::new(&request, version)
+    dedup_unknown_resources(&mut resources, |resource| {
+        (resource.resource_type, resource.resource_name.clone())
+    });
+    let request = AlterConfigsRequest::default()
+        .with_resources(resources)
+        .with_validate_only(generator.chance(15));
+    let version = generator.version::<AlterConfigsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// DescribeConfigs.
-pub(crate) fn describe(ask: &mut Ask<'_>) -> Result<Question> {
-    let resources = ask.several(|ask| {
-        let (kind, mut name) = resource(ask);
+pub(crate) fn describe(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let resources = generator.several(|generator| {
+        let (kind, mut name) = resource(generator);
         // YAKt answers for registered brokers, too: see the epilogue.
         if kind == BROKER && name.parse().is_ok_and(|id| BROKERS.contains(&id)) {
             name = text("3000");
         }
-        let keys = ask.several(|ask| entry(ask, kind).0);
+        let keys = generator.several(|generator| entry(generator, kind).0);
         described::DescribeConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
-            .with_configuration_keys(ask.chance(50).then_some(keys))
+            .with_configuration_keys(generator.chance(50).then_some(keys))
     });
     let request = DescribeConfigsRequest::default()
         .with_resources(resources)
-        .with_include_synonyms(ask.chance(50))
-        .with_include_documentation(ask.chance(20));
-    let version = ask.version::<DescribeConfigsRequest>();
-    Question::new(&request, version)
+        .with_include_synonyms(generator.chance(50))
+        .with_include_documentation(generator.chance(20));
+    let version = generator.version::<DescribeConfigsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// The same 32 kB again: Kafka writes a broker's configuration even where nothing changes.
-pub(crate) fn pad(_: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn pad(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let config = incremental::AlterableConfig::default()
         .with_name(text("padding"))
         .with_value(Some(text(&"z".repeat(32_000))));
@@ -255,5 +260,5 @@ pub(crate) fn pad(_: &mut Ask<'_>) -> Result<Question> {
         .with_resource_type(BROKER)
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    Question::new(&request, 1)
+    EncodedRequest::new(&request, 1)
 }

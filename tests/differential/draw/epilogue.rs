@@ -28,32 +28,38 @@ use kafka_protocol::messages::{
 
 use super::limits::{self, RECORDS_MAX};
 use super::{
-    Ask, Draw, TIMEOUT_MS, brokers, cluster, connections, quotas, security, text, topic_name,
+    Draw, Generator, TIMEOUT_MS, brokers, cluster, connections, quotas, security, text, topic_name,
     topics, voters,
 };
-use crate::encoded_request::Question;
+use crate::encoded_request::EncodedRequest;
 
 /// A number that no enum of Kafka's has.
-const NOBODY_KNOWS: i8 = 9;
+const UNKNOWN_ENUM_VALUE: i8 = 9;
 /// One more than a batch has records.
 const TOO_MANY: usize = RECORDS_MAX + 1;
 /// Topics of one partition that fill a batch: two records each.
 const TOPICS_MAX: usize = RECORDS_MAX / 2;
 /// Who asks for tokens.
-const SOMEBODY: &str = "User:eve";
+const TOKEN_OWNER: &str = "User:eve";
 const RATE: &str = "producer_byte_rate";
 const LIST: &str = "cleanup.policy";
 const RATIO: &str = "min.cleanable.dirty.ratio";
 
 /// The scenarios: the setup requests, then the request under test.
-pub(crate) const SCENES: &[&[Draw]] = &[
-    &[describe_a_broker, without_password, without_owners_type, any_among_others, all_users],
+pub(crate) const SCENARIOS: &[&[Draw]] = &[
     &[
-        voters::add_nobody,
+        describe_broker_config,
+        upsert_without_password,
+        create_token_without_owner_type,
+        create_acls_with_any_pattern,
+        describe_all_users,
+    ],
+    &[
+        voters::add_unreachable_voter,
         // A change of the ISR ends the move, and the leader is another.
         |_| create("handed-over", &[&[1]], &[]),
         |_| reassign("handed-over", &[2], 1),
-        |ask| alter_isr(ask, "handed-over", &[1, 2], 0),
+        |generator| alter_isr(generator, "handed-over", &[1, 2], 0),
         // As many ACLs as one request may create, one more, and then all at once.
         |_| limits::acls(RECORDS_MAX),
         |_| limits::acls(TOO_MANY),
@@ -64,146 +70,165 @@ pub(crate) const SCENES: &[&[Draw]] = &[
         |_| elect("named-often", TOO_MANY),
         |_| {
             Ok(reassign("named-often", &[1, 2, 3], TOO_MANY)?
-                .in_scene("more moves than a batch holds"))
+                .with_scenario("more moves than a batch holds"))
         },
     ],
     &[
         |_| create_many(0..TOPICS_MAX),
         |_| create_many(TOPICS_MAX..RECORDS_MAX),
         |_| create_many(RECORDS_MAX..TOO_MANY),
-        |_| Ok(unregister(1)?.in_scene("a broker in more partitions than a batch holds")),
+        |_| Ok(unregister(1)?.with_scenario("a broker in more partitions than a batch holds")),
         delete_too_many,
     ],
-    &[two_that_collide],
+    &[create_colliding_topics],
     &[
         |_| create("moved", &[&[1, 2]], &[]),
         |_| reassign("moved", &[3, 4], 1),
-        |_| Ok(reassign("moved", &[3, 5], 1)?.in_scene("a second reassignment")),
+        |_| Ok(reassign("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
     ],
-    &[|_| Ok(quotas::give("eve", RATE, &[1_000.0, 2_000.0])?.in_scene("quotas twice"))],
+    &[|_| Ok(quotas::set_quotas("eve", RATE, &[1_000.0, 2_000.0])?.with_scenario("quotas twice"))],
     &[
         |_| create("kept", &[&[1, 2]], &[("min.insync.replicas", "2")]),
-        |_| Ok(unregister(2)?.in_scene("a broker in sync is unregistered")),
+        |_| Ok(unregister(2)?.with_scenario("a broker in sync is unregistered")),
     ],
-    &[|_| create("wide", &[&[1]], &[]), partitions_past_the_bound],
-    &[|ask| Ok(brokers::register_unknown_protocol(ask)?.in_scene("an unknown protocol"))],
-    &[|ask| Ok(cluster::register_unknown_protocol(ask)?.in_scene("an unknown protocol"))],
-    &[|ask| Ok(brokers::register_voters_id(ask)?.in_scene("a broker with a voter's id"))],
+    &[|_| create("wide", &[&[1]], &[]), create_too_many_partitions],
+    &[|generator| {
+        Ok(brokers::register_unknown_protocol(generator)?.with_scenario("an unknown protocol"))
+    }],
+    &[|generator| {
+        Ok(cluster::register_unknown_protocol(generator)?.with_scenario("an unknown protocol"))
+    }],
+    &[|generator| {
+        Ok(brokers::register_with_voter_id(generator)?.with_scenario("a broker with a voter's id"))
+    }],
     &[
         |_| create("listed", &[&[1]], &[]),
-        |_| Ok(alter_listed(LIST, 2, None)?.in_scene("an operation without value")),
+        |_| Ok(alter_topic_config(LIST, 2, None)?.with_scenario("an operation without value")),
     ],
     &[
         |_| create("listed", &[&[1]], &[]),
-        |_| Ok(alter_listed(LIST, NOBODY_KNOWS, Some("a"))?.in_scene("an unknown operation")),
+        |_| {
+            Ok(alter_topic_config(LIST, UNKNOWN_ENUM_VALUE, Some("a"))?
+                .with_scenario("an unknown operation"))
+        },
     ],
     &[
         |_| create("listed", &[&[1]], &[]),
-        |_| Ok(alter_listed(RATIO, 0, Some("NaN"))?.in_scene("a ratio that is no number")),
+        |_| {
+            Ok(alter_topic_config(RATIO, 0, Some("NaN"))?
+                .with_scenario("a ratio that is no number"))
+        },
     ],
     &[
         |_| create("recovering", &[&[1]], &[]),
-        |ask| {
-            let question = alter_isr(ask, "recovering", &[1], NOBODY_KNOWS)?;
-            Ok(question.in_scene("an unknown recovery state"))
+        |generator| {
+            let encoded = alter_isr(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
+            Ok(encoded.with_scenario("an unknown recovery state"))
         },
     ],
     &[
         |_| create("everywhere", &[&[1, 2, 3, 4, 5]], &[]),
         // The one that is fenced.
         |_| unregister(5),
-        one_more_everywhere,
+        add_partition_on_all_brokers,
     ],
 ];
 
 /// The scene of two controllers without authorizer and secret, where no topic may be deleted. The token
 /// of the fixed beginning belongs to it.
-pub(crate) const SWITCHED_OFF: &[Draw] = &[
+pub(crate) const FEATURES_DISABLED: &[Draw] = &[
     |_| limits::acls(1),
     |_| security::describe_all_acls(),
     |_| security::delete_all_acls(),
-    |_| Ok(Question::new(&RenewDelegationTokenRequest::default(), 2)?.forwarded_for(SOMEBODY)),
-    |_| Ok(Question::new(&ExpireDelegationTokenRequest::default(), 2)?.forwarded_for(SOMEBODY)),
+    |_| {
+        Ok(EncodedRequest::new(&RenewDelegationTokenRequest::default(), 2)?
+            .forwarded_for(TOKEN_OWNER))
+    },
+    |_| {
+        Ok(EncodedRequest::new(&ExpireDelegationTokenRequest::default(), 2)?
+            .forwarded_for(TOKEN_OWNER))
+    },
     |_| topics::delete_by_name(&["any".to_owned()]),
 ];
 
-fn describe_a_broker(_: &mut Ask<'_>) -> Result<Question> {
+fn describe_broker_config(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let resource = described::DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name(text("1"))
         .with_configuration_keys(Some(vec![text("log.cleaner.threads")]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    Ok(Question::new(&request, 4)?.in_scene("a broker's configuration"))
+    Ok(EncodedRequest::new(&request, 4)?.with_scenario("a broker's configuration"))
 }
 
-fn without_password(_: &mut Ask<'_>) -> Result<Question> {
+fn upsert_without_password(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let upsertion = ScramCredentialUpsertion::default()
         .with_name(text("eve"))
         .with_mechanism(1)
         .with_iterations(4_096)
         .with_salt(Bytes::from_static(b"salt"));
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
-    Ok(Question::new(&request, 0)?.in_scene("a user without password"))
+    Ok(EncodedRequest::new(&request, 0)?.with_scenario("a user without password"))
 }
 
-fn without_owners_type(_: &mut Ask<'_>) -> Result<Question> {
+fn create_token_without_owner_type(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = CreateDelegationTokenRequest::default()
         .with_owner_principal_type(None)
         .with_owner_principal_name(Some(text("eve")));
-    let question = Question::new(&request, 3)?.forwarded_for("User:ANONYMOUS");
-    Ok(question.in_scene("an owner without type"))
+    let encoded = EncodedRequest::new(&request, 3)?.forwarded_for("User:ANONYMOUS");
+    Ok(encoded.with_scenario("an owner without type"))
 }
 
-fn any_among_others(_: &mut Ask<'_>) -> Result<Question> {
-    Ok(security::create_good_and_any()?.in_scene("an ACL of any pattern among others"))
+fn create_acls_with_any_pattern(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    Ok(security::create_valid_and_any_pattern()?
+        .with_scenario("an ACL of any pattern among others"))
 }
 
-fn all_users(ask: &mut Ask<'_>) -> Result<Question> {
-    Ok(connections::describe_all_scram(ask)?.in_scene("all users' credentials"))
+fn describe_all_users(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    Ok(connections::describe_all_scram(generator)?.with_scenario("all users' credentials"))
 }
 
-fn two_that_collide(_: &mut Ask<'_>) -> Result<Question> {
-    Ok(create_all(&["x.y", "x_y"])?.in_scene("two topics that collide"))
+fn create_colliding_topics(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    Ok(create_all(&["x.y", "x_y"])?.with_scenario("two topics that collide"))
 }
 
-fn create_many(numbers: Range<usize>) -> Result<Question> {
-    create_all(&many(numbers))
+fn create_many(numbers: Range<usize>) -> Result<EncodedRequest> {
+    create_all(&topic_names(numbers))
 }
 
-fn many(numbers: Range<usize>) -> Vec<String> {
+fn topic_names(numbers: Range<usize>) -> Vec<String> {
     numbers.map(|number| format!("many{number}")).collect()
 }
 
 /// CreateTopics of a partition each, in a version that does not tell their configurations.
-fn create_all(names: &[impl AsRef<str>]) -> Result<Question> {
+fn create_all(names: &[impl AsRef<str>]) -> Result<EncodedRequest> {
     let topics = names.iter().map(|name| topic(name.as_ref(), &[&[1]]));
     let request =
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
-    Question::new(&request, 4)
+    EncodedRequest::new(&request, 4)
 }
 
-fn delete_too_many(_: &mut Ask<'_>) -> Result<Question> {
-    let question = topics::delete_by_name(&many(0..TOO_MANY))?;
-    Ok(question.in_scene("more topics than a batch holds"))
+fn delete_too_many(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let encoded = topics::delete_by_name(&topic_names(0..TOO_MANY))?;
+    Ok(encoded.with_scenario("more topics than a batch holds"))
 }
 
-fn unregister(broker: i32) -> Result<Question> {
+fn unregister(broker: i32) -> Result<EncodedRequest> {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
 /// ElectLeaders that names the only partition of a topic so many times.
-fn elect(name: &str, times: usize) -> Result<Question> {
+fn elect(name: &str, times: usize) -> Result<EncodedRequest> {
     let topic = TopicPartitions::default()
         .with_topic(topic_name(text(name)))
         .with_partitions(vec![0; times]);
     let request = ElectLeadersRequest::default()
         .with_topic_partitions(Some(vec![topic]))
         .with_timeout_ms(TIMEOUT_MS);
-    Question::new(&request, 2)
+    EncodedRequest::new(&request, 2)
 }
 
-fn partitions_past_the_bound(_: &mut Ask<'_>) -> Result<Question> {
+fn create_too_many_partitions(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let assignment = CreatePartitionsAssignment::default().with_broker_ids(ids(&[1]));
     let topic = CreatePartitionsTopic::default()
         .with_name(topic_name(text("wide")))
@@ -211,20 +236,25 @@ fn partitions_past_the_bound(_: &mut Ask<'_>) -> Result<Question> {
         .with_assignments(Some(vec![assignment; TOO_MANY]));
     let request =
         CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    Ok(Question::new(&request, 3)?.in_scene("more partitions than a batch holds"))
+    Ok(EncodedRequest::new(&request, 3)?.with_scenario("more partitions than a batch holds"))
 }
 
 /// AlterPartition of the only partition of a topic, as broker 1 sends it, which leads.
-fn alter_isr(ask: &Ask<'_>, name: &str, isr: &[i32], recovery_state: i8) -> Result<Question> {
-    let topic = ask.image.topic_by_name(name).context("no such topic")?;
-    let now = topic.partition(0).context("a topic without partition")?;
-    let broker_epoch = |id| ask.image.broker(id).map_or(-1, |it| it.epoch);
+fn alter_isr(
+    generator: &Generator<'_>,
+    name: &str,
+    isr: &[i32],
+    recovery_state: i8,
+) -> Result<EncodedRequest> {
+    let topic = generator.image.topic_by_name(name).context("no such topic")?;
+    let current = topic.partition(0).context("a topic without partition")?;
+    let broker_epoch = |id| generator.image.broker(id).map_or(-1, |broker| broker.epoch);
     let isr = ids(isr)
         .into_iter()
         .map(|id| BrokerState::default().with_broker_id(id).with_broker_epoch(broker_epoch(id)));
     let partition = PartitionData::default()
-        .with_leader_epoch(now.leader_epoch())
-        .with_partition_epoch(now.partition_epoch())
+        .with_leader_epoch(current.leader_epoch())
+        .with_partition_epoch(current.partition_epoch())
         .with_new_isr_with_epochs(isr.collect())
         .with_leader_recovery_state(recovery_state);
     let topic = TopicData::default().with_topic_id(topic.id()).with_partitions(vec![partition]);
@@ -233,21 +263,21 @@ fn alter_isr(ask: &Ask<'_>, name: &str, isr: &[i32], recovery_state: i8) -> Resu
         .with_broker_id(leader)
         .with_broker_epoch(broker_epoch(leader))
         .with_topics(vec![topic]);
-    Question::new(&request, 3)
+    EncodedRequest::new(&request, 3)
 }
 
 /// As many replicas as there were brokers.
-fn one_more_everywhere(_: &mut Ask<'_>) -> Result<Question> {
+fn add_partition_on_all_brokers(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let topic = CreatePartitionsTopic::default()
         .with_name(topic_name(text("everywhere")))
         .with_count(2)
         .with_assignments(None);
     let request =
         CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    Question::new(&request, 3)
+    EncodedRequest::new(&request, 3)
 }
 
-fn alter_listed(key: &str, operation: i8, value: Option<&str>) -> Result<Question> {
+fn alter_topic_config(key: &str, operation: i8, value: Option<&str>) -> Result<EncodedRequest> {
     let config = incremental::AlterableConfig::default()
         .with_name(text(key))
         .with_config_operation(operation)
@@ -257,17 +287,17 @@ fn alter_listed(key: &str, operation: i8, value: Option<&str>) -> Result<Questio
         .with_resource_name(text("listed"))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    Question::new(&request, 1)
+    EncodedRequest::new(&request, 1)
 }
 
-fn create(name: &str, replicas: &[&[i32]], configs: &[(&str, &str)]) -> Result<Question> {
+fn create(name: &str, replicas: &[&[i32]], configs: &[(&str, &str)]) -> Result<EncodedRequest> {
     let configs = configs.iter().map(|(name, value)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
     let topic = topic(name, replicas).with_configs(configs.collect());
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    Question::new(&request, 7)
+    EncodedRequest::new(&request, 7)
 }
 
 fn topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
@@ -285,17 +315,18 @@ fn topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
 
 /// AlterPartitionReassignments that names the only partition of a topic so many times, every other time with
 /// its replicas the other way round: YAKt judges it as the mention before left it.
-fn reassign(name: &str, replicas: &[i32], times: usize) -> Result<Question> {
-    let there = ids(replicas);
-    let back = there.iter().rev().copied().collect();
-    let both = [there, back].map(|it| ReassignablePartition::default().with_replicas(Some(it)));
+fn reassign(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest> {
+    let forward = ids(replicas);
+    let reversed = forward.iter().rev().copied().collect();
+    let assignments = [forward, reversed]
+        .map(|replicas| ReassignablePartition::default().with_replicas(Some(replicas)));
     let topic = ReassignableTopic::default()
         .with_name(topic_name(text(name)))
-        .with_partitions(both.into_iter().cycle().take(times).collect());
+        .with_partitions(assignments.into_iter().cycle().take(times).collect());
     let request = AlterPartitionReassignmentsRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
         .with_topics(vec![topic]);
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {

@@ -4,14 +4,14 @@ use anyhow::Result;
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 
-use super::{Ask, text};
-use crate::encoded_request::Question;
+use super::{Generator, text};
+use crate::encoded_request::EncodedRequest;
 
 /// UpdateFeatures. Levels that a cluster cannot come back from are only validated.
-pub(crate) fn update(ask: &mut Ask<'_>) -> Result<Question> {
-    let version = ask.version::<UpdateFeaturesRequest>();
-    let updates = ask.several(|ask| {
-        let known: &[(&str, &[i16])] = &[
+pub(crate) fn update(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let version = generator.version::<UpdateFeaturesRequest>();
+    let updates = generator.several(|generator| {
+        let feature_levels: &[(&str, &[i16])] = &[
             ("metadata.version", &[33, 32, 30, 29, 7, 6, 34, 0, -1]),
             ("metadata.version", &[14, 15, 16, 17, 18, 20, 21, 23, 24, 28, 29, 30, 31, 32, 33]),
             ("group.version", &[0, 1, 1, 2]),
@@ -23,15 +23,15 @@ pub(crate) fn update(ask: &mut Ask<'_>) -> Result<Question> {
             ("no.such.feature", &[0, 1]),
             ("", &[1]),
         ];
-        let (feature, levels) = ask.one_of(known);
+        let (feature, levels) = generator.one_of(feature_levels);
         FeatureUpdateKey::default()
             .with_feature(text(feature))
-            .with_max_version_level(ask.one_of(levels))
-            .with_allow_downgrade(version == 0 && ask.chance(30))
-            .with_upgrade_type(if version == 0 { 1 } else { ask.one_of(&[1, 1, 2, 3, 0, 4]) })
+            .with_max_version_level(generator.one_of(levels))
+            .with_allow_downgrade(version == 0 && generator.chance(30))
+            .with_upgrade_type(if version == 0 { 1 } else { generator.one_of(&[1, 1, 2, 3, 0, 4]) })
     });
     let request = UpdateFeaturesRequest::default()
         .with_feature_updates(updates)
-        .with_validate_only(version > 0 && ask.chance(40));
-    Question::new(&request, version)
+        .with_validate_only(version > 0 && generator.chance(40));
+    EncodedRequest::new(&request, version)
 }

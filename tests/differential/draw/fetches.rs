@@ -9,18 +9,18 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, FetchSnapshotRequest, Top
 use uuid::Uuid;
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 
-use super::{Ask, text};
-use crate::encoded_request::Question;
+use super::{Generator, text};
+use crate::encoded_request::EncodedRequest;
 
 /// The first version that names topics by their ids; older ones cannot ask for this one.
-const BY_ID: i16 = 13;
+const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 /// Fetch.
-pub(crate) fn fetch(ask: &mut Ask<'_>) -> Result<Question> {
-    let epoch = ask.image.last_epoch();
+pub(crate) fn fetch(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let epoch = generator.image.last_epoch();
     let mut partition = FetchPartition::default()
         .with_current_leader_epoch(epoch)
-        .with_fetch_offset(ask.image.end_offset())
+        .with_fetch_offset(generator.image.end_offset())
         .with_last_fetched_epoch(epoch);
     let mut topic_id = METADATA_TOPIC_ID;
     let mut request = FetchRequest::default()
@@ -28,7 +28,7 @@ pub(crate) fn fetch(ask: &mut Ask<'_>) -> Result<Question> {
             ReplicaState::default().with_replica_id(BrokerId(-1)).with_replica_epoch(-1),
         )
         .with_max_bytes(1);
-    match ask.below(10) {
+    match generator.below(10) {
         0 => request.cluster_id = Some(text("another")),
         1 => request.max_wait_ms = -1,
         2 => partition.fetch_offset = -1,
@@ -42,29 +42,30 @@ pub(crate) fn fetch(ask: &mut Ask<'_>) -> Result<Question> {
         7 => partition.partition = 1,
         // As if the leader asked itself.
         8 => request.replica_id = BrokerId(3000),
-        _ => topic_id = ask.one_of(&[Uuid::nil(), Uuid::from_u128(1_000)]),
+        _ => topic_id = generator.one_of(&[Uuid::nil(), Uuid::from_u128(1_000)]),
     }
     let topic = FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![
         partition;
-        ask.one_of(&[
-            1, 1, 1, 1, 2
-        ])
+        generator
+            .one_of(&[
+                1, 1, 1, 1, 2
+            ])
     ]);
-    request.topics = vec![topic; ask.one_of(&[1, 1, 1, 1, 0, 2])];
-    let version = ask.version::<FetchRequest>().max(BY_ID);
-    Question::new(&request, version)
+    request.topics = vec![topic; generator.one_of(&[1, 1, 1, 1, 0, 2])];
+    let version = generator.version::<FetchRequest>().max(TOPIC_ID_VERSION_MIN);
+    EncodedRequest::new(&request, version)
 }
 
 /// FetchSnapshot for a snapshot that does not exist. One without any topic ends the process of Kafka's
 /// controller.
-pub(crate) fn fetch_snapshot(ask: &mut Ask<'_>) -> Result<Question> {
-    let epoch = ask.image.last_epoch();
+pub(crate) fn fetch_snapshot(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let epoch = generator.image.last_epoch();
     let mut partition = PartitionSnapshot::default()
         .with_current_leader_epoch(epoch)
         .with_snapshot_id(SnapshotId::default().with_end_offset(7).with_epoch(epoch));
     let mut request = FetchSnapshotRequest::default().with_max_bytes(1_000);
     let mut name = METADATA_TOPIC;
-    match ask.below(6) {
+    match generator.below(6) {
         0 => request.cluster_id = Some(text("another")),
         1 => partition.current_leader_epoch = epoch - 1,
         2 => partition.current_leader_epoch = epoch + 1_000,
@@ -74,8 +75,8 @@ pub(crate) fn fetch_snapshot(ask: &mut Ask<'_>) -> Result<Question> {
     }
     let topic = TopicSnapshot::default()
         .with_name(TopicName(name.into()))
-        .with_partitions(vec![partition; ask.one_of(&[1, 1, 1, 2])]);
-    request.topics = vec![topic; ask.one_of(&[1, 1, 1, 2])];
-    let version = ask.version::<FetchSnapshotRequest>();
-    Question::new(&request, version)
+        .with_partitions(vec![partition; generator.one_of(&[1, 1, 1, 2])]);
+    request.topics = vec![topic; generator.one_of(&[1, 1, 1, 2])];
+    let version = generator.version::<FetchSnapshotRequest>();
+    EncodedRequest::new(&request, version)
 }

@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request as incremental,
 };
 
-use super::{Ask, TIMEOUT_MS, security, text, topic_name};
-use crate::encoded_request::Question;
+use super::{Generator, TIMEOUT_MS, security, text, topic_name};
+use crate::encoded_request::EncodedRequest;
 
 /// Most records of one decision (`QuorumController.MAX_RECORDS_PER_USER_OP`, 4.3.1).
 pub(crate) const RECORDS_MAX: usize = 10_000;
@@ -19,10 +19,10 @@ pub(crate) const RECORDS_MAX: usize = 10_000;
 const BROKER: i8 = 4;
 
 /// One of them, at the edge or past it.
-pub(crate) fn large(ask: &mut Ask<'_>) -> Result<Question> {
-    let count = RECORDS_MAX + ask.below(2);
-    let broker = ask.registered().map_or(7, |it| it.0).to_string();
-    match ask.below(5) {
+pub(crate) fn large_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let count = RECORDS_MAX + generator.below(2);
+    let broker = generator.registered_broker().map_or(7, |id| id.0).to_string();
+    match generator.below(5) {
         0 => incremental_alter(&broker, count),
         1 => alter(&broker, count),
         2 => quotas(count),
@@ -32,10 +32,10 @@ pub(crate) fn large(ask: &mut Ask<'_>) -> Result<Question> {
     }
 }
 
-fn incremental_alter(broker: &str, count: usize) -> Result<Question> {
-    let configs = (0..count).map(|at| {
+fn incremental_alter(broker: &str, count: usize) -> Result<EncodedRequest> {
+    let configs = (0..count).map(|index| {
         incremental::AlterableConfig::default()
-            .with_name(text(&format!("key{at}")))
+            .with_name(text(&format!("key{index}")))
             .with_value(Some(text("1")))
     });
     let resource = incremental::AlterConfigsResource::default()
@@ -45,13 +45,13 @@ fn incremental_alter(broker: &str, count: usize) -> Result<Question> {
     let request = IncrementalAlterConfigsRequest::default()
         .with_resources(vec![resource])
         .with_validate_only(true);
-    Question::new(&request, 1)
+    EncodedRequest::new(&request, 1)
 }
 
-fn alter(broker: &str, count: usize) -> Result<Question> {
-    let configs = (0..count).map(|at| {
+fn alter(broker: &str, count: usize) -> Result<EncodedRequest> {
+    let configs = (0..count).map(|index| {
         legacy::AlterableConfig::default()
-            .with_name(text(&format!("key{at}")))
+            .with_name(text(&format!("key{index}")))
             .with_value(Some(text("1")))
     });
     let resource = legacy::AlterConfigsResource::default()
@@ -60,38 +60,38 @@ fn alter(broker: &str, count: usize) -> Result<Question> {
         .with_configs(configs.collect());
     let request =
         AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(true);
-    Question::new(&request, 2)
+    EncodedRequest::new(&request, 2)
 }
 
-fn quotas(count: usize) -> Result<Question> {
-    let entries = (0..count).map(|at| {
+fn quotas(count: usize) -> Result<EncodedRequest> {
+    let entries = (0..count).map(|index| {
         let user = EntityData::default()
             .with_entity_type(text("user"))
-            .with_entity_name(Some(text(&format!("user{at}"))));
+            .with_entity_name(Some(text(&format!("user{index}"))));
         let op = OpData::default().with_key(text("producer_byte_rate")).with_value(1.0);
         EntryData::default().with_entity(vec![user]).with_ops(vec![op])
     });
     let request = AlterClientQuotasRequest::default()
         .with_entries(entries.collect())
         .with_validate_only(true);
-    Question::new(&request, 1)
+    EncodedRequest::new(&request, 1)
 }
 
 /// CreatePartitions for topics that do not exist: Kafka's limit also applies to the results.
-fn partitions(count: usize) -> Result<Question> {
-    let topics = (0..count).map(|at| {
-        let name = topic_name(text(&format!("nobodys{at}")));
+fn partitions(count: usize) -> Result<EncodedRequest> {
+    let topics = (0..count).map(|index| {
+        let name = topic_name(text(&format!("nobodys{index}")));
         CreatePartitionsTopic::default().with_name(name).with_count(1).with_assignments(None)
     });
     let request = CreatePartitionsRequest::default()
         .with_topics(topics.collect())
         .with_timeout_ms(TIMEOUT_MS);
-    Question::new(&request, 3)
+    EncodedRequest::new(&request, 3)
 }
 
 /// CreateAcls of so many that differ.
-pub(crate) fn acls(count: usize) -> Result<Question> {
-    let creations = (0..count).map(|at| security::good_acl(&format!("t{at}")));
+pub(crate) fn acls(count: usize) -> Result<EncodedRequest> {
+    let creations = (0..count).map(|index| security::valid_acl(&format!("t{index}")));
     let request = CreateAclsRequest::default().with_creations(creations.collect());
-    Question::new(&request, 3)
+    EncodedRequest::new(&request, 3)
 }

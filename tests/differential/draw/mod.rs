@@ -28,11 +28,11 @@ use uuid::Uuid;
 use yakt::ids::ApiKey;
 use yakt::image::{Image, PartitionView, TopicView};
 
-use super::encoded_request::Question;
+use super::encoded_request::EncodedRequest;
 use super::tree::Node;
 
 /// A way to draw a request.
-pub(crate) type Draw = fn(&mut Ask<'_>) -> Result<Question>;
+pub(crate) type Draw = fn(&mut Generator<'_>) -> Result<EncodedRequest>;
 
 /// All of them, each with how often it comes among the table's sum.
 const DRAWS: &[(u32, ApiKey, Draw)] = &[
@@ -75,7 +75,7 @@ const DRAWS: &[(u32, ApiKey, Draw)] = &[
     (1, ApiKey::SaslAuthenticate, connections::sasl_authenticate),
     (1, ApiKey::DescribeDelegationToken, connections::describe_tokens),
     (1, ApiKey::DescribeUserScramCredentials, connections::describe_scram),
-    (1, ApiKey::CreateAcls, limits::large),
+    (1, ApiKey::CreateAcls, limits::large_request),
 ];
 
 /// Whose changes of topics a quota holds up: so slow a one that all after the first are too many,
@@ -116,7 +116,7 @@ pub(crate) const BROKERS: std::ops::RangeInclusive<i32> = 1..=6;
 const TIMEOUT_MS: i32 = 60_000;
 
 /// What a draw may look at.
-pub(crate) struct Ask<'a> {
+pub(crate) struct Generator<'a> {
     pub(crate) random: SmallRng,
     pub(crate) image: &'a Image,
     pub(crate) cluster_id: &'a str,
@@ -130,43 +130,43 @@ pub(crate) fn random(seed: u64, step: u64) -> SmallRng {
 }
 
 /// Draws the next request, of an API that both subjects serve.
-pub(crate) fn draw(ask: &mut Ask<'_>) -> Result<Question> {
-    let served = DRAWS.iter().filter(|(_, api, _)| (ask.range)(*api as i16).is_some());
+pub(crate) fn draw(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let served = DRAWS.iter().filter(|(_, api, _)| (generator.range)(*api as i16).is_some());
     let served: Vec<_> = served.collect();
     let total = served.iter().map(|(weight, _, _)| weight).sum();
-    let mut at = ask.random.random_range(0..total);
+    let mut roll = generator.random.random_range(0..total);
     for (weight, _, draw) in served {
-        if at < *weight {
-            let question = draw(ask)?;
-            return Ok(perhaps_forwarded(ask, question));
+        if roll < *weight {
+            let encoded = draw(generator)?;
+            return Ok(maybe_forward(generator, encoded));
         }
-        at -= weight;
+        roll -= weight;
     }
     unreachable!("the die has no more sides than the table has")
 }
 
 /// Some requests come as a broker passes them on.
-fn perhaps_forwarded(ask: &mut Ask<'_>, question: Question) -> Question {
-    if NEVER_FORWARDED.contains(&question.api) || question.is_forwarded() || !ask.chance(25) {
-        return question;
+fn maybe_forward(generator: &mut Generator<'_>, encoded: EncodedRequest) -> EncodedRequest {
+    if NEVER_FORWARDED.contains(&encoded.api) || encoded.is_forwarded() || !generator.chance(25) {
+        return encoded;
     }
-    if THROTTLED_APIS.contains(&question.api) && ask.chance(30) && !deletes_several(&question) {
-        return question.forwarded_for(&format!("User:{THROTTLED}"));
+    if THROTTLED_APIS.contains(&encoded.api) && generator.chance(30) && !deletes_several(&encoded) {
+        return encoded.forwarded_for(&format!("User:{THROTTLED}"));
     }
-    question.forwarded_for("User:ANONYMOUS")
+    encoded.forwarded_for("User:ANONYMOUS")
 }
 
 /// Kafka takes topics to delete from a hash map: which of them uses the quota up is chance.
-fn deletes_several(question: &Question) -> bool {
-    let mut several = false;
-    question.text.clone().walk(&mut |_, field, node| {
-        several |=
+fn deletes_several(encoded: &EncodedRequest) -> bool {
+    let mut has_several = false;
+    encoded.tree.clone().walk(&mut |_, field, node| {
+        has_several |=
             field.starts_with("topic") && matches!(node, Node::List(items) if items.len() > 1);
     });
-    question.api == ApiKey::DeleteTopics && several
+    encoded.api == ApiKey::DeleteTopics && has_several
 }
 
-impl<'a> Ask<'a> {
+impl<'a> Generator<'a> {
     /// True so many times of a hundred.
     pub(crate) fn chance(&mut self, percent: u32) -> bool {
         self.random.random_range(0..100) < percent
@@ -183,11 +183,11 @@ impl<'a> Ask<'a> {
     /// Mostly one, sometimes several, seldom none; now and then the same one twice.
     pub(crate) fn several<T: Clone>(&mut self, mut draw: impl FnMut(&mut Self) -> T) -> Vec<T> {
         let count = self.one_of(&[1, 1, 1, 1, 1, 2, 2, 3, 4, 0]);
-        let mut drawn: Vec<T> = (0..count).map(|_| draw(self)).collect();
+        let mut items: Vec<T> = (0..count).map(|_| draw(self)).collect();
         if self.chance(5) {
-            drawn.extend(drawn.first().cloned());
+            items.extend(items.first().cloned());
         }
-        drawn
+        items
     }
 
     /// A version of this API.
@@ -210,30 +210,30 @@ impl<'a> Ask<'a> {
     }
 
     /// A registered broker, or none where there is none.
-    pub(crate) fn registered(&mut self) -> Option<BrokerId> {
-        let ids: Vec<BrokerId> = self.image.brokers().map(|it| it.id).collect();
+    pub(crate) fn registered_broker(&mut self) -> Option<BrokerId> {
+        let ids: Vec<BrokerId> = self.image.brokers().map(|broker| broker.id).collect();
         (!ids.is_empty()).then(|| self.one_of(&ids))
     }
 
     /// The epoch of a broker, sometimes a wrong one.
     pub(crate) fn epoch_of(&mut self, id: BrokerId) -> i64 {
-        let epoch = self.image.broker(id).map_or(-1, |it| it.epoch);
+        let epoch = self.image.broker(id).map_or(-1, |broker| broker.epoch);
         if self.chance(4) { self.one_of(&[-1, 0, i64::MAX]) } else { epoch }
     }
 
     /// So many different registered brokers, as far as there are any, in any order.
     pub(crate) fn replicas(&mut self, count: usize) -> Vec<BrokerId> {
-        let mut ids: Vec<BrokerId> = self.image.brokers().map(|it| it.id).collect();
-        let mut drawn = Vec::new();
-        while drawn.len() < count && !ids.is_empty() {
-            let at = self.below(ids.len());
-            drawn.push(ids.remove(at));
+        let mut ids: Vec<BrokerId> = self.image.brokers().map(|broker| broker.id).collect();
+        let mut replicas = Vec::new();
+        while replicas.len() < count && !ids.is_empty() {
+            let index = self.below(ids.len());
+            replicas.push(ids.remove(index));
         }
-        drawn
+        replicas
     }
 
     /// A list of replicas with something wrong in it, now and then.
-    pub(crate) fn odd_replicas(&mut self, count: usize) -> Vec<BrokerId> {
+    pub(crate) fn maybe_invalid_replicas(&mut self, count: usize) -> Vec<BrokerId> {
         let mut replicas = self.replicas(count);
         if self.chance(10) {
             match self.below(4) {
@@ -249,16 +249,16 @@ impl<'a> Ask<'a> {
     /// A topic that exists.
     pub(crate) fn topic(&mut self) -> Option<TopicView<'a>> {
         let count = self.image.topics().count();
-        let at = (count > 0).then(|| self.below(count))?;
-        self.image.topics().nth(at)
+        let index = (count > 0).then(|| self.below(count))?;
+        self.image.topics().nth(index)
     }
 
     /// A partition that exists.
     pub(crate) fn partition(&mut self) -> Option<PartitionView<'a>> {
         let topic = self.topic()?.id();
         let count = self.image.topic(topic)?.partition_count();
-        let at = self.below(count.max(1));
-        self.image.topic(topic)?.partitions().nth(at)
+        let index = self.below(count.max(1));
+        self.image.topic(topic)?.partitions().nth(index)
     }
 
     /// The name of a topic that exists, or one that may.
@@ -275,7 +275,7 @@ impl<'a> Ask<'a> {
     pub(crate) fn new_topic_name(&mut self) -> StrBytes {
         if self.chance(12) {
             let long = [249, 250].map(|length| "x".repeat(length));
-            let odd = [
+            let edge_cases = [
                 "",
                 ".",
                 "..",
@@ -286,7 +286,7 @@ impl<'a> Ask<'a> {
                 &long[0],
                 &long[1],
             ];
-            return text(self.one_of(&odd));
+            return text(self.one_of(&edge_cases));
         }
         text(self.one_of(&[
             "t1",

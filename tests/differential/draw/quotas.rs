@@ -6,21 +6,21 @@ use anyhow::Result;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
-use super::{Ask, THROTTLED, text};
-use crate::encoded_request::Question;
+use super::{Generator, THROTTLED, text};
+use crate::encoded_request::EncodedRequest;
 
 /// Partitions a second: none.
-const HARDLY_ANY: f64 = 0.001;
+const MINIMAL_RATE: f64 = 0.001;
 /// Quotas by which requests have to wait.
-const SLOWING: [&str; 2] = ["request_percentage", "controller_mutation_rate"];
+const THROTTLING_QUOTAS: [&str; 2] = ["request_percentage", "controller_mutation_rate"];
 
 /// The quota of [`THROTTLED`], as the fixed beginning of a run sets it.
-pub(crate) fn throttle(_: &mut Ask<'_>) -> Result<Question> {
-    give(THROTTLED, "controller_mutation_rate", &[HARDLY_ANY])
+pub(crate) fn throttle(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    set_quotas(THROTTLED, "controller_mutation_rate", &[MINIMAL_RATE])
 }
 
 /// AlterClientQuotas that gives a user these quotas, in an entry each.
-pub(crate) fn give(user: &str, key: &str, values: &[f64]) -> Result<Question> {
+pub(crate) fn set_quotas(user: &str, key: &str, values: &[f64]) -> Result<EncodedRequest> {
     let user =
         EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text(user)));
     let entry = |value: &f64| {
@@ -29,49 +29,49 @@ pub(crate) fn give(user: &str, key: &str, values: &[f64]) -> Result<Question> {
     };
     let request =
         AlterClientQuotasRequest::default().with_entries(values.iter().map(entry).collect());
-    Question::new(&request, 1)
+    EncodedRequest::new(&request, 1)
 }
 
 /// AlterClientQuotas.
-pub(crate) fn alter(ask: &mut Ask<'_>) -> Result<Question> {
-    let mut entries = ask.several(entry);
+pub(crate) fn alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut entries = generator.several(entry);
     // Of two for one entity Kafka writes the first and says that it did not: see the epilogue.
     let mut seen = BTreeSet::new();
-    entries.retain(|it| seen.insert(whom(it)));
+    entries.retain(|entry| seen.insert(entity_key(entry)));
     let request = AlterClientQuotasRequest::default()
         .with_entries(entries)
-        .with_validate_only(ask.chance(15));
-    let version = ask.version::<AlterClientQuotasRequest>();
-    Question::new(&request, version)
+        .with_validate_only(generator.chance(15));
+    let version = generator.version::<AlterClientQuotasRequest>();
+    EncodedRequest::new(&request, version)
 }
 
-fn entry(ask: &mut Ask<'_>) -> EntryData {
-    let entity = match ask.below(16) {
+fn entry(generator: &mut Generator<'_>) -> EntryData {
+    let entity = match generator.below(16) {
         0 => Vec::new(),
-        1 => vec![entity(ask, "group")],
-        2 => vec![entity(ask, "ip"), entity(ask, "user")],
-        3 | 4 => vec![entity(ask, "ip")],
-        5..8 => vec![entity(ask, "user"), entity(ask, "client-id")],
-        8 => vec![entity(ask, "client-id"), entity(ask, "user")],
-        9..13 => vec![entity(ask, "user")],
-        _ => vec![entity(ask, "client-id")],
+        1 => vec![entity(generator, "group")],
+        2 => vec![entity(generator, "ip"), entity(generator, "user")],
+        3 | 4 => vec![entity(generator, "ip")],
+        5..8 => vec![entity(generator, "user"), entity(generator, "client-id")],
+        8 => vec![entity(generator, "client-id"), entity(generator, "user")],
+        9..13 => vec![entity(generator, "user")],
+        _ => vec![entity(generator, "client-id")],
     };
-    let mut ops = ask.several(op);
+    let mut ops = generator.several(op);
     // A default quota would also throttle this run's own requests.
-    if entity.iter().any(|it| it.entity_name.is_none()) {
-        ops.retain(|it| !SLOWING.contains(&&*it.key));
+    if entity.iter().any(|part| part.entity_name.is_none()) {
+        ops.retain(|op| !THROTTLING_QUOTAS.contains(&&*op.key));
     }
     EntryData::default().with_entity(entity).with_ops(ops)
 }
 
 /// The entity, whatever the order in which it is named.
-fn whom(entry: &EntryData) -> BTreeSet<String> {
+fn entity_key(entry: &EntryData) -> BTreeSet<String> {
     let parts = entry.entity.iter();
-    let parts = parts.map(|it| format!("{} {:?}", it.entity_type, it.entity_name));
+    let parts = parts.map(|part| format!("{} {:?}", part.entity_type, part.entity_name));
     parts.collect()
 }
 
-fn entity(ask: &mut Ask<'_>, kind: &str) -> EntityData {
+fn entity(generator: &mut Generator<'_>, kind: &str) -> EntityData {
     let long = "x".repeat(1_000);
     let names: &[Option<&str>] = match kind {
         "ip" => {
@@ -81,12 +81,12 @@ fn entity(ask: &mut Ask<'_>, kind: &str) -> EntityData {
             &[None, Some("alice"), Some("alice"), Some("bob"), Some(""), Some("é <>"), Some(&long)]
         }
     };
-    let name = ask.one_of(names);
+    let name = generator.one_of(names);
     EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
 }
 
-fn op(ask: &mut Ask<'_>) -> OpData {
-    let key = ask.one_of(&[
+fn op(generator: &mut Generator<'_>) -> OpData {
+    let key = generator.one_of(&[
         "producer_byte_rate",
         "producer_byte_rate",
         "consumer_byte_rate",
@@ -98,7 +98,7 @@ fn op(ask: &mut Ask<'_>) -> OpData {
         "SCRAM-SHA-256",
         "",
     ]);
-    let value = ask.one_of(&[
+    let value = generator.one_of(&[
         1.0,
         1000.0,
         1000.0,
@@ -112,5 +112,5 @@ fn op(ask: &mut Ask<'_>) -> OpData {
         f64::INFINITY,
         f64::NAN,
     ]);
-    OpData::default().with_key(text(key)).with_value(value).with_remove(ask.chance(30))
+    OpData::default().with_key(text(key)).with_value(value).with_remove(generator.chance(30))
 }

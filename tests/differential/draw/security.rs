@@ -17,8 +17,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use sha2::Sha512;
 
-use super::{Ask, text};
-use crate::encoded_request::Question;
+use super::{Generator, text};
+use crate::encoded_request::EncodedRequest;
 
 /// `delegation.token.secret.key` of both subjects.
 pub(crate) const TOKEN_SECRET: &str = "the tokens' secret";
@@ -46,23 +46,23 @@ const HOSTS: &[&str] = &[
 ];
 
 /// CreateAcls.
-pub(crate) fn create_acls(ask: &mut Ask<'_>) -> Result<Question> {
-    let creations = ask.several(|ask| {
+pub(crate) fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let creations = generator.several(|generator| {
         // ANY and UNKNOWN are for filters; UNKNOWN closes the connection, so it comes seldom.
-        let odd = ask.chance(8);
+        let is_invalid = generator.chance(8);
         AclCreation::default()
-            .with_resource_type(if odd {
-                ask.one_of(&[0, 1, 9])
+            .with_resource_type(if is_invalid {
+                generator.one_of(&[0, 1, 9])
             } else {
-                ask.one_of(&[2, 2, 2, 3, 4, 5, 6, 7])
+                generator.one_of(&[2, 2, 2, 3, 4, 5, 6, 7])
             })
-            .with_resource_name(acl_name(ask))
-            .with_resource_pattern_type(if odd {
-                ask.one_of(&[1, 2, 3])
+            .with_resource_name(acl_name(generator))
+            .with_resource_pattern_type(if is_invalid {
+                generator.one_of(&[1, 2, 3])
             } else {
-                ask.one_of(&[3, 3, 4])
+                generator.one_of(&[3, 3, 4])
             })
-            .with_principal(text(ask.one_of(&[
+            .with_principal(text(generator.one_of(&[
                 "User:alice",
                 "User:alice",
                 "User:bob",
@@ -71,40 +71,41 @@ pub(crate) fn create_acls(ask: &mut Ask<'_>) -> Result<Question> {
                 "",
                 "Group:x",
             ])))
-            .with_host(text(ask.one_of(HOSTS)))
-            .with_operation(if odd {
-                ask.one_of(&[1, 2, 16])
+            .with_host(text(generator.one_of(HOSTS)))
+            .with_operation(if is_invalid {
+                generator.one_of(&[1, 2, 16])
             } else {
-                ask.one_of(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 11])
+                generator.one_of(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 11])
             })
-            .with_permission_type(if odd {
-                ask.one_of(&[1, 2, 3])
+            .with_permission_type(if is_invalid {
+                generator.one_of(&[1, 2, 3])
             } else {
-                ask.one_of(&[2, 3, 3, 3])
+                generator.one_of(&[2, 3, 3, 3])
             })
     });
     let mut creations: Vec<AclCreation> = creations;
     // Kafka fails on values meant for filters, and then fails all other entries too: see the epilogue.
-    let is_odd = |it: &AclCreation| {
-        matches!(it.resource_pattern_type, 1 | 2) || matches!(it.resource_type, 0 | 1 | 9)
+    let is_filter_value = |creation: &AclCreation| {
+        matches!(creation.resource_pattern_type, 1 | 2)
+            || matches!(creation.resource_type, 0 | 1 | 9)
     };
-    if let Some(odd) = creations.iter().find(|it| is_odd(it)) {
-        creations = vec![odd.clone()];
+    if let Some(invalid) = creations.iter().find(|creation| is_filter_value(creation)) {
+        creations = vec![invalid.clone()];
     }
     let request = CreateAclsRequest::default().with_creations(creations);
-    let version = ask.version::<CreateAclsRequest>();
-    Question::new(&request, version)
+    let version = generator.version::<CreateAclsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// CreateAcls of an ACL with nothing wrong in it, and of one whose pattern is for filters.
-pub(crate) fn create_good_and_any() -> Result<Question> {
-    let (good, any) = (good_acl("t"), good_acl("t").with_resource_pattern_type(1));
-    let request = CreateAclsRequest::default().with_creations(vec![good, any]);
-    Question::new(&request, 3)
+pub(crate) fn create_valid_and_any_pattern() -> Result<EncodedRequest> {
+    let (valid, any) = (valid_acl("t"), valid_acl("t").with_resource_pattern_type(1));
+    let request = CreateAclsRequest::default().with_creations(vec![valid, any]);
+    EncodedRequest::new(&request, 3)
 }
 
 /// An ACL for a topic, with nothing wrong in it.
-pub(crate) fn good_acl(topic: &str) -> AclCreation {
+pub(crate) fn valid_acl(topic: &str) -> AclCreation {
     AclCreation::default()
         .with_resource_type(2)
         .with_resource_name(text(topic))
@@ -115,9 +116,9 @@ pub(crate) fn good_acl(topic: &str) -> AclCreation {
         .with_permission_type(3)
 }
 
-fn acl_name(ask: &mut Ask<'_>) -> StrBytes {
+fn acl_name(generator: &mut Generator<'_>) -> StrBytes {
     let long = "x".repeat(1_000);
-    text(ask.one_of(&[
+    text(generator.one_of(&[
         "t1",
         "t2",
         "t",
@@ -131,33 +132,33 @@ fn acl_name(ask: &mut Ask<'_>) -> StrBytes {
 }
 
 /// DeleteAcls.
-pub(crate) fn delete_acls(ask: &mut Ask<'_>) -> Result<Question> {
-    let mut filters = ask.several(|ask| filter(ask).deletes());
+pub(crate) fn delete_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut filters = generator.several(|generator| filter(generator).into_delete_filter());
     // Kafka cannot read a request with one of type UNKNOWN, and deletes nothing.
-    if let Some(unknown) = filters.iter().find(|it| it.resource_type_filter == 0) {
+    if let Some(unknown) = filters.iter().find(|filter| filter.resource_type_filter == 0) {
         filters = vec![unknown.clone()];
     }
     let request = DeleteAclsRequest::default().with_filters(filters);
-    let version = ask.version::<DeleteAclsRequest>();
-    Question::new(&request, version)
+    let version = generator.version::<DeleteAclsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// DeleteAcls of all there are.
-pub(crate) fn delete_all_acls() -> Result<Question> {
-    let request = DeleteAclsRequest::default().with_filters(vec![ANY.deletes()]);
-    Question::new(&request, 3)
+pub(crate) fn delete_all_acls() -> Result<EncodedRequest> {
+    let request = DeleteAclsRequest::default().with_filters(vec![ANY.into_delete_filter()]);
+    EncodedRequest::new(&request, 3)
 }
 
 /// DescribeAcls.
-pub(crate) fn describe_acls(ask: &mut Ask<'_>) -> Result<Question> {
-    let request = filter(ask).describes();
-    let version = ask.version::<DescribeAclsRequest>();
-    Question::new(&request, version)
+pub(crate) fn describe_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let request = filter(generator).into_describe_request();
+    let version = generator.version::<DescribeAclsRequest>();
+    EncodedRequest::new(&request, version)
 }
 
 /// DescribeAcls of all there are.
-pub(crate) fn describe_all_acls() -> Result<Question> {
-    Question::new(&ANY.describes(), 3)
+pub(crate) fn describe_all_acls() -> Result<EncodedRequest> {
+    EncodedRequest::new(&ANY.into_describe_request(), 3)
 }
 
 struct Filter {
@@ -182,7 +183,7 @@ const ANY: Filter = Filter {
 };
 
 impl Filter {
-    fn deletes(self) -> DeleteAclsFilter {
+    fn into_delete_filter(self) -> DeleteAclsFilter {
         DeleteAclsFilter::default()
             .with_resource_type_filter(self.resource_type)
             .with_resource_name_filter(self.name)
@@ -193,7 +194,7 @@ impl Filter {
             .with_permission_type(self.permission)
     }
 
-    fn describes(self) -> DescribeAclsRequest {
+    fn into_describe_request(self) -> DescribeAclsRequest {
         DescribeAclsRequest::default()
             .with_resource_type_filter(self.resource_type)
             .with_resource_name_filter(self.name)
@@ -205,122 +206,131 @@ impl Filter {
     }
 }
 
-fn filter(ask: &mut Ask<'_>) -> Filter {
-    let unknown = ask.chance(3);
+fn filter(generator: &mut Generator<'_>) -> Filter {
+    let unknown = generator.chance(3);
     Filter {
-        resource_type: if unknown { 0 } else { ask.one_of(&[1, 1, 2, 2, 3, 4, 7]) },
-        name: ask.chance(50).then(|| acl_name(ask)),
-        pattern_type: ask.one_of(&[1, 1, 2, 3, 4]),
-        principal: ask.chance(30).then(|| text(ask.one_of(PRINCIPALS))),
-        host: ask.chance(20).then(|| text("*")),
-        operation: ask.one_of(&[1, 1, 1, 2, 3, 8]),
-        permission: ask.one_of(&[1, 1, 2, 3]),
+        resource_type: if unknown { 0 } else { generator.one_of(&[1, 1, 2, 2, 3, 4, 7]) },
+        name: generator.chance(50).then(|| acl_name(generator)),
+        pattern_type: generator.one_of(&[1, 1, 2, 3, 4]),
+        principal: generator.chance(30).then(|| text(generator.one_of(PRINCIPALS))),
+        host: generator.chance(20).then(|| text("*")),
+        operation: generator.one_of(&[1, 1, 1, 2, 3, 8]),
+        permission: generator.one_of(&[1, 1, 2, 3]),
     }
 }
 
 /// AlterUserScramCredentials.
-pub(crate) fn alter_scram(ask: &mut Ask<'_>) -> Result<Question> {
-    let deletions = if ask.chance(50) { ask.several(deletion) } else { Vec::new() };
-    let upsertions = if ask.chance(75) { ask.several(upsertion) } else { Vec::new() };
+pub(crate) fn alter_scram(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let deletions = if generator.chance(50) { generator.several(deletion) } else { Vec::new() };
+    let upsertions = if generator.chance(75) { generator.several(upsertion) } else { Vec::new() };
     let request = AlterUserScramCredentialsRequest::default()
         .with_deletions(deletions)
         .with_upsertions(upsertions);
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
-fn scram_user(ask: &mut Ask<'_>) -> (StrBytes, i8) {
-    let mechanism = if ask.chance(8) { ask.one_of(&[0, 3, 9, -1]) } else { ask.one_of(&[1, 2]) };
+fn scram_user(generator: &mut Generator<'_>) -> (StrBytes, i8) {
+    let mechanism = if generator.chance(8) {
+        generator.one_of(&[0, 3, 9, -1])
+    } else {
+        generator.one_of(&[1, 2])
+    };
     let long = "x".repeat(1_000);
-    (text(ask.one_of(&["alice", "alice", "bob", "carol", "dave", "", &long])), mechanism)
+    (text(generator.one_of(&["alice", "alice", "bob", "carol", "dave", "", &long])), mechanism)
 }
 
-fn deletion(ask: &mut Ask<'_>) -> ScramCredentialDeletion {
-    let (name, mechanism) = scram_user(ask);
+fn deletion(generator: &mut Generator<'_>) -> ScramCredentialDeletion {
+    let (name, mechanism) = scram_user(generator);
     ScramCredentialDeletion::default().with_name(name).with_mechanism(mechanism)
 }
 
-fn upsertion(ask: &mut Ask<'_>) -> ScramCredentialUpsertion {
-    let (name, mechanism) = scram_user(ask);
-    let bytes = |it: &[u8]| Bytes::copy_from_slice(it);
+fn upsertion(generator: &mut Generator<'_>) -> ScramCredentialUpsertion {
+    let (name, mechanism) = scram_user(generator);
+    let bytes = |slice: &[u8]| Bytes::copy_from_slice(slice);
     ScramCredentialUpsertion::default()
         .with_name(name)
         .with_mechanism(mechanism)
-        .with_iterations(ask.one_of(&[4096, 8192, 16_384, 4095, 16_385, 0, -1]))
-        .with_salt(bytes(ask.one_of(&[b"salt".as_slice(), b"", b"pepper"])))
-        .with_salted_password(bytes(ask.one_of(&[b"password".as_slice(), b"another", b"x"])))
+        .with_iterations(generator.one_of(&[4096, 8192, 16_384, 4095, 16_385, 0, -1]))
+        .with_salt(bytes(generator.one_of(&[b"salt".as_slice(), b"", b"pepper"])))
+        .with_salted_password(bytes(generator.one_of(&[b"password".as_slice(), b"another", b"x"])))
 }
 
 /// Sometimes forwarded for a client, as it comes from a broker; else refused for its protocol.
-fn passed_on(ask: &mut Ask<'_>, question: Question) -> Question {
-    if ask.chance(15) {
-        return question;
+fn maybe_forward(generator: &mut Generator<'_>, encoded: EncodedRequest) -> EncodedRequest {
+    if generator.chance(15) {
+        return encoded;
     }
-    question.forwarded_for(ask.one_of(&["User:alice", "User:alice", "User:bob", "User:ANONYMOUS"]))
+    encoded.forwarded_for(generator.one_of(&[
+        "User:alice",
+        "User:alice",
+        "User:bob",
+        "User:ANONYMOUS",
+    ]))
 }
 
 /// CreateDelegationToken.
-pub(crate) fn create_token(ask: &mut Ask<'_>) -> Result<Question> {
-    let renewers = if ask.chance(50) { ask.several(renewer) } else { Vec::new() };
+pub(crate) fn create_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let renewers = if generator.chance(50) { generator.several(renewer) } else { Vec::new() };
     let mut request = CreateDelegationTokenRequest::default()
         .with_renewers(renewers)
-        .with_max_lifetime_ms(ask.one_of(&[-1, 0, 100_000_000, i64::MAX]));
-    let for_another = ask.chance(25);
-    if for_another {
-        request.owner_principal_type = Some(text(ask.one_of(&["User", "User", "Group"])));
-        request.owner_principal_name = Some(text(ask.one_of(&["alice", "bob", ""])));
+        .with_max_lifetime_ms(generator.one_of(&[-1, 0, 100_000_000, i64::MAX]));
+    let has_other_owner = generator.chance(25);
+    if has_other_owner {
+        request.owner_principal_type = Some(text(generator.one_of(&["User", "User", "Group"])));
+        request.owner_principal_name = Some(text(generator.one_of(&["alice", "bob", ""])));
     }
-    let version = ask.version::<CreateDelegationTokenRequest>();
-    let question = Question::new(&request, version)?;
-    if for_another {
+    let version = generator.version::<CreateDelegationTokenRequest>();
+    let encoded = EncodedRequest::new(&request, version)?;
+    if has_other_owner {
         // Other users than super users may not: see rights.rs.
-        return Ok(question.forwarded_for("User:ANONYMOUS"));
+        return Ok(encoded.forwarded_for("User:ANONYMOUS"));
     }
-    Ok(passed_on(ask, question))
+    Ok(maybe_forward(generator, encoded))
 }
 
 /// The first token, as the fixed beginning of a run makes it.
-pub(crate) fn create_first_token(_: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn create_first_token(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = CreateDelegationTokenRequest::default().with_max_lifetime_ms(-1);
-    Ok(Question::new(&request, 1)?.forwarded_for(FIRST_OWNER))
+    Ok(EncodedRequest::new(&request, 1)?.forwarded_for(FIRST_OWNER))
 }
 
-fn renewer(ask: &mut Ask<'_>) -> CreatableRenewers {
+fn renewer(generator: &mut Generator<'_>) -> CreatableRenewers {
     CreatableRenewers::default()
-        .with_principal_type(text(ask.one_of(&["User", "User", "User", "User", "Group"])))
-        .with_principal_name(text(ask.one_of(&["alice", "bob", ""])))
+        .with_principal_type(text(generator.one_of(&["User", "User", "User", "User", "Group"])))
+        .with_principal_name(text(generator.one_of(&["alice", "bob", ""])))
 }
 
 /// The proof of a token that exists, or of none.
-fn proof(ask: &mut Ask<'_>) -> Result<Bytes> {
-    let tokens = ask.image.delegation_tokens();
-    let mut known: Vec<_> = tokens.filter(|it| it.value.owner != FIRST_OWNER).collect();
-    if known.is_empty() || ask.chance(10) {
+fn token_hmac(generator: &mut Generator<'_>) -> Result<Bytes> {
+    let tokens = generator.image.delegation_tokens();
+    let mut candidates: Vec<_> = tokens.filter(|token| token.value.owner != FIRST_OWNER).collect();
+    if candidates.is_empty() || generator.chance(10) {
         return Ok(Bytes::from_static(b"no such token"));
     }
     // Their ids are made by chance; the order in which they were written is not.
-    known.sort_by_key(|it| it.stamp.offset);
-    let token = ask.one_of(&known);
-    let mut proof = Hmac::<Sha512>::new_from_slice(TOKEN_SECRET.as_bytes())?;
-    proof.update(token.value.token_id.as_bytes());
-    Ok(Bytes::copy_from_slice(&proof.finalize().into_bytes()))
+    candidates.sort_by_key(|token| token.stamp.offset);
+    let token = generator.one_of(&candidates);
+    let mut hmac = Hmac::<Sha512>::new_from_slice(TOKEN_SECRET.as_bytes())?;
+    hmac.update(token.value.token_id.as_bytes());
+    Ok(Bytes::copy_from_slice(&hmac.finalize().into_bytes()))
 }
 
 /// RenewDelegationToken.
-pub(crate) fn renew_token(ask: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn renew_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RenewDelegationTokenRequest::default()
-        .with_hmac(proof(ask)?)
-        .with_renew_period_ms(ask.one_of(&[-1, 0, 10_000_000, i64::MAX]));
-    let version = ask.version::<RenewDelegationTokenRequest>();
-    let question = Question::new(&request, version)?;
-    Ok(passed_on(ask, question))
+        .with_hmac(token_hmac(generator)?)
+        .with_renew_period_ms(generator.one_of(&[-1, 0, 10_000_000, i64::MAX]));
+    let version = generator.version::<RenewDelegationTokenRequest>();
+    let encoded = EncodedRequest::new(&request, version)?;
+    Ok(maybe_forward(generator, encoded))
 }
 
 /// ExpireDelegationToken.
-pub(crate) fn expire_token(ask: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn expire_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = ExpireDelegationTokenRequest::default()
-        .with_hmac(proof(ask)?)
-        .with_expiry_time_period_ms(ask.one_of(&[-1, -1, 10_000_000, 20_000_000, 0]));
-    let version = ask.version::<ExpireDelegationTokenRequest>();
-    let question = Question::new(&request, version)?;
-    Ok(passed_on(ask, question))
+        .with_hmac(token_hmac(generator)?)
+        .with_expiry_time_period_ms(generator.one_of(&[-1, -1, 10_000_000, 20_000_000, 0]));
+    let version = generator.version::<ExpireDelegationTokenRequest>();
+    let encoded = EncodedRequest::new(&request, version)?;
+    Ok(maybe_forward(generator, encoded))
 }

@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{Ask, text};
-use crate::encoded_request::Question;
+use super::{Generator, text};
+use crate::encoded_request::EncodedRequest;
 
 /// The listener that every voter must have, and one that nobody has.
 const LISTENERS: [&str; 2] = ["CONTROLLER", "OTHER"];
@@ -19,13 +19,13 @@ const LISTENERS: [&str; 2] = ["CONTROLLER", "OTHER"];
 const CLOSED_PORT: u16 = 1;
 
 /// AddRaftVoter for an unreachable node: both subjects wait for seconds.
-pub(crate) fn add_nobody(ask: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn add_unreachable_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = AddRaftVoterRequest::default()
-        .with_cluster_id(Some(text(ask.cluster_id)))
+        .with_cluster_id(Some(text(generator.cluster_id)))
         .with_voter_id(3001)
-        .with_voter_directory_id(ask.uuid())
+        .with_voter_directory_id(generator.uuid())
         .with_listeners(vec![listener(LISTENERS[0])]);
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
 fn listener(name: &str) -> added::Listener {
@@ -36,76 +36,76 @@ fn listener(name: &str) -> added::Listener {
 }
 
 /// AddRaftVoter.
-pub(crate) fn add(ask: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn add(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut request = AddRaftVoterRequest::default()
-        .with_cluster_id(cluster_id(ask))
-        .with_timeout_ms(ask.timeout_ms())
-        .with_voter_id(ask.one_of(&[3000, 3000, 3001, -1]))
-        .with_voter_directory_id(directory_id(ask))
-        .with_listeners(ask.several(|ask| listener(ask.one_of(&LISTENERS))));
+        .with_cluster_id(cluster_id(generator))
+        .with_timeout_ms(generator.timeout_ms())
+        .with_voter_id(generator.one_of(&[3000, 3000, 3001, -1]))
+        .with_voter_directory_id(directory_id(generator))
+        .with_listeners(generator.several(|generator| listener(generator.one_of(&LISTENERS))));
     // Waiting for an unreachable node takes seconds, so this case is rare.
-    if request.voter_id == 3001 && !ask.chance(10) {
-        request.listeners.retain(|it| it.name == *"OTHER");
+    if request.voter_id == 3001 && !generator.chance(10) {
+        request.listeners.retain(|listener| listener.name == *"OTHER");
     }
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
 /// RemoveRaftVoter.
-pub(crate) fn remove(ask: &mut Ask<'_>) -> Result<Question> {
+pub(crate) fn remove(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RemoveRaftVoterRequest::default()
-        .with_cluster_id(cluster_id(ask))
-        .with_voter_id(ask.one_of(&[3000, 3000, 3001, -1]))
-        .with_voter_directory_id(directory_id(ask));
-    Question::new(&request, 0)
+        .with_cluster_id(cluster_id(generator))
+        .with_voter_id(generator.one_of(&[3000, 3000, 3001, -1]))
+        .with_voter_directory_id(directory_id(generator));
+    EncodedRequest::new(&request, 0)
 }
 
 /// UpdateRaftVoter, never with the voter's own directory: Kafka's controller exits if the leader receives an update for
 /// itself.
-pub(crate) fn update(ask: &mut Ask<'_>) -> Result<Question> {
-    let voters = ask.image.features().voters();
-    let known = voters.iter().flat_map(|it| &it.endpoints);
-    let known = known.map(|it| {
+pub(crate) fn update(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let voters = generator.image.features().voters();
+    let endpoints = voters.iter().flat_map(|voter| &voter.endpoints);
+    let endpoints = endpoints.map(|endpoint| {
         updated::Listener::default()
-            .with_name(text(&it.name))
-            .with_host(text(&it.host))
-            .with_port(it.port)
+            .with_name(text(&endpoint.name))
+            .with_host(text(&endpoint.host))
+            .with_port(endpoint.port)
     });
-    let mut listeners: Vec<updated::Listener> = known.collect();
-    if ask.chance(10) {
+    let mut listeners: Vec<updated::Listener> = endpoints.collect();
+    if generator.chance(10) {
         listeners.clear();
     }
-    let (least, most) = ask.one_of(&[(0, 1), (0, 1), (1, 1), (0, 0), (2, 3), (1, 0), (-1, 1)]);
+    let (min, max) = generator.one_of(&[(0, 1), (0, 1), (1, 1), (0, 0), (2, 3), (1, 0), (-1, 1)]);
     let range = KRaftVersionFeature::default()
-        .with_min_supported_version(least)
-        .with_max_supported_version(most);
-    let epoch = ask.image.last_epoch();
+        .with_min_supported_version(min)
+        .with_max_supported_version(max);
+    let epoch = generator.image.last_epoch();
     let request = UpdateRaftVoterRequest::default()
-        .with_cluster_id(cluster_id(ask))
-        .with_current_leader_epoch(if ask.chance(15) {
-            ask.one_of(&[epoch - 1, epoch + 1_000])
+        .with_cluster_id(cluster_id(generator))
+        .with_current_leader_epoch(if generator.chance(15) {
+            generator.one_of(&[epoch - 1, epoch + 1_000])
         } else {
             epoch
         })
-        .with_voter_id(ask.one_of(&[3000, 3000, 3000, 3000, 3001, -1]))
-        .with_voter_directory_id(if ask.chance(20) { Uuid::nil() } else { ask.uuid() })
+        .with_voter_id(generator.one_of(&[3000, 3000, 3000, 3000, 3001, -1]))
+        .with_voter_directory_id(if generator.chance(20) { Uuid::nil() } else { generator.uuid() })
         .with_listeners(listeners)
         .with_k_raft_version_feature(range);
-    Question::new(&request, 0)
+    EncodedRequest::new(&request, 0)
 }
 
 /// Mostly this cluster's, or none, which is any.
-fn cluster_id(ask: &mut Ask<'_>) -> Option<StrBytes> {
-    match ask.below(10) {
+fn cluster_id(generator: &mut Generator<'_>) -> Option<StrBytes> {
+    match generator.below(10) {
         0 => Some(text("another")),
         1 | 2 => None,
-        _ => Some(text(ask.cluster_id)),
+        _ => Some(text(generator.cluster_id)),
     }
 }
 
 /// Mostly that of the voter.
-fn directory_id(ask: &mut Ask<'_>) -> Uuid {
-    let voter = ask.image.features().voters().first();
-    let known = voter.map_or(Uuid::nil(), |it| it.directory_id);
-    let other = ask.uuid();
-    ask.one_of(&[known, known, known, other, Uuid::nil()])
+fn directory_id(generator: &mut Generator<'_>) -> Uuid {
+    let voter = generator.image.features().voters().first();
+    let voter_directory = voter.map_or(Uuid::nil(), |voter| voter.directory_id);
+    let other = generator.uuid();
+    generator.one_of(&[voter_directory, voter_directory, voter_directory, other, Uuid::nil()])
 }

@@ -5,22 +5,23 @@ use kafka_protocol::protocol::Request;
 use yakt::image::Image;
 use yakt::records::Record;
 
-use super::recorded::{History, Outcome, Step, all_among, lines, whole};
+use super::recorded::{History, Outcome, Step, assert_subset, lines, single_line};
 
 #[test]
-fn recorded_administrators_are_answered_as_in_kafka() {
-    let mut history = History::begin();
+fn recorded_admin_requests_match_kafka() {
+    let mut history = History::new();
     let mut compared = [0, 0];
     for step in Step::read_all("decisions/administrators.jsonl") {
         history.catch_up(&step);
-        let Outcome { request, answer, recorded, mut records } = decide(&step, &history.image);
-        let place = format!("{}: {request}", step.name);
-        assert_eq!(answer, recorded, "{place}");
+        let Outcome { request, response, recorded_response: recorded, mut records } =
+            decide(&step, &history.image);
+        let context = format!("{}: {request}", step.name);
+        assert_eq!(response, recorded, "{context}");
         compared[0] += 1;
         // A NoOpRecord is like those of an idle controller, which are passed over.
         records.retain(|record| !matches!(record, Record::NoOp(_)));
         if !records.is_empty() {
-            compared[1] += all_among(records, history.next_records(), &place);
+            compared[1] += assert_subset(records, history.next_records(), &context);
         }
     }
     assert_eq!(compared, [95, 37], "answers and records compared");
@@ -29,19 +30,23 @@ fn recorded_administrators_are_answered_as_in_kafka() {
 fn decide(step: &Step, image: &Image) -> Outcome {
     match step.api {
         AlterPartitionReassignmentsRequest::KEY => {
-            step.write::<AlterPartitionReassignmentsRequest>(image, whole)
+            step.handle_write::<AlterPartitionReassignmentsRequest>(image, single_line)
         }
         ListPartitionReassignmentsRequest::KEY => {
-            step.answer::<ListPartitionReassignmentsRequest>(image, whole)
+            step.handle_read::<ListPartitionReassignmentsRequest>(image, single_line)
         }
-        AlterClientQuotasRequest::KEY => step.write::<AlterClientQuotasRequest>(image, |answer| {
-            lines(answer.entries.into_iter().map(|mut entry| {
-                // Kafka's order is that of a hash table.
-                entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
-                entry
-            }))
-        }),
-        UpdateFeaturesRequest::KEY => step.write::<UpdateFeaturesRequest>(image, whole),
+        AlterClientQuotasRequest::KEY => {
+            step.handle_write::<AlterClientQuotasRequest>(image, |response| {
+                lines(response.entries.into_iter().map(|mut entry| {
+                    // Kafka's order is that of a hash table.
+                    entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
+                    entry
+                }))
+            })
+        }
+        UpdateFeaturesRequest::KEY => {
+            step.handle_write::<UpdateFeaturesRequest>(image, single_line)
+        }
         other => panic!("{}: no such API here: {other}", step.name),
     }
 }

@@ -5,10 +5,10 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use yakt::image::Image;
 
-use super::recorded::{History, Outcome, Step, all_among, whole};
+use super::recorded::{History, Outcome, Step, assert_subset, single_line};
 
 /// Steps that are answered differently here, and why.
-const OTHER_ANSWERS: &[(&str, &str)] = &[
+const DIFFERENT_RESPONSES: &[(&str, &str)] = &[
     ("broker-3-kill9-immediate-restart", "its session was over"),
     ("broker-3-return-dir-repaired", "it was fenced, but its session was not over"),
     ("probe:re-register-while-in-controlled-shutdown", "the same"),
@@ -21,7 +21,7 @@ const OTHER_ANSWERS: &[(&str, &str)] = &[
     ),
 ];
 /// Steps that write something else here, and why.
-const OTHER_RECORDS: &[(&str, &str)] = &[
+const DIFFERENT_RECORDS: &[(&str, &str)] = &[
     ("unregister-broker-3", "Kafka leaves a broker eligible that is struck off"),
     ("unregister-live-broker-3-bc", "the same"),
     ("probe:unregister-live", "the same"),
@@ -32,22 +32,25 @@ const OTHER_RECORDS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn recorded_brokers_are_answered_as_in_kafka() {
-    let mut history = History::begin();
+fn recorded_broker_requests_match_kafka() {
+    let mut history = History::new();
     let mut compared = [0, 0];
     for step in Step::read_all("decisions/brokers.jsonl") {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
-        let is_in = |list: &[(&str, &str)]| list.iter().any(|(name, _)| *name == step.name);
-        let place = format!("{} (API {}): {}", step.name, step.api, outcome.request);
-        if outcome.answer != outcome.recorded {
-            let (ours, theirs) = (outcome.answer, outcome.recorded);
-            assert!(is_in(OTHER_ANSWERS), "{place}\nhere {ours:#?}\nthere {theirs:#?}");
+        let is_listed = |list: &[(&str, &str)]| list.iter().any(|(name, _)| *name == step.name);
+        let context = format!("{} (API {}): {}", step.name, step.api, outcome.request);
+        if outcome.response != outcome.recorded_response {
+            let (actual, expected) = (outcome.response, outcome.recorded_response);
+            assert!(
+                is_listed(DIFFERENT_RESPONSES),
+                "{context}\nhere {actual:#?}\nthere {expected:#?}"
+            );
             continue;
         }
         compared[0] += 1;
-        if !outcome.records.is_empty() && !is_in(OTHER_RECORDS) {
-            compared[1] += all_among(outcome.records, history.next_records(), &place);
+        if !outcome.records.is_empty() && !is_listed(DIFFERENT_RECORDS) {
+            compared[1] += assert_subset(outcome.records, history.next_records(), &context);
         }
     }
     assert_eq!(compared, [183, 240], "answers and records compared");
@@ -55,9 +58,9 @@ fn recorded_brokers_are_answered_as_in_kafka() {
 
 fn decide(step: &Step, image: &Image) -> Outcome {
     match step.api {
-        ElectLeadersRequest::KEY => step.write::<ElectLeadersRequest>(image, |answer| {
-            let mut lines = vec![answer.error_code.to_string()];
-            for topic in answer.replica_election_results {
+        ElectLeadersRequest::KEY => step.handle_write::<ElectLeadersRequest>(image, |response| {
+            let mut lines = vec![response.error_code.to_string()];
+            for topic in response.replica_election_results {
                 let name = topic.topic.to_string();
                 let line = |result: &_| format!("{name} {result:?}");
                 lines.push(name.clone());
@@ -66,15 +69,27 @@ fn decide(step: &Step, image: &Image) -> Outcome {
             lines.sort();
             lines
         }),
-        AlterPartitionRequest::KEY => step.write::<AlterPartitionRequest>(image, whole),
-        BrokerRegistrationRequest::KEY => step.write::<BrokerRegistrationRequest>(image, whole),
-        BrokerHeartbeatRequest::KEY => step.write::<BrokerHeartbeatRequest>(image, whole),
-        UnregisterBrokerRequest::KEY => step.write::<UnregisterBrokerRequest>(image, whole),
-        AllocateProducerIdsRequest::KEY => step.write::<AllocateProducerIdsRequest>(image, whole),
-        ControllerRegistrationRequest::KEY => {
-            step.write::<ControllerRegistrationRequest>(image, whole)
+        AlterPartitionRequest::KEY => {
+            step.handle_write::<AlterPartitionRequest>(image, single_line)
         }
-        AssignReplicasToDirsRequest::KEY => step.write::<AssignReplicasToDirsRequest>(image, whole),
+        BrokerRegistrationRequest::KEY => {
+            step.handle_write::<BrokerRegistrationRequest>(image, single_line)
+        }
+        BrokerHeartbeatRequest::KEY => {
+            step.handle_write::<BrokerHeartbeatRequest>(image, single_line)
+        }
+        UnregisterBrokerRequest::KEY => {
+            step.handle_write::<UnregisterBrokerRequest>(image, single_line)
+        }
+        AllocateProducerIdsRequest::KEY => {
+            step.handle_write::<AllocateProducerIdsRequest>(image, single_line)
+        }
+        ControllerRegistrationRequest::KEY => {
+            step.handle_write::<ControllerRegistrationRequest>(image, single_line)
+        }
+        AssignReplicasToDirsRequest::KEY => {
+            step.handle_write::<AssignReplicasToDirsRequest>(image, single_line)
+        }
         other => panic!("{}: no such API here: {other}", step.name),
     }
 }

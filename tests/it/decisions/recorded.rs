@@ -37,9 +37,9 @@ pub(super) struct Outcome {
     /// The request, to be shown where the two differ.
     pub(super) request: String,
     /// The answer, line by line.
-    pub(super) answer: Vec<String>,
+    pub(super) response: Vec<String>,
     /// Kafka's.
-    pub(super) recorded: Vec<String>,
+    pub(super) recorded_response: Vec<String>,
     /// What is written.
     pub(super) records: Vec<Record>,
 }
@@ -53,7 +53,7 @@ pub(super) struct History {
 
 impl History {
     /// The log from its beginning.
-    pub(super) fn begin() -> Self {
+    pub(super) fn new() -> Self {
         let log = golden("log/00000000000000000000.log");
         let batches = Batch::split(log.into(), CutTail::Refuse).unwrap();
         Self { image: Image::default(), batches: batches.into_iter().peekable() }
@@ -128,51 +128,51 @@ impl Step {
 
     /// The request, read.
     fn read_request<R: Request>(&self) -> R {
-        R::decode(&mut self.request.clone(), known::<R>(self.version)).unwrap()
+        R::decode(&mut self.request.clone(), supported_version::<R>(self.version)).unwrap()
     }
 
     /// Decides a write; `lines` formats a response as lines.
-    pub(super) fn write<R: WriteRequest + Debug>(
+    pub(super) fn handle_write<R: WriteRequest + Debug>(
         &self,
         image: &Image,
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
         let request: R = self.read_request();
-        let decided = self.with_ctx(image, |ctx| request.decide(ctx));
-        let (records, answer) = match decided {
+        let result = self.with_ctx(image, |ctx| request.decide(ctx));
+        let (records, response) = match result {
             Ok(decision) => (decision.records, decision.response),
             Err(refusal) => (Vec::new(), request.refuse(&refusal)),
         };
-        self.outcome(&request, &answer, records, lines)
+        self.outcome(&request, &response, records, lines)
     }
 
     /// Answers a read.
-    pub(super) fn answer<R: ReadRequest + Debug>(
+    pub(super) fn handle_read<R: ReadRequest + Debug>(
         &self,
         image: &Image,
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
         let request: R = self.read_request();
-        let answer = self.with_ctx(image, |ctx| request.answer(&ctx.view));
-        self.outcome(&request, &answer, Vec::new(), lines)
+        let response = self.with_ctx(image, |ctx| request.answer(&ctx.view));
+        self.outcome(&request, &response, Vec::new(), lines)
     }
 
     /// Puts an answer beside the recorded one.
     fn outcome<R: Request + Debug>(
         &self,
         request: &R,
-        answer: &R::Response,
+        response: &R::Response,
         records: Vec<Record>,
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
-        let version = known::<R::Response>(self.version);
+        let version = supported_version::<R::Response>(self.version);
         let read = |mut bytes: Bytes| lines(R::Response::decode(&mut bytes, version).unwrap());
         let mut encoded = BytesMut::new();
-        answer.encode(&mut encoded, version).unwrap();
+        response.encode(&mut encoded, version).unwrap();
         Outcome {
             request: format!("{request:?}"),
-            answer: read(encoded.freeze()),
-            recorded: read(self.response.clone()),
+            response: read(encoded.freeze()),
+            recorded_response: read(self.response.clone()),
             records,
         }
     }
@@ -180,23 +180,23 @@ impl Step {
 
 /// Sees that each of our records is among theirs, and gives back how many there are.
 #[track_caller]
-pub(super) fn all_among<T: PartialEq + Debug>(
-    ours: Vec<T>,
-    mut theirs: Vec<T>,
-    place: &str,
+pub(super) fn assert_subset<T: PartialEq + Debug>(
+    actual: Vec<T>,
+    mut expected: Vec<T>,
+    context: &str,
 ) -> usize {
-    let count = ours.len();
-    for record in ours {
-        let found = theirs.iter().position(|it| *it == record);
-        let found = found.unwrap_or_else(|| panic!("{place}\n{record:?}, not {theirs:#?}"));
-        theirs.remove(found);
+    let count = actual.len();
+    for record in actual {
+        let index = expected.iter().position(|candidate| *candidate == record);
+        let index = index.unwrap_or_else(|| panic!("{context}\n{record:?}, not {expected:#?}"));
+        expected.remove(index);
     }
     count
 }
 
 /// An answer in one line.
-pub(super) fn whole(answer: impl Debug) -> Vec<String> {
-    vec![format!("{answer:?}")]
+pub(super) fn single_line(response: impl Debug) -> Vec<String> {
+    vec![format!("{response:?}")]
 }
 
 /// A line for each of these; they have no order that means anything.
@@ -208,7 +208,7 @@ pub(super) fn lines<T: Debug>(elements: impl IntoIterator<Item = T>) -> Vec<Stri
 }
 
 /// The version by which the wire crate knows the message.
-fn known<M: Message>(version: i16) -> i16 {
+fn supported_version<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
 
@@ -218,13 +218,13 @@ fn golden(name: &str) -> Vec<u8> {
 }
 
 fn unhex(text: &str) -> Bytes {
-    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).unwrap();
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
 /// The controller's file, as it was when the frames were recorded.
 fn settings() -> Settings {
-    let given = [
+    let properties = [
         ("process.roles", "controller"),
         ("node.id", "3000"),
         ("controller.quorum.bootstrap.servers", "127.0.0.1:21193"),
@@ -237,10 +237,10 @@ fn settings() -> Settings {
         ("delegation.token.secret.key", "golden-secret"),
         ("metadata.log.max.record.bytes.between.snapshots", "20000"),
     ];
-    let given = given.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     Settings {
         node_id: BrokerId(3000),
         cluster_id: "CNi-Mi4bQci9gi1TsXKryQ".to_owned(),
-        ..Settings::from_given(given).unwrap()
+        ..Settings::from_given(properties).unwrap()
     }
 }

@@ -7,26 +7,26 @@ use yakt::ids::Uuid;
 use yakt::image::Image;
 use yakt::records::{AccessControlEntryRecord, DelegationTokenRecord, Record};
 
-use super::recorded::{History, Outcome, Step, whole};
+use super::recorded::{History, Outcome, Step, single_line};
 
 #[test]
-fn recorded_security_is_answered_as_in_kafka() {
-    let mut history = History::begin();
+fn recorded_security_requests_match_kafka() {
+    let mut history = History::new();
     let mut compared = [0, 0];
     for step in Step::read_all("decisions/security.jsonl") {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
-        let place = format!("{} (API {}): {}", step.name, step.api, outcome.request);
-        assert_eq!(outcome.answer, outcome.recorded, "{place}");
+        let context = format!("{} (API {}): {}", step.name, step.api, outcome.request);
+        assert_eq!(outcome.response, outcome.recorded_response, "{context}");
         compared[0] += 1;
         if outcome.records.is_empty() {
             continue;
         }
-        let theirs = history.next_records().into_iter();
-        let theirs: Vec<_> = theirs.map(|it| without_id(it, &history.image)).collect();
-        for ours in outcome.records {
-            let ours = without_id(ours, &history.image);
-            assert!(theirs.contains(&ours), "{place}\n{ours:?}, not {theirs:#?}");
+        let expected = history.next_records().into_iter();
+        let expected: Vec<_> = expected.map(|record| without_id(record, &history.image)).collect();
+        for actual in outcome.records {
+            let actual = without_id(actual, &history.image);
+            assert!(expected.contains(&actual), "{context}\n{actual:?}, not {expected:#?}");
             compared[1] += 1;
         }
     }
@@ -36,27 +36,29 @@ fn recorded_security_is_answered_as_in_kafka() {
 fn decide(step: &Step, image: &Image) -> Outcome {
     match step.api {
         DescribeAclsRequest::KEY => describe(step, image),
-        CreateAclsRequest::KEY => step.write::<CreateAclsRequest>(image, |it| {
+        CreateAclsRequest::KEY => step.handle_write::<CreateAclsRequest>(image, |it| {
             it.results.iter().map(|it| format!("{it:?}")).collect()
         }),
-        DeleteAclsRequest::KEY => step.write::<DeleteAclsRequest>(image, |it| {
+        DeleteAclsRequest::KEY => step.handle_write::<DeleteAclsRequest>(image, |it| {
             it.filter_results.iter().map(|it| format!("{it:?}")).collect()
         }),
         AlterUserScramCredentialsRequest::KEY => step
-            .write::<AlterUserScramCredentialsRequest>(image, |it| {
+            .handle_write::<AlterUserScramCredentialsRequest>(image, |it| {
                 it.results.iter().map(|it| format!("{it:?}")).collect()
             }),
         CreateDelegationTokenRequest::KEY => {
-            step.write::<CreateDelegationTokenRequest>(image, |mut it| {
-                let lengths = format!("{} {}", it.token_id.len(), it.hmac.len());
-                it.token_id = "".into();
-                it.hmac = "".into();
-                vec![lengths, format!("{it:?}")]
+            step.handle_write::<CreateDelegationTokenRequest>(image, |mut response| {
+                let lengths = format!("{} {}", response.token_id.len(), response.hmac.len());
+                response.token_id = "".into();
+                response.hmac = "".into();
+                vec![lengths, format!("{response:?}")]
             })
         }
-        RenewDelegationTokenRequest::KEY => step.write::<RenewDelegationTokenRequest>(image, whole),
+        RenewDelegationTokenRequest::KEY => {
+            step.handle_write::<RenewDelegationTokenRequest>(image, single_line)
+        }
         ExpireDelegationTokenRequest::KEY => {
-            step.write::<ExpireDelegationTokenRequest>(image, whole)
+            step.handle_write::<ExpireDelegationTokenRequest>(image, single_line)
         }
         other => panic!("{}: no such API here: {other}", step.name),
     }
@@ -64,11 +66,11 @@ fn decide(step: &Step, image: &Image) -> Outcome {
 
 /// Kafka lists resources in hash table order.
 fn describe(step: &Step, image: &Image) -> Outcome {
-    step.answer::<DescribeAclsRequest>(image, |answer| {
-        let mut lines = vec![format!("{} {:?}", answer.error_code, answer.error_message)];
-        for resource in answer.resources {
+    step.handle_read::<DescribeAclsRequest>(image, |response| {
+        let mut lines = vec![format!("{} {:?}", response.error_code, response.error_message)];
+        for resource in response.resources {
             let name = (resource.resource_type, resource.resource_name, resource.pattern_type);
-            lines.extend(resource.acls.iter().map(|it| format!("{name:?} {it:?}")));
+            lines.extend(resource.acls.iter().map(|acl| format!("{name:?} {acl:?}")));
         }
         lines.sort();
         lines
@@ -78,9 +80,11 @@ fn describe(step: &Step, image: &Image) -> Outcome {
 /// A record without its random id.
 fn without_id(record: Record, image: &Image) -> Record {
     match record {
-        Record::AccessControlEntry(it) => AccessControlEntryRecord { id: Uuid::nil(), ..it }.into(),
-        Record::DelegationToken(it) if image.delegation_token(&it.token_id).is_none() => {
-            DelegationTokenRecord { token_id: String::new(), ..it }.into()
+        Record::AccessControlEntry(acl) => {
+            AccessControlEntryRecord { id: Uuid::nil(), ..acl }.into()
+        }
+        Record::DelegationToken(token) if image.delegation_token(&token.token_id).is_none() => {
+            DelegationTokenRecord { token_id: String::new(), ..token }.into()
         }
         other => other,
     }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use serde_json::{Value, json};
 
-use super::{ALONE, write};
+use super::{STANDALONE, write};
 use crate::cli::{Node, directory, yakt};
 
 /// The version of DescribeConfigs that is spoken.
@@ -18,38 +18,38 @@ const BROKER: i8 = 4;
 
 /// Posts these bytes; the status and the answer. Over HTTP 1.0 that comes in one piece.
 fn post(node: &Node, path: &str, body: &[u8]) -> (u16, Value) {
-    let mut stream = TcpStream::connect(node.told("HTTP")).expect("the listener is up");
+    let mut stream = TcpStream::connect(node.banner_value("HTTP")).expect("the listener is up");
     let length = body.len();
     let head =
         format!("POST {path} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n");
     stream.write_all(&[head.as_bytes(), body].concat()).expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("answered");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("answered");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     (status.expect(head), serde_json::from_str(body).expect(body))
 }
 
 /// A node that takes writes, in a directory that lives as long.
-fn ready() -> (tempfile::TempDir, Node) {
+fn start_node() -> (tempfile::TempDir, Node) {
     let directory = directory();
-    write(directory.path(), "controller.properties", ALONE);
+    write(directory.path(), "controller.properties", STANDALONE);
     let node = Node::start(directory.path(), &["run", "controller.properties"]);
     node.wait_until_ready();
     (directory, node)
 }
 
 #[test]
-fn environment_drops_kafkas_keys() {
+fn kafka_keys_from_environment_are_described() {
     let directory = directory();
-    write(directory.path(), "controller.properties", ALONE);
+    write(directory.path(), "controller.properties", STANDALONE);
     let mut command = yakt(directory.path(), &["run", "controller.properties"]);
     command.envs([
         ("KAFKA_LOG_RETENTION_HOURS", "2"),
         ("KAFKA_MESSAGE_MAX_BYTES", "5000000"),
         ("KAFKA_GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS", "90000"),
     ]);
-    let node = Node::of(command);
+    let node = Node::from_command(command);
     node.wait_until_ready();
     let keys =
         ["log.retention.hours", "message.max.bytes", "group.consumer.max.session.timeout.ms"];
@@ -61,45 +61,49 @@ fn environment_drops_kafkas_keys() {
     let mut body = BytesMut::new();
     body.put_slice(&[0, 32, 0, VERSION as u8, 0, 0, 0, 7, 0xff, 0xff]); // without a client id
     request.encode(&mut body, VERSION).expect("it can be said");
-    let mut stream = TcpStream::connect(node.told("Kafka")).expect("the listener is up");
+    let mut stream = TcpStream::connect(node.banner_value("Kafka")).expect("the listener is up");
     stream.write_all(&(body.len() as i32).to_be_bytes()).expect("sent");
     stream.write_all(&body).expect("sent");
     let mut head = [0; 8];
     stream.read_exact(&mut head).expect("answered");
-    let mut answer = vec![0; i32::from_be_bytes(head[..4].try_into().expect("four")) as usize - 4];
-    stream.read_exact(&mut answer).expect("answered");
-    let answer = DescribeConfigsResponse::decode(&mut Bytes::from(answer), VERSION);
-    let [result] = &answer.expect("it can be read").results[..] else { panic!("not one result") };
-    let told = |key: &str| {
+    let mut response =
+        vec![0; i32::from_be_bytes(head[..4].try_into().expect("four")) as usize - 4];
+    stream.read_exact(&mut response).expect("answered");
+    let response = DescribeConfigsResponse::decode(&mut Bytes::from(response), VERSION);
+    let [result] = &response.expect("it can be read").results[..] else { panic!("not one result") };
+    let config_value = |key: &str| {
         let entry = result.configs.iter().find(|entry| *entry.name == *key).expect(key);
         entry.value.as_deref().unwrap_or_default().to_owned()
     };
-    assert_eq!(keys.map(told), ["2", "5000000", "90000"]);
+    assert_eq!(keys.map(config_value), ["2", "5000000", "90000"]);
 }
 
 #[test]
-fn broker_host_as_typed() {
-    let (_directory, node) = ready();
+fn broker_host_is_validated_and_trimmed() {
+    let (_directory, node) = start_node();
     let register = |host: &str| {
         let fields = json!({"brokerId": 2, "brokerHost": host, "brokerPort": 9093});
         let record = json!({"type": "metadata", "name": "RegisterBrokerRecord", "fields": fields});
         post(&node, "/register_broker", record.to_string().as_bytes())
     };
-    for wrong in ["http://h", "127.0.0.1:9092", "0.0.0.0", "Büro-PC"] {
-        let (status, said) = register(wrong);
-        assert_eq!(status, 400, "{wrong}: {said}");
-        assert!(said["error"].as_str().is_some_and(|error| error.contains(wrong)), "{said}");
+    for bad_host in ["http://h", "127.0.0.1:9092", "0.0.0.0", "Büro-PC"] {
+        let (status, response) = register(bad_host);
+        assert_eq!(status, 400, "{bad_host}: {response}");
+        assert!(
+            response["error"].as_str().is_some_and(|error| error.contains(bad_host)),
+            "{response}"
+        );
     }
     let (status, registered) = register(" 127.0.0.1 ");
     assert_eq!(status, 200, "{registered}");
-    let named = json!({"internalUUID": registered["internalUUID"]}).to_string();
-    let (_, broker) = post(&node, "/get_broker_by_id", named.as_bytes());
+    let request = json!({"internalUUID": registered["internalUUID"]}).to_string();
+    let (_, broker) = post(&node, "/get_broker_by_id", request.as_bytes());
     assert_eq!(broker["fields"]["brokerHost"], "127.0.0.1");
 }
 
 #[test]
-fn time_in_microseconds() {
-    let (_directory, node) = ready();
+fn timestamp_in_microseconds_is_rejected() {
+    let (_directory, node) = start_node();
     for (time, expected) in [
         ("1700000000", 200),
         ("1700000000000", 200),
@@ -107,28 +111,28 @@ fn time_in_microseconds() {
         ("1700000000000000000", 400),
     ] {
         let body = format!("{{\"timestamp\": {time}}}");
-        let (status, said) = post(&node, "/broker_mgmt", body.as_bytes());
-        assert_eq!(status, expected, "{time}: {said}");
+        let (status, response) = post(&node, "/broker_mgmt", body.as_bytes());
+        assert_eq!(status, expected, "{time}: {response}");
     }
 }
 
 #[test]
-fn json_with_a_mark() {
-    let (_directory, node) = ready();
+fn json_with_byte_order_mark_is_accepted() {
+    let (_directory, node) = start_node();
     let topic =
         |name: &str| format!("{{\"name\":\"TopicRecord\",\"fields\":{{\"name\":\"{name}\"}}}}");
     let utf_16 = format!("\u{feff}{}", topic("Likes"));
     let utf_16: Vec<u8> = utf_16.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let marked = format!("\u{feff}{}", topic("Orders"));
+    let with_bom = format!("\u{feff}{}", topic("Orders"));
     for (path, body) in [
-        ("/create_topic", marked.as_bytes()),
+        ("/create_topic", with_bom.as_bytes()),
         ("/create_topic", &utf_16),
         (
             "/register_broker",
             b"{\"name\":\"RegisterBrokerRecord\",\"fields\":{\"brokerId\":2.0,\"brokerHost\":\"h\",\"brokerPort\":1}}",
         ),
     ] {
-        let (status, said) = post(&node, path, body);
-        assert_eq!(status, 200, "{path}: {said}");
+        let (status, response) = post(&node, path, body);
+        assert_eq!(status, 200, "{path}: {response}");
     }
 }

@@ -49,9 +49,9 @@ const QUORUM_STATES: &[&str] = &[
 /// Recorded data, also where `fuzz/` is the package.
 fn data(name: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folders = package.ancestors().map(|above| above.join("tests/data"));
-    let found = folders.into_iter().find(|folder| folder.exists());
-    found.expect("the repository has tests/data").join(name)
+    let folders = package.ancestors().map(|ancestor| ancestor.join("tests/data"));
+    let data_dir = folders.into_iter().find(|folder| folder.exists());
+    data_dir.expect("the repository has tests/data").join(name)
 }
 
 /// All files of a folder.
@@ -120,7 +120,7 @@ fn records() -> Vec<Vec<u8>> {
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).unwrap();
     let text: Bytes = (0..text.len()).step_by(2).map(byte).collect();
     text.to_vec()
 }
@@ -154,31 +154,33 @@ const PEERS: &[&str] = &[
 
 /// HTTP requests, once with unknown ids and once with those of the recorded cluster.
 fn http() -> Vec<Vec<u8>> {
-    let strange = "L8yzvSMmSgCYTYFrEhJw8w".to_owned();
-    let (mut topic, mut broker) = (strange.clone(), strange.clone());
+    let unknown_id = "L8yzvSMmSgCYTYFrEhJw8w".to_owned();
+    let (mut topic, mut broker) = (unknown_id.clone(), unknown_id.clone());
     for record in recorded_snapshot() {
         match record {
-            Record::Topic(it) => topic = text_of(it.topic_id),
-            Record::RegisterBroker(it) => broker = text_of(it.incarnation_id),
+            Record::Topic(topic_record) => topic = encode_uuid(topic_record.topic_id),
+            Record::RegisterBroker(registration) => {
+                broker = encode_uuid(registration.incarnation_id)
+            }
             _ => {}
         }
     }
-    let with = |topic: &str, broker: &str| {
+    let fill_ids = |topic: &str, broker: &str| {
         let filled = HTTP.iter().map(|text| text.replace("TOPIC", topic).replace("BROKER", broker));
         filled.map(String::into_bytes).collect::<Vec<_>>()
     };
-    [with(&strange, &strange), with(&topic, &broker)].concat()
+    [fill_ids(&unknown_id, &unknown_id), fill_ids(&topic, &broker)].concat()
 }
 
 /// What the recorded cluster is made of that [`super::targets`] asks.
 fn recorded_snapshot() -> Vec<Record> {
     let file = data("golden/snapshots/00000000000000003400-0000000005.checkpoint");
     let batches = Batch::split(fs::read(file).unwrap().into(), CutTail::Refuse).unwrap();
-    let of = |batch: &Batch| batch.decode().unwrap();
-    batches.iter().flat_map(of).collect()
+    let decode = |batch: &Batch| batch.decode().unwrap();
+    batches.iter().flat_map(decode).collect()
 }
 
-fn text_of(id: Uuid) -> String {
+fn encode_uuid(id: Uuid) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(id)
 }
 
@@ -231,12 +233,13 @@ fn certificates() -> Vec<Vec<u8>> {
     let der = BASE64_STANDARD.decode(CERTIFICATE.replace(' ', "")).unwrap();
     let pem = format!("-----BEGIN CERTIFICATE-----\n{CERTIFICATE}\n-----END CERTIFICATE-----\n");
     let part = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
-    let named = |tag: u32| [&tag.to_be_bytes()[..], b"\0\x01a", &[0; 8]].concat();
+    let entry_header = |tag: u32| [&tag.to_be_bytes()[..], b"\0\x01a", &[0; 8]].concat();
     let certificate = [&b"\0\x05X.509"[..], &part(&der)].concat();
     let key = [&unhex("3052300e060a2b060104012a021101010500")[..], &[4, 64], &[7; 64]].concat();
     let count = |count: u32| count.to_be_bytes();
-    let store = [&unhex("feedfeed")[..], &count(2), &count(2), &named(2), &certificate];
-    let store = [&store.concat()[..], &named(1), &part(&key), &count(1), &certificate, &[0; 20]];
+    let store = [&unhex("feedfeed")[..], &count(2), &count(2), &entry_header(2), &certificate];
+    let store =
+        [&store.concat()[..], &entry_header(1), &part(&key), &count(1), &certificate, &[0; 20]];
     vec![der, pem.into_bytes(), store.concat()]
 }
 

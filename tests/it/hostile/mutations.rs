@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 /// Numbers that length fields and counts trip over, as bytes of every width.
-const ODD: &[&[u8]] = &[
+const BOUNDARY_VALUES: &[&[u8]] = &[
     &[0x00],
     &[0x01],
     &[0x7f],
@@ -54,29 +54,29 @@ impl Mutator {
     }
 
     fn change(&mut self, bytes: &mut Vec<u8>, seeds: &[Vec<u8>]) {
-        let at = self.random.random_range(0..=bytes.len());
+        let position = self.random.random_range(0..=bytes.len());
         match self.random.random_range(0..6) {
-            0 if at < bytes.len() => bytes[at] ^= 1 << self.random.random_range(0..8),
+            0 if position < bytes.len() => bytes[position] ^= 1 << self.random.random_range(0..8),
             1 => {
-                let odd = ODD.choose(&mut self.random).copied().unwrap_or_default();
-                let end = (at + odd.len()).min(bytes.len());
-                bytes.splice(at..end, odd.iter().copied());
+                let value = BOUNDARY_VALUES.choose(&mut self.random).copied().unwrap_or_default();
+                let end = (position + value.len()).min(bytes.len());
+                bytes.splice(position..end, value.iter().copied());
             }
-            2 => bytes.truncate(at),
+            2 => bytes.truncate(position),
             3 => {
-                let length = self.random.random_range(0..=16.min(bytes.len() - at));
-                let run = bytes[at..at + length].to_vec();
-                bytes.splice(at..at, run);
+                let length = self.random.random_range(0..=16.min(bytes.len() - position));
+                let run = bytes[position..position + length].to_vec();
+                bytes.splice(position..position, run);
             }
             4 => {
                 let other = self.pick(seeds);
                 let from = self.random.random_range(0..=other.len());
-                bytes.truncate(at);
+                bytes.truncate(position);
                 bytes.extend(&other[from..]);
             }
             _ => {
-                let length = self.random.random_range(0..=8.min(bytes.len() - at));
-                bytes.drain(at..at + length);
+                let length = self.random.random_range(0..=8.min(bytes.len() - position));
+                bytes.drain(position..position + length);
             }
         }
     }

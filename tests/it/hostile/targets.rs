@@ -69,7 +69,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("logins", login::server, (1 << 20, 200)),
     target("peer_logins", login::client, (1 << 20, 200)),
     target("jaas", login::jaas, (64 << 10, 200)),
-    target("apaches_directories", apaches_directory, (1 << 20, 200)),
+    target("apaches_directories", kafka_directory, (1 << 20, 200)),
 ];
 
 const fn target(name: &'static str, run: fn(&[u8]), memory: (u64, u64)) -> Target {
@@ -79,20 +79,20 @@ const fn target(name: &'static str, run: fn(&[u8]), memory: (u64, u64)) -> Targe
 impl Target {
     /// Goes the way and counts what it takes.
     pub(crate) fn feed(&self, bytes: &[u8]) {
-        let held = measure(|| (self.run)(bytes)).bytes_max;
+        let peak_bytes = measure(|| (self.run)(bytes)).bytes_max;
         let (base, factor) = self.memory;
         let allowed = base + factor * bytes.len() as u64;
         assert!(
-            held <= allowed,
+            peak_bytes <= allowed,
             "{} bytes were held for {}, {allowed} are allowed",
-            held,
+            peak_bytes,
             bytes.len()
         );
     }
 }
 
 /// What `yakt take-over` reads: an Apache controller's `quorum-state`, and the segments of its log.
-fn apaches_directory(bytes: &[u8]) {
+fn kafka_directory(bytes: &[u8]) {
     drop(KafkaQuorumState::parse(bytes));
     let mut input = bytes;
     while let Ok(Some(batch)) = next_batch(&mut input) {
@@ -103,9 +103,9 @@ fn apaches_directory(bytes: &[u8]) {
 /// What the Kafka listener reads: frames, headers, shapes, bodies, envelopes, what a follower passes
 /// on. What can be decoded is decided and answered, too.
 fn requests(bytes: &[u8]) {
-    let mut inbox = FrameBuffer::default();
-    inbox.extend(bytes);
-    while let Ok(Some(frame)) = inbox.next_frame(FRAME_BYTES_MAX) {
+    let mut buffer = FrameBuffer::default();
+    buffer.extend(bytes);
+    while let Ok(Some(frame)) = buffer.next_frame(FRAME_BYTES_MAX) {
         request(frame);
     }
     // The same bytes as one frame, so that the fuzzer does not have to find the length.
@@ -127,7 +127,7 @@ fn request(mut frame: Bytes) {
 
 /// Beyond what the walk allows, a decoded request may take its own struct, and a refusal its sentence
 /// (with RUST_BACKTRACE, where it came from).
-const BEYOND_BYTES_MAX: u64 = 16 << 10;
+const OVERHEAD_BYTES_MAX: u64 = 16 << 10;
 
 fn body(api: ApiKey, version: i16, body: Bytes) {
     let Some(row) = api::find(api as i16).filter(|row| row.versions.contains(&version)) else {
@@ -139,10 +139,10 @@ fn body(api: ApiKey, version: i16, body: Bytes) {
     let call =
         || KafkaRequest { api, version, body: body.clone(), caller: Arc::new(Caller::internal()) };
     let bounded = |decode: &mut dyn FnMut()| {
-        let held = measure(decode).bytes_max;
+        let peak_bytes = measure(decode).bytes_max;
         assert!(
-            held <= allowed as u64 + BEYOND_BYTES_MAX,
-            "{api:?} {version}: decoded it takes {held} bytes, the walk allowed {allowed}"
+            peak_bytes <= allowed as u64 + OVERHEAD_BYTES_MAX,
+            "{api:?} {version}: decoded it takes {peak_bytes} bytes, the walk allowed {allowed}"
         );
     };
     match row.kind {
@@ -150,19 +150,19 @@ fn body(api: ApiKey, version: i16, body: Bytes) {
             let mut request = None;
             bounded(&mut || request = read(body.clone(), version).ok());
             if let Some(request) = request {
-                in_ctx(version, |ctx| check_answer(&*request.answer(&ctx.view), version));
+                with_ctx(version, |ctx| check_response(&*request.answer(&ctx.view), version));
             }
         }
         ApiHandler::Write(write) => {
             let mut request = None;
             bounded(&mut || request = write(body.clone(), version).ok());
             if let Some(request) = request {
-                in_ctx(version, |ctx| match request.decide(ctx) {
+                with_ctx(version, |ctx| match request.decide(ctx) {
                     Ok(decision) => {
                         check_records(&decision.records);
-                        check_answer(&*decision.response, version);
+                        check_response(&*decision.response, version);
                     }
-                    Err(refusal) => check_answer(&*request.refuse(&refusal), version),
+                    Err(refusal) => check_response(&*request.refuse(&refusal), version),
                 });
             }
         }
@@ -190,11 +190,11 @@ thread_local! {
 }
 
 /// An envelope may hold another one's API only by mistake: it must not go deeper for ever.
-fn nested(go: impl FnOnce()) {
+fn nested(action: impl FnOnce()) {
     let depth = DEPTH.get() + 1;
     assert!(depth < 3, "envelopes are opened inside envelopes");
     DEPTH.set(depth);
-    go();
+    action();
     DEPTH.set(depth - 1);
 }
 
@@ -202,11 +202,11 @@ fn nested(go: impl FnOnce()) {
 static IMAGE: LazyLock<Image> = LazyLock::new(|| {
     let recorded =
         include_bytes!("../../data/golden/snapshots/00000000000000003400-0000000005.checkpoint");
-    let image = loaded(Bytes::from_static(recorded), 3_400, 5);
+    let image = load_image(Bytes::from_static(recorded), 3_400, 5);
     image.expect("the recorded snapshot loads")
 });
 
-fn in_ctx(version: i16, decide: impl FnOnce(&DecisionContext<'_>)) {
+fn with_ctx(version: i16, decide: impl FnOnce(&DecisionContext<'_>)) {
     let settings = Settings { node_id: BrokerId(3_000), ..Settings::default() };
     let quorum = QuorumView {
         node_id: 3_000,
@@ -231,8 +231,8 @@ fn in_ctx(version: i16, decide: impl FnOnce(&DecisionContext<'_>)) {
 }
 
 /// A response that cannot be encoded closes the connection.
-fn check_answer(answer: &dyn AnyResponse, version: i16) {
-    answer.append_to(&mut BytesMut::new(), version).expect("every answer can be encoded");
+fn check_response(response: &dyn AnyResponse, version: i16) {
+    response.append_to(&mut BytesMut::new(), version).expect("every answer can be encoded");
 }
 
 /// What is decided is written, and read by every broker: it must apply, or it would end the node.
@@ -293,27 +293,27 @@ fn records(bytes: &[u8]) {
         record.encode_version(version, &mut out).expect("what was read can be written");
         out.freeze()
     };
-    let once = encoded(&record);
-    let again = Record::decode(&once).expect("what was written can be read");
-    assert_eq!(encoded(&again), once, "{record:?}");
+    let first_bytes = encoded(&record);
+    let decoded = Record::decode(&first_bytes).expect("what was written can be read");
+    assert_eq!(encoded(&decoded), first_bytes, "{record:?}");
 }
 
 /// Snapshots, as Kafka writes them and as a peer sends them, and the file stored next to YAKt's snapshots.
 fn snapshots(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     drop(SnapshotLoader::new(5_000, 9, Some(bytes.clone())));
-    let Some(image) = loaded(bytes, 5_000, 9) else {
+    let Some(image) = load_image(bytes, 5_000, 9) else {
         return;
     };
-    let mut again =
+    let mut loader =
         SnapshotLoader::new(5_000, 9, Some(image.side_bytes().into())).expect("our own file");
     for record in image.records() {
-        again.record(&record).expect("our own record");
+        loader.record(&record).expect("our own record");
     }
-    drop(again.finish().expect("our own snapshot"));
+    drop(loader.finish().expect("our own snapshot"));
 }
 
-fn loaded(bytes: Bytes, end_offset: i64, epoch: i32) -> Option<Image> {
+fn load_image(bytes: Bytes, end_offset: i64, epoch: i32) -> Option<Image> {
     let batches = Batch::split(bytes, CutTail::Ignore).ok()?;
     let mut loader = SnapshotLoader::new(end_offset, epoch, None).ok()?;
     for batch in &batches {
@@ -326,8 +326,8 @@ fn loaded(bytes: Bytes, end_offset: i64, epoch: i32) -> Option<Image> {
 
 /// A `controller.properties`.
 fn properties(bytes: &[u8]) {
-    if let Ok(given) = settings::parse_properties(bytes) {
-        drop(Settings::from_given(given));
+    if let Ok(properties) = settings::parse_properties(bytes) {
+        drop(Settings::from_given(properties));
     }
     for new_id in [NewNodeId::Broker(None), NewNodeId::Controller] {
         drop(settings::split_combined_mode::split(bytes, new_id));
@@ -362,9 +362,9 @@ fn names(bytes: &[u8]) {
         drop(PrincipalMappingRules::parse(rules).map(|rules| rules.name_of(name)));
     }
     let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
-    let given =
+    let properties =
         [("config.providers", "env"), ("config.providers.env.class", class), ("log.dirs", name)];
-    let mut given = given.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let mut properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     let environment = [("A".to_owned(), "${env:A}".to_owned())].into();
-    drop(config_providers::resolve(&mut given, &environment, &|_| Err(String::new())));
+    drop(config_providers::resolve(&mut properties, &environment, &|_| Err(String::new())));
 }

@@ -5,7 +5,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::client::{Client, PATIENCE, raw};
+use super::client::{Client, TIMEOUT, send_raw};
 use super::node::Node;
 use crate::requests;
 
@@ -20,7 +20,7 @@ fn texts(audit: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn the_audit_lists_changes_with_their_authors_newest_first() {
+async fn audit_lists_changes_and_authors_newest_first() {
     let (node, client) = Node::with_client().await;
     for name in ["a", "b", "c"] {
         create(&client, name).await;
@@ -29,9 +29,9 @@ async fn the_audit_lists_changes_with_their_authors_newest_first() {
     let topics = get("action=topic").await;
     assert_eq!(texts(&topics), ["created c", "created b", "created a"]);
     let entry = &topics["entries"][0];
-    let who = ["principal", "host", "api", "client_id", "because"].map(|field| &entry[field]);
+    let author = ["principal", "host", "api", "client_id", "because"].map(|field| &entry[field]);
     assert_eq!(
-        who,
+        author,
         [&json!("User:ANONYMOUS"), &json!("127.0.0.1"), &json!("HTTP"), &Value::Null, &Value::Null]
     );
     assert_eq!(texts(&get("topic=b").await), ["created b"]);
@@ -41,32 +41,35 @@ async fn the_audit_lists_changes_with_their_authors_newest_first() {
     );
     assert!(texts(&get("principal=User:b*").await).is_empty());
     assert_eq!(texts(&get("q=TED%20B&host=127.*").await), ["created b"]);
-    let own = get("action=quorum").await;
-    assert_eq!(own["entries"][0]["because"], "controller failover");
+    let quorum_changes = get("action=quorum").await;
+    assert_eq!(quorum_changes["entries"][0]["because"], "controller failover");
 
     // In pages, both ways.
-    for (order, edge) in [("desc", "to"), ("asc", "from")] {
-        let (mut all, mut next) = (Vec::new(), String::new());
+    for (order, bound) in [("desc", "to"), ("asc", "from")] {
+        let (mut all_texts, mut next) = (Vec::new(), String::new());
         loop {
             let page = get(&format!("action=topic&order={order}&limit=1{next}")).await;
-            all.extend(texts(&page).into_iter().map(str::to_owned));
+            all_texts.extend(texts(&page).into_iter().map(str::to_owned));
             match page["next"].as_i64() {
-                Some(offset) => next = format!("&{edge}={offset}"),
+                Some(offset) => next = format!("&{bound}={offset}"),
                 None => break,
             }
         }
-        all.sort();
-        assert_eq!(all, ["created a", "created b", "created c"], "{order}");
+        all_texts.sort();
+        assert_eq!(all_texts, ["created a", "created b", "created c"], "{order}");
     }
 
     // From when to when.
-    let at = topics["entries"][1]["offset"].as_i64().expect("an offset");
-    assert_eq!(texts(&get(&format!("action=topic&from={at}")).await), ["created c", "created b"]);
-    assert_eq!(texts(&get(&format!("action=topic&to={at}")).await), ["created a"]);
+    let second_offset = topics["entries"][1]["offset"].as_i64().expect("an offset");
+    assert_eq!(
+        texts(&get(&format!("action=topic&from={second_offset}")).await),
+        ["created c", "created b"]
+    );
+    assert_eq!(texts(&get(&format!("action=topic&to={second_offset}")).await), ["created a"]);
     assert_eq!(texts(&get("action=topic&from=-1h&to=2100-01-01T00:00:00Z").await).len(), 3);
     assert!(texts(&get("action=topic&to=-1h").await).is_empty());
 
-    for bad in [
+    for bad_query in [
         "from=soon",
         "to=05/12/2026",
         "limit=0",
@@ -75,10 +78,10 @@ async fn the_audit_lists_changes_with_their_authors_newest_first() {
         "chatter=1",
         "routine=1",
     ] {
-        assert_eq!(client.get(&format!("/v1/audit?{bad}")).await.status, 400, "{bad}");
+        assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
-    let foreign = [("Host", "evil.example")];
-    assert_eq!(raw(node.address(), "GET", "/v1/audit", &foreign, "").await.status, 403);
+    let foreign_host = [("Host", "evil.example")];
+    assert_eq!(send_raw(node.address(), "GET", "/v1/audit", &foreign_host, "").await.status, 403);
 }
 
 #[tokio::test]
@@ -91,21 +94,21 @@ async fn old_values_are_reported_on_request() {
     for rate in [1.0, 2.0] {
         node.write(requests::set_quota(Some("alice"), "producer_byte_rate", rate), 1).await;
     }
-    let ask = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
-    let configs = ask("action=config&before=true").await;
-    let change = |nth: usize| configs["entries"][nth]["changes"][0].clone();
+    let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
+    let configs = get("action=config&before=true").await;
+    let change = |index: usize| configs["entries"][index]["changes"][0].clone();
     assert_eq!(change(0)["before"], json!({"retention.ms": "5"}));
     assert_eq!(change(1)["defaults"], json!({"retention.ms": "604800000"}));
-    let quota = ask("action=quota&before=true&limit=1").await;
+    let quota = get("action=quota&before=true&limit=1").await;
     assert_eq!(quota["entries"][0]["changes"][0]["before"], json!({"producer_byte_rate": "1"}));
-    assert_eq!(ask("action=config").await["entries"][0]["changes"][0]["before"], json!(null));
+    assert_eq!(get("action=config").await["entries"][0]["changes"][0]["before"], json!(null));
     // Names match by a part, too.
-    assert_eq!(texts(&ask("principal=*anonym*&action=topic").await), ["created a"]);
-    assert!(texts(&ask("principal=*chloe*").await).is_empty());
+    assert_eq!(texts(&get("principal=*anonym*&action=topic").await), ["created a"]);
+    assert!(texts(&get("principal=*chloe*").await).is_empty());
 }
 
 #[tokio::test]
-async fn unknown_parameters_and_values_are_reported_with_the_result() {
+async fn unknown_parameters_produce_warnings() {
     let (node, client) = Node::with_client().await;
     create(&client, "a").await;
     for (path, warning) in [
@@ -133,27 +136,28 @@ async fn unknown_parameters_and_values_are_reported_with_the_result() {
             (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
         assert_eq!((plain.status, plain.header("YAKt-Warning")), (warned.status, None), "{path}");
         // A refused request has ignored nothing.
-        let has_warning = warned.header("YAKt-Warning").is_some_and(|it| it.contains(r"\u{fc}\n"));
+        let has_warning =
+            warned.header("YAKt-Warning").is_some_and(|value| value.contains(r"\u{fc}\n"));
         assert_eq!(has_warning, warned.status != 400, "{warned:?}");
         assert!(
             path.starts_with("/v1/") || !warned.body.contains("Unknown parameter \\\""),
             "{path}"
         );
     }
-    let known = "/v1/audit?action=topic,acl.add&api=Delete*&principal=*x*&by=people&consistent=true&format=json";
-    assert_eq!(client.get(known).await.header("YAKt-Warning"), None);
-    let many: String = (0..100).map(|nth| format!("p{nth}=1&")).collect();
-    let warnings = client.get(&format!("/v1/audit?{many}")).await.json()["query_warnings"].take();
+    let valid_path = "/v1/audit?action=topic,acl.add&api=Delete*&principal=*x*&by=people&consistent=true&format=json";
+    assert_eq!(client.get(valid_path).await.header("YAKt-Warning"), None);
+    let params: String = (0..100).map(|index| format!("p{index}=1&")).collect();
+    let warnings = client.get(&format!("/v1/audit?{params}")).await.json()["query_warnings"].take();
     assert_eq!(
         (&warnings[5], &warnings[6]),
         (&json!("Further warnings are left out."), &Value::Null)
     );
-    let mut events = Events::of(&node, "?user=x", "").await;
+    let mut events = Events::connect(&node, "?user=x", "").await;
     assert_eq!(events.next().await.expect("an event").0, "hello");
 }
 
 #[tokio::test]
-async fn routes_read_times_as_people_type_them() {
+async fn routes_accept_human_time_formats() {
     let (_node, client) = Node::with_client().await;
     create(&client, "a").await;
     for time in
@@ -178,18 +182,18 @@ async fn routes_read_times_as_people_type_them() {
 }
 
 #[tokio::test]
-async fn every_change_of_a_request_is_reported_unless_it_is_folded() {
+async fn all_changes_are_reported_unless_folded() {
     let (node, client) = Node::with_client().await;
     let mut deletion = requests::delete_topic("t0");
-    for nth in 0..25 {
-        create(&client, &format!("t{nth}")).await;
+    for index in 0..25 {
+        create(&client, &format!("t{index}")).await;
         deletion.topics.extend(
-            requests::delete_topic(&format!("t{nth}")).topics.into_iter().filter(|_| nth > 0),
+            requests::delete_topic(&format!("t{index}")).topics.into_iter().filter(|_| index > 0),
         );
     }
     let mut streams = Vec::new();
     for (query, count) in [("", 25), ("?before=true", 25), ("?fold=true", 20)] {
-        let mut events = Events::of(&node, query, "").await;
+        let mut events = Events::connect(&node, query, "").await;
         events.next().await;
         streams.push((events, count));
     }
@@ -207,7 +211,7 @@ async fn every_change_of_a_request_is_reported_unless_it_is_folded() {
     for query in ["", "limit=1", "fold=true"] {
         let path = format!("/v1/audit?action=topic.delete&format=csv&{query}");
         assert_eq!(
-            raw(node.address(), "GET", &path, &[], "").await.body.lines().count(),
+            send_raw(node.address(), "GET", &path, &[], "").await.body.lines().count(),
             1 + 25,
             "{query}"
         );
@@ -215,19 +219,19 @@ async fn every_change_of_a_request_is_reported_unless_it_is_folded() {
 }
 
 #[tokio::test]
-async fn a_csv_file_without_a_limit_has_all_pages_with_old_values() {
+async fn unlimited_csv_includes_all_pages() {
     let (node, client) = Node::with_client().await;
     create(&client, "a").await;
     for ms in 1..=1_100 {
         node.write(requests::set_config(requests::TOPIC, "a", "retention.ms", &ms.to_string()), 1)
             .await;
     }
-    let was = |ms: i32| if ms == 1 { "not set".to_owned() } else { (ms - 1).to_string() };
+    let old_value = |ms: i32| if ms == 1 { "not set".to_owned() } else { (ms - 1).to_string() };
     let mut expected: Vec<_> =
-        (1..=1_100).map(|ms| format!("a: retention.ms = {ms} (was {})", was(ms))).collect();
+        (1..=1_100).map(|ms| format!("a: retention.ms = {ms} (was {})", old_value(ms))).collect();
     for order in ["asc", "desc"] {
         let path = format!("/v1/audit?action=config&topic=a&format=csv&order={order}");
-        let file = raw(node.address(), "GET", &path, &[], "").await;
+        let file = send_raw(node.address(), "GET", &path, &[], "").await;
         let texts: Vec<_> =
             file.body.lines().skip(1).filter_map(|line| line.rsplit(',').next()).collect();
         assert!(
@@ -241,7 +245,7 @@ async fn a_csv_file_without_a_limit_has_all_pages_with_old_values() {
 
 /// The end of a broker is the first thing to know, however many partitions it led.
 #[tokio::test]
-async fn a_broker_that_dies_is_one_event() {
+async fn broker_fencing_is_one_event() {
     let (node, client) = Node::with_client().await;
     let mut broker = json!(null);
     for id in [1, 2] {
@@ -249,9 +253,9 @@ async fn a_broker_that_dies_is_one_event() {
         let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
         broker = client.post("/register_broker", &body).await.json()["internalUUID"].clone();
     }
-    for at in 0..30 {
-        let replicas = if at < 2 { vec![2] } else { vec![2, 1] };
-        let topic = client.create_topic(&format!("t{at}")).await.json();
+    for index in 0..30 {
+        let replicas = if index < 2 { vec![2] } else { vec![2, 1] };
+        let topic = client.create_topic(&format!("t{index}")).await.json();
         let fields = json!({"partitionId": 0, "topicUUID": topic["topicUUID"], "replicas": replicas,
             "ISR": replicas, "leader": 2});
         let body = json!({"name": "PartitionRecord", "fields": fields}).to_string();
@@ -262,18 +266,18 @@ async fn a_broker_that_dies_is_one_event() {
     assert_eq!(client.post("/register_broker_change", &body).await.status, 200);
     let newest = client.get("/v1/audit?limit=1").await.json();
     let event = &newest["entries"][0];
-    let words = "broker 2 is down (fenced): 28 topics changed leader, 2 partitions offline";
-    assert_eq!(event["summary"], words, "{event}");
+    let expected = "broker 2 is down (fenced): 28 topics changed leader, 2 partitions offline";
+    assert_eq!(event["summary"], expected, "{event}");
     assert_eq!(event["changes"][0]["key"], "2", "it is not cut off: {event}");
-    let of_one = client.get("/v1/audit?topic=t0&limit=1").await.json();
-    assert_eq!(of_one["entries"][0]["summary"], json!(null));
-    assert_eq!(texts(&of_one), ["t0-0 offline: no leader"]);
+    let topic_audit = client.get("/v1/audit?topic=t0&limit=1").await.json();
+    assert_eq!(topic_audit["entries"][0]["summary"], json!(null));
+    assert_eq!(texts(&topic_audit), ["t0-0 offline: no leader"]);
     drop(node);
 }
 
 /// The controller fences a broker with many partitions in several batches.
 #[tokio::test]
-async fn an_event_of_several_batches_is_folded() {
+async fn multi_batch_event_is_folded() {
     let (node, client) = Node::with_client().await;
     let mut broker = json!(null);
     for id in [1, 2] {
@@ -305,8 +309,8 @@ async fn an_event_of_several_batches_is_folded() {
     let diff = format!("/v1/diff?from={}&action=partition.leader", event["began"]["offset"]);
     let diff = client.get(&diff).await.json();
     assert_eq!(diff["changes"][2]["text"], "c (1000 partitions) offline: no leader", "{diff}");
-    for bad in ["fold=yes", "fold=true&order=asc"] {
-        assert_eq!(client.get(&format!("/v1/audit?{bad}")).await.status, 400, "{bad}");
+    for bad_query in ["fold=yes", "fold=true&order=asc"] {
+        assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
 }
 
@@ -314,7 +318,7 @@ async fn an_event_of_several_batches_is_folded() {
 struct Events(Lines<BufReader<TcpStream>>);
 
 impl Events {
-    async fn of(node: &Node, query: &str, headers: &str) -> Self {
+    async fn connect(node: &Node, query: &str, headers: &str) -> Self {
         let mut stream = TcpStream::connect(node.address()).await.expect("it listens");
         let head = format!("GET /v1/watch{query} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
         stream.write_all(head.as_bytes()).await.expect("it reads");
@@ -326,12 +330,12 @@ impl Events {
         let (mut name, mut id) = (String::new(), 0);
         loop {
             let line =
-                timeout(PATIENCE, self.0.next_line()).await.expect("nothing comes").ok()??;
+                timeout(TIMEOUT, self.0.next_line()).await.expect("nothing comes").ok()??;
             match line.split_once(": ") {
-                Some(("event", it)) => name = it.to_owned(),
-                Some(("id", it)) => id = it.parse().expect("an offset"),
-                Some(("data", it)) => {
-                    return Some((name, id, serde_json::from_str(it).expect("JSON")));
+                Some(("event", value)) => name = value.to_owned(),
+                Some(("id", value)) => id = value.parse().expect("an offset"),
+                Some(("data", value)) => {
+                    return Some((name, id, serde_json::from_str(value).expect("JSON")));
                 }
                 _ => {}
             }
@@ -346,11 +350,11 @@ impl Events {
 }
 
 #[tokio::test]
-async fn changes_are_reported_as_they_come_and_nothing_twice() {
+async fn watch_streams_changes_without_duplicates() {
     let (mut node, client) = Node::with_client().await;
     create(&client, "before").await;
-    let mut events = Events::of(&node, "?action=topic", "").await;
-    let (name, begun, hello) = events.next().await.expect("an event");
+    let mut events = Events::connect(&node, "?action=topic", "").await;
+    let (name, start_offset, hello) = events.next().await.expect("an event");
     assert_eq!((&*name, &hello["role"], &hello["epoch"]), ("hello", &json!("leader"), &json!(1)));
     create(&client, "a").await;
     let (first, text) = events.text().await;
@@ -360,18 +364,19 @@ async fn changes_are_reported_as_they_come_and_nothing_twice() {
     drop(events);
 
     // A client that reconnects with its last id gets the later changes, whatever its query contains.
-    let back = format!("Last-Event-ID: {first}\r\n");
-    let mut events = Events::of(&node, "?action=topic&after=0", &back).await;
+    let header = format!("Last-Event-ID: {first}\r\n");
+    let mut events = Events::connect(&node, "?action=topic&after=0", &header).await;
     events.next().await;
     assert_eq!(events.text().await.1, "created b");
-    let mut events = Events::of(&node, &format!("?action=topic&after={begun}"), "").await;
+    let mut events =
+        Events::connect(&node, &format!("?action=topic&after={start_offset}"), "").await;
     events.next().await;
     assert_eq!(events.text().await, (first, "created a".to_owned()));
 
     // An id of another cluster.
-    let mut lost = Events::of(&node, "?after=1000000", "").await;
-    lost.next().await;
-    let (name, id, _) = lost.next().await.expect("an event");
+    let mut stale_events = Events::connect(&node, "?after=1000000", "").await;
+    stale_events.next().await;
+    let (name, id, _) = stale_events.next().await.expect("an event");
     assert_eq!((&*name, id), ("reset", node.published.borrow().log.end()));
 
     // An answer without an end does not hold the node up.
@@ -380,17 +385,17 @@ async fn changes_are_reported_as_they_come_and_nothing_twice() {
 }
 
 #[tokio::test]
-async fn each_of_many_hears_what_it_asked_for() {
+async fn concurrent_watchers_get_only_matching_changes() {
     let (node, client) = Node::with_client().await;
-    let mut all = Vec::new();
+    let mut streams = Vec::new();
     for query in ["?action=topic", "?topic=b", "?action=topic", "?topic=a", "?topic=b"] {
-        let mut events = Events::of(&node, query, "").await;
+        let mut events = Events::connect(&node, query, "").await;
         events.next().await;
-        all.push((query, events));
+        streams.push((query, events));
     }
     create(&client, "a").await;
     create(&client, "b").await;
-    for (query, events) in &mut all {
+    for (query, events) in &mut streams {
         if *query != "?topic=b" {
             assert_eq!(events.text().await.1, "created a", "{query}");
         }
@@ -401,59 +406,76 @@ async fn each_of_many_hears_what_it_asked_for() {
 }
 
 #[tokio::test]
-async fn the_state_of_any_moment_is_reported_and_what_lies_between_two() {
+async fn past_states_and_diffs_are_served() {
     let (node, client) = Node::with_client().await;
     create(&client, "a").await;
-    let then = client.get("/v1/topics").await.offset();
+    let old_offset = client.get("/v1/topics").await.offset();
     create(&client, "b").await;
 
     let names = async |query: &str| {
-        let answer = client.get(&format!("/v1/topics{query}")).await;
-        let topics = answer.json()["topics"].as_array().expect("topics").clone();
-        let names: Vec<_> = topics.iter().map(|it| it["name"].clone()).collect();
-        (names, answer.offset())
+        let response = client.get(&format!("/v1/topics{query}")).await;
+        let topics = response.json()["topics"].as_array().expect("topics").clone();
+        let names: Vec<_> = topics.iter().map(|topic| topic["name"].clone()).collect();
+        (names, response.offset())
     };
-    let now = node.published.borrow().image.end_offset();
+    let end_offset = node.published.borrow().image.end_offset();
     // Back, on, and back again: whatever is at hand, the answer is the same.
     for _ in 0..2 {
-        assert_eq!(names(&format!("?at={then}")).await, (vec![json!("a")], then));
-        assert_eq!(names(&format!("?at={now}")).await, (vec![json!("a"), json!("b")], now));
+        assert_eq!(names(&format!("?at={old_offset}")).await, (vec![json!("a")], old_offset));
+        assert_eq!(
+            names(&format!("?at={end_offset}")).await,
+            (vec![json!("a"), json!("b")], end_offset)
+        );
         assert_eq!(names("?at=0").await, (vec![], 0));
     }
     assert_eq!(names("?at=-1h").await.0, Vec::<Value>::new());
     assert_eq!(names("?at=-0s").await.0.len(), 2);
-    let old = client.get(&format!("/v1/topics/b?at={then}")).await;
+    let old = client.get(&format!("/v1/topics/b?at={old_offset}")).await;
     assert_eq!((old.status, client.get("/v1/topics/b").await.status), (404, 200));
-    let all = client.get(&format!("/v1/deltas?kinds=topic&at={then}")).await.json();
-    assert_eq!((all["changes"].as_array().map(Vec::len), &all["full"]), (Some(1), &json!(true)));
+    let deltas = client.get(&format!("/v1/deltas?kinds=topic&at={old_offset}")).await.json();
+    assert_eq!(
+        (deltas["changes"].as_array().map(Vec::len), &deltas["full"]),
+        (Some(1), &json!(true))
+    );
     for (route, leader) in [("cluster", "controller"), ("quorum", "leader")] {
-        let past = client.get(&format!("/v1/{route}?at={then}")).await.json();
-        let now = client.get(&format!("/v1/{route}")).await.json();
-        assert_eq!(past[leader], now[leader], "{past}");
+        let past = client.get(&format!("/v1/{route}?at={old_offset}")).await.json();
+        let current = client.get(&format!("/v1/{route}")).await.json();
+        assert_eq!(past[leader], current[leader], "{past}");
     }
-    let (beyond, future) = (format!("at={}", now + 1_000), "at=2100-01-01T00:00:00Z".to_owned());
-    for bad in [beyond, future, "at=soon".to_owned(), "at=9797751800000".to_owned()] {
-        assert_eq!(client.get(&format!("/v1/brokers?{bad}")).await.status, 400, "{bad}");
+    let (beyond, future) =
+        (format!("at={}", end_offset + 1_000), "at=2100-01-01T00:00:00Z".to_owned());
+    for bad_query in [beyond, future, "at=soon".to_owned(), "at=9797751800000".to_owned()] {
+        assert_eq!(
+            client.get(&format!("/v1/brokers?{bad_query}")).await.status,
+            400,
+            "{bad_query}"
+        );
     }
-    let foreign = [("Host", "evil.example")];
-    assert_eq!(raw(node.address(), "GET", "/v1/brokers?at=0", &foreign, "").await.status, 403);
+    let foreign_host = [("Host", "evil.example")];
+    assert_eq!(
+        send_raw(node.address(), "GET", "/v1/brokers?at=0", &foreign_host, "").await.status,
+        403
+    );
 
-    let between = async |query: &str| {
-        let found = client.get(&format!("/v1/diff?{query}")).await.json();
-        let changes = found["changes"].as_array().expect("changes").clone();
-        changes.iter().map(|it| it["text"].as_str().expect("text").to_owned()).collect::<Vec<_>>()
+    let diff_texts = async |query: &str| {
+        let diff = client.get(&format!("/v1/diff?{query}")).await.json();
+        let changes = diff["changes"].as_array().expect("changes").clone();
+        changes
+            .iter()
+            .map(|change| change["text"].as_str().expect("text").to_owned())
+            .collect::<Vec<_>>()
     };
-    assert_eq!(between(&format!("from={then}")).await, ["created b"]);
-    assert_eq!(between(&format!("from={now}&to={then}")).await, ["deleted b"]);
-    assert_eq!(between("from=0&topic=a").await, ["created a"]);
-    assert!(between(&format!("from={then}&action=config")).await.is_empty());
-    for bad in ["", "from=0&limit=0", "from=0&chatter=1", "from=0&to=soon"] {
-        assert_eq!(client.get(&format!("/v1/diff?{bad}")).await.status, 400, "{bad}");
+    assert_eq!(diff_texts(&format!("from={old_offset}")).await, ["created b"]);
+    assert_eq!(diff_texts(&format!("from={end_offset}&to={old_offset}")).await, ["deleted b"]);
+    assert_eq!(diff_texts("from=0&topic=a").await, ["created a"]);
+    assert!(diff_texts(&format!("from={old_offset}&action=config")).await.is_empty());
+    for bad_query in ["", "from=0&limit=0", "from=0&chatter=1", "from=0&to=soon"] {
+        assert_eq!(client.get(&format!("/v1/diff?{bad_query}")).await.status, 400, "{bad_query}");
     }
 
-    let line = client.get("/v1/timeline?from=-1h&slots=4&action=topic").await.json();
-    let slots = line["slots"].as_array().expect("slots");
+    let timeline = client.get("/v1/timeline?from=-1h&slots=4&action=topic").await.json();
+    let slots = timeline["slots"].as_array().expect("slots");
     let topics: i64 = slots.iter().filter_map(|slot| slot["changes"]["topic"].as_i64()).sum();
-    assert_eq!((topics, &line["counted_from"]), (2, &line["from"]), "{line}");
+    assert_eq!((topics, &timeline["counted_from"]), (2, &timeline["from"]), "{timeline}");
     assert_eq!(client.get("/v1/timeline?slots=0").await.status, 400);
 }

@@ -17,58 +17,64 @@ use yakt::rules::authorize::AclOperation;
 use yakt::security::ConnectionSecurity;
 use yakt::time_and_random::{Clock, SystemClock};
 
-use super::client::{self, Answer, Client, raw};
+use super::client::{self, Client, HttpResponse, send_raw};
 use super::metrics::use_a_quota;
-use super::node::{Node, following_as, leading, listening};
-use super::users_fixture::{AUTHORIZED, allow, basic, set_password, settings};
+use super::node::{Node, follower_context_with, leader_context, start_server};
+use super::users_fixture::{AUTHORIZED, allow, basic_auth, set_password, settings};
 
-async fn ask(node: &Node, who: (&str, &str), method: &str, path: &str, body: &str) -> Answer {
-    let (user, password) = who;
-    let header = basic(user, password);
-    raw(node.address(), method, path, &[("Authorization", &header)], body).await
+async fn send_as(
+    node: &Node,
+    credentials: (&str, &str),
+    method: &str,
+    path: &str,
+    body: &str,
+) -> HttpResponse {
+    let (user, password) = credentials;
+    let header = basic_auth(user, password);
+    send_raw(node.address(), method, path, &[("Authorization", &header)], body).await
 }
 
-async fn authorized() -> Node {
-    Node::with(|it| *it = settings(AUTHORIZED)).await
+async fn node_with_authorizer() -> Node {
+    Node::with_settings(|config| *config = settings(AUTHORIZED)).await
 }
 
 /// All routes of the OpenAPI document: a user without permissions gets nothing, an anonymous client on loopback everything.
 #[tokio::test]
-async fn no_route_is_without_its_need() {
-    let node = authorized().await;
-    let document = raw(node.address(), "GET", "/openapi.json", &[], "").await.json();
-    let mut open = Vec::new();
+async fn every_route_requires_its_acl() {
+    let node = node_with_authorizer().await;
+    let document = send_raw(node.address(), "GET", "/openapi.json", &[], "").await.json();
+    let mut public_paths = Vec::new();
     for (path, operations) in document["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("methods") {
             let body = &operation["requestBody"]["content"]["application/json"]["example"];
             let body = if body.is_null() { String::new() } else { body.to_string() };
             // An answer that is as it should be has no end there.
-            let endless = if path == "/v1/watch" { "?after=x" } else { "" };
-            let asked = path.replace("{name}", "Likes").replace("{id}", "0-0") + endless;
+            let query = if path == "/v1/watch" { "?after=x" } else { "" };
+            let url = path.replace("{name}", "Likes").replace("{id}", "0-0") + query;
             let method = method.to_uppercase();
-            let answer = ask(&node, ("nobody", "n"), &method, &asked, &body).await;
-            let needs = operation["description"].as_str();
-            match (path.as_str(), needs) {
-                (_, None) => open.push(path.as_str()),
-                ("/v1/topics", _) => assert_eq!(answer.json()["topics"], json!([])),
-                ("/v1/partitions", _) => assert_eq!(answer.json()["partitions"], json!([])),
+            let response = send_as(&node, ("nobody", "n"), &method, &url, &body).await;
+            let required_acl = operation["description"].as_str();
+            match (path.as_str(), required_acl) {
+                (_, None) => public_paths.push(path.as_str()),
+                ("/v1/topics", _) => assert_eq!(response.json()["topics"], json!([])),
+                ("/v1/partitions", _) => assert_eq!(response.json()["partitions"], json!([])),
                 // As the request itself is answered: topic by topic.
                 ("/v1/plan", _) => {
-                    let result = &answer.json()["answer"]["results"][0];
-                    assert_eq!(result["error"], "TOPIC_AUTHORIZATION_FAILED", "{answer:?}");
+                    let result = &response.json()["answer"]["results"][0];
+                    assert_eq!(result["error"], "TOPIC_AUTHORIZATION_FAILED", "{response:?}");
                 }
                 _ => {
-                    assert_eq!(answer.status, 403, "{method} {path}: {answer:?}");
-                    let text = answer.json()["error"].to_string();
-                    let words = ["User:nobody may not", "an ACL that allows", "super.users"];
-                    assert!(words.iter().all(|word| text.contains(word)), "{text}");
+                    assert_eq!(response.status, 403, "{method} {path}: {response:?}");
+                    let text = response.json()["error"].to_string();
+                    let fragments = ["User:nobody may not", "an ACL that allows", "super.users"];
+                    assert!(fragments.iter().all(|fragment| text.contains(fragment)), "{text}");
                 }
             }
-            let trusted = raw(node.address(), &method, &asked, &[], &body).await;
+            let trusted = send_raw(node.address(), &method, &url, &[], &body).await;
             assert!(![401, 403].contains(&trusted.status), "{method} {path}: {trusted:?}");
         }
     }
-    assert_eq!(open, ["/healthz", "/readyz", "/metrics", "/openapi.json"]);
+    assert_eq!(public_paths, ["/healthz", "/readyz", "/metrics", "/openapi.json"]);
 }
 
 #[tokio::test]
@@ -77,12 +83,12 @@ async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
         [AclOperation::Alter, AclOperation::AlterConfigs],
         [AclOperation::AlterConfigs, AclOperation::Alter],
     ] {
-        let node = authorized().await;
+        let node = node_with_authorizer().await;
         set_password(&node, "alice", "a").await;
         for (operation, status) in operations.into_iter().zip([403, 200]) {
             allow(&node, "alice", operation, None).await;
             assert_eq!(
-                ask(&node, ("alice", "a"), "POST", "/v1/rebalance", "").await.status,
+                send_as(&node, ("alice", "a"), "POST", "/v1/rebalance", "").await.status,
                 status
             );
         }
@@ -90,15 +96,15 @@ async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
 }
 
 #[tokio::test]
-async fn acls_say_what_is_shown_and_written() {
-    let node = authorized().await;
+async fn acls_control_reads_and_writes() {
+    let node = node_with_authorizer().await;
     set_password(&node, "alice", "a").await;
     for topic in ["Comments", "Likes"] {
         let body = client::topic(topic);
-        assert_eq!(ask(&node, ("root", "r"), "POST", "/create_topic", &body).await.status, 200);
+        assert_eq!(send_as(&node, ("root", "r"), "POST", "/create_topic", &body).await.status, 200);
     }
     let alice = async |method, path, body: Value| {
-        ask(&node, ("alice", "a"), method, path, &body.to_string()).await
+        send_as(&node, ("alice", "a"), method, path, &body.to_string()).await
     };
     allow(&node, "alice", AclOperation::Describe, Some("Likes")).await;
     let topics = alice("GET", "/v1/topics", json!({})).await.json();
@@ -111,15 +117,15 @@ async fn acls_say_what_is_shown_and_written() {
     for path in ["/v1/topics/Comments", "/v1/topics/None"] {
         assert_eq!(alice("GET", path, json!({})).await.status, 403);
     }
-    let named = alice("POST", "/get_topic_by_name", json!({"topic_name": "Likes"})).await;
+    let lookup = alice("POST", "/get_topic_by_name", json!({"topic_name": "Likes"})).await;
     let partition = json!({"name": "PartitionRecord", "fields":
-        {"partitionId": 0, "topicUUID": named.json()["fields"]["topicUUID"], "replicas": [1]}});
+        {"partitionId": 0, "topicUUID": lookup.json()["fields"]["topicUUID"], "replicas": [1]}});
     let refused = alice("POST", "/create_partition", partition.clone()).await;
     assert_eq!(refused.status, 403, "{refused:?}");
     assert!(refused.body.contains("Alter on topic Likes"), "{refused:?}");
     allow(&node, "alice", AclOperation::Alter, Some("Likes")).await;
-    let now_her = alice("POST", "/create_partition", partition).await;
-    assert_eq!(now_her.status, 400, "there is no broker 1: {now_her:?}");
+    let authorized_response = alice("POST", "/create_partition", partition).await;
+    assert_eq!(authorized_response.status, 400, "there is no broker 1: {authorized_response:?}");
 
     let topic = json!({"name": "TopicRecord", "fields": {"name": "Shares"}});
     assert_eq!(alice("POST", "/create_topic", topic.clone()).await.status, 403);
@@ -133,47 +139,52 @@ async fn acls_say_what_is_shown_and_written() {
 
 /// Users and clients that have a quota appear in `/metrics`, which is open to all.
 #[tokio::test]
-async fn only_who_may_describe_quotas_sees_whose_they_are() {
+async fn quota_metrics_require_describe_configs() {
     // `127.1` is not taken for loopback.
     let listeners =
         "yakt.http.listeners=http://127.0.0.1:0,http://127.1:0\nyakt.http.writes=true\n";
-    let node = Node::with(|it| *it = settings(&format!("{AUTHORIZED}{listeners}"))).await;
+    let node =
+        Node::with_settings(|config| *config = settings(&format!("{AUTHORIZED}{listeners}"))).await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
-    let registered = raw(node.address(), "POST", "/register_broker", &[], &broker).await;
+    let registered = send_raw(node.address(), "POST", "/register_broker", &[], &broker).await;
     assert_eq!(registered.status, 200, "{registered:?}");
     use_a_quota(&node).await;
-    let sees = async |who: Option<(&str, &str)>| {
-        let page = match who {
-            Some(who) => ask(&node, who, "GET", "/metrics", "").await,
-            None => raw(node.address(), "GET", "/metrics", &[], "").await,
+    let sees_quotas = async |credentials: Option<(&str, &str)>| {
+        let page = match credentials {
+            Some(credentials) => send_as(&node, credentials, "GET", "/metrics", "").await,
+            None => send_raw(node.address(), "GET", "/metrics", &[], "").await,
         };
         assert!(page.status == 200 && page.body.contains("yakt_authorizations_total"), "{page:?}");
         page.body.contains("kafka_server_controllermutation_tokens")
     };
-    assert!(sees(None).await && sees(Some(("root", "r"))).await);
-    assert!(sees(Some(("nobody", "wrong"))).await, "as without a name");
-    assert!(!sees(Some(("nobody", "n"))).await);
+    assert!(sees_quotas(None).await && sees_quotas(Some(("root", "r"))).await);
+    assert!(sees_quotas(Some(("nobody", "wrong"))).await, "as without a name");
+    assert!(!sees_quotas(Some(("nobody", "n"))).await);
     allow(&node, "nobody", AclOperation::DescribeConfigs, None).await;
-    assert!(sees(Some(("nobody", "n"))).await);
-    let page = raw(node.http.addresses()[1], "GET", "/metrics", &[], "").await.body;
+    assert!(sees_quotas(Some(("nobody", "n"))).await);
+    let page = send_raw(node.http.addresses()[1], "GET", "/metrics", &[], "").await.body;
     assert!(page.contains("yakt_logins_total") && !page.contains("controllermutation"), "{page}");
 }
 
 #[tokio::test]
-async fn a_wrong_password_waits_and_tells_nothing() {
-    let node = authorized().await;
+async fn wrong_password_gets_delayed_uniform_error() {
+    let node = node_with_authorizer().await;
     set_password(&node, "alice", "old").await;
     allow(&node, "alice", AclOperation::Describe, None).await;
-    let quorum = async |user, password| ask(&node, (user, password), "GET", "/v1/quorum", "").await;
-    let mut told = Vec::new();
+    let quorum =
+        async |user, password| send_as(&node, (user, password), "GET", "/v1/quorum", "").await;
+    let mut responses = Vec::new();
     for (user, password) in [("alice", "x"), ("nobody", "x"), ("stranger", "x")] {
-        let begun = Instant::now();
-        let answer = quorum(user, password).await;
-        assert!(begun.elapsed().as_millis() >= 100, "Kafka's delay by default");
-        assert_eq!(answer.header("WWW-Authenticate"), Some("Basic realm=\"yakt\""));
-        told.push((answer.status, answer.body));
+        let start = Instant::now();
+        let response = quorum(user, password).await;
+        assert!(start.elapsed().as_millis() >= 100, "Kafka's delay by default");
+        assert_eq!(response.header("WWW-Authenticate"), Some("Basic realm=\"yakt\""));
+        responses.push((response.status, response.body));
     }
-    assert!(told[0].0 == 401 && told.iter().all(|it| *it == told[0]), "{told:?}");
+    assert!(
+        responses[0].0 == 401 && responses.iter().all(|response| *response == responses[0]),
+        "{responses:?}"
+    );
     let metrics = &node.context.metrics;
     assert_eq!(metrics.logins_failed(LoginFailure::Credentials), 3);
 
@@ -185,7 +196,7 @@ async fn a_wrong_password_waits_and_tells_nothing() {
     assert_eq!(quorum("alice", "old").await.status, 401);
     assert_eq!(quorum("alice", "new").await.status, 200);
     let bearer = [("Authorization", "Bearer x")];
-    assert_eq!(raw(node.address(), "GET", "/v1/quorum", &bearer, "").await.status, 401);
+    assert_eq!(send_raw(node.address(), "GET", "/v1/quorum", &bearer, "").await.status, 401);
 }
 
 /// A token issuer and its signing key.
@@ -218,36 +229,36 @@ impl Issuer {
 }
 
 #[tokio::test]
-async fn a_signed_token_does_as_well_as_a_password() {
-    let takes_tokens = AUTHORIZED.replace("mechanisms=PLAIN", "mechanisms=PLAIN,OAUTHBEARER");
+async fn signed_bearer_token_authenticates() {
+    let oauth_config = AUTHORIZED.replace("mechanisms=PLAIN", "mechanisms=PLAIN,OAUTHBEARER");
     let lines = format!(
-        "{takes_tokens}sasl.oauthbearer.jwks.endpoint.url=file:/keys\n\
+        "{oauth_config}sasl.oauthbearer.jwks.endpoint.url=file:/keys\n\
          sasl.oauthbearer.allow.unverified.issuer=true\nsasl.oauthbearer.allow.unverified.audience=true\n\
          listener.name.controller.oauthbearer.sasl.server.callback.handler.class=\
          org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler\n"
     );
-    let (context, published) = leading(|it| *it = settings(&lines)).await;
+    let (context, published) = leader_context(|config| *config = settings(&lines)).await;
     let security = ConnectionSecurity::load(&context.settings).expect("valid");
     let keys = security.issuers().next().expect("one").keys;
-    let (old, new, stranger) = (Issuer::new("old"), Issuer::new("new"), Issuer::new("old"));
+    let (old, new, forger) = (Issuer::new("old"), Issuer::new("new"), Issuer::new("old"));
     keys.replace(&old.document()).expect("valid");
     let ports = http::bind(&context.settings).await.expect("free ports");
     let http = http::start(ports, context.clone(), security.web()).await.expect("it listens");
     let node = Node { http, context, published };
     allow(&node, "alice", AclOperation::Describe, None).await;
     let quorum = async |header: &str| {
-        raw(node.address(), "GET", "/v1/quorum", &[("Authorization", header)], "").await
+        send_raw(node.address(), "GET", "/v1/quorum", &[("Authorization", header)], "").await
     };
     assert_eq!(quorum(&old.bearer("alice", 600)).await.status, 200);
     assert_eq!(quorum(&old.bearer("bob", 600)).await.status, 403);
-    assert_eq!(quorum(&basic("root", "r")).await.status, 200);
+    assert_eq!(quorum(&basic_auth("root", "r")).await.status, 200);
     let metrics = &node.context.metrics;
-    let wrong = [stranger.bearer("alice", 600), old.bearer("alice", 10), "Bearer x".to_owned()];
-    for (failed, header) in (1..).zip(&wrong) {
-        let begun = Instant::now();
-        let answer = quorum(header).await;
-        assert!(answer.status == 401 && begun.elapsed().as_millis() >= 100, "{answer:?}");
-        assert!(answer.header("WWW-Authenticate").is_some(), "{answer:?}");
+    let bad_tokens = [forger.bearer("alice", 600), old.bearer("alice", 10), "Bearer x".to_owned()];
+    for (failed, header) in (1..).zip(&bad_tokens) {
+        let start = Instant::now();
+        let response = quorum(header).await;
+        assert!(response.status == 401 && start.elapsed().as_millis() >= 100, "{response:?}");
+        assert!(response.header("WWW-Authenticate").is_some(), "{response:?}");
         assert_eq!(metrics.logins_failed(LoginFailure::Credentials), failed);
     }
     // The first request after the issuer took another key waits until it was asked for that.
@@ -257,38 +268,38 @@ async fn a_signed_token_does_as_well_as_a_password() {
         keys.refresh_done();
     };
     let header = new.bearer("alice", 600);
-    let (answer, ()) = tokio::join!(quorum(&header), provider);
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let (response, ()) = tokio::join!(quorum(&header), provider);
+    assert_eq!(response.status, 200, "{response:?}");
 }
 
 /// `127.1` is an address of this machine, and none that its rule knows as one.
 #[tokio::test]
-async fn beyond_loopback_plain_http_takes_no_passwords() {
+async fn plain_http_rejects_passwords_outside_loopback() {
     let lines = format!("{AUTHORIZED}yakt.http.listeners=http://127.1:0\n");
-    let node = Node::with(|it| *it = settings(&lines)).await;
-    let refused = ask(&node, ("root", "r"), "GET", "/v1/quorum", "").await;
+    let node = Node::with_settings(|config| *config = settings(&lines)).await;
+    let refused = send_as(&node, ("root", "r"), "GET", "/v1/quorum", "").await;
     assert!(refused.status == 403 && refused.body.contains("use https"), "{refused:?}");
-    let nameless = raw(node.address(), "GET", "/v1/quorum", &[], "").await;
-    assert!(nameless.status == 403 && nameless.body.contains("User:ANONYMOUS"), "{nameless:?}");
-    assert_eq!(nameless.header("WWW-Authenticate"), None, "a browser would send a password");
-    assert_eq!(raw(node.address(), "GET", "/metrics", &[], "").await.status, 200);
+    let anonymous = send_raw(node.address(), "GET", "/v1/quorum", &[], "").await;
+    assert!(anonymous.status == 403 && anonymous.body.contains("User:ANONYMOUS"), "{anonymous:?}");
+    assert_eq!(anonymous.header("WWW-Authenticate"), None, "a browser would send a password");
+    assert_eq!(send_raw(node.address(), "GET", "/metrics", &[], "").await.status, 200);
 }
 
 /// A proxy in front may pass on what was meant for itself.
 #[tokio::test]
-async fn without_an_authorizer_plain_http_looks_at_no_password() {
+async fn plain_http_ignores_passwords_without_authorizer() {
     for listener in ["http://127.0.0.1:0", "http://127.1:0"] {
         let lines = format!("yakt.http.listeners={listener}");
-        let node = Node::with(|it| *it = settings(&lines)).await;
-        assert_eq!(ask(&node, ("whoever", "x"), "GET", "/v1/quorum", "").await.status, 200);
+        let node = Node::with_settings(|config| *config = settings(&lines)).await;
+        assert_eq!(send_as(&node, ("whoever", "x"), "GET", "/v1/quorum", "").await.status, 200);
     }
 }
 
 /// Keeps what a follower sends.
 #[derive(Default)]
-struct Kept(Mutex<Vec<Value>>);
+struct RecordingLeader(Mutex<Vec<Value>>);
 
-impl RemoteLeader for Kept {
+impl RemoteLeader for RecordingLeader {
     fn send(&self, _key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         self.0.lock().unwrap().push(serde_json::from_slice(&body).expect("JSON"));
         Box::pin(async { Err(refusal::not_controller(None).into()) })
@@ -296,46 +307,47 @@ impl RemoteLeader for Kept {
 }
 
 #[tokio::test]
-async fn the_caller_travels_with_what_a_follower_passes_on() {
-    let kept = Arc::new(Kept::default());
-    let leader = Arc::clone(&kept) as Arc<dyn RemoteLeader>;
-    let (context, _published) = following_as(leader, |it| *it = settings(AUTHORIZED));
-    let follower = listening(context).await;
+async fn forwarded_request_carries_the_caller() {
+    let recorder = Arc::new(RecordingLeader::default());
+    let leader = Arc::clone(&recorder) as Arc<dyn RemoteLeader>;
+    let (context, _published) =
+        follower_context_with(leader, |config| *config = settings(AUTHORIZED));
+    let follower = start_server(context).await;
     let address = follower.addresses()[0];
     let body = client::topic("Likes");
     for (user, password, status) in [("root", "r", 503), ("nobody", "n", 403)] {
-        let header = basic(user, password);
+        let header = basic_auth(user, password);
         let headers = [("Authorization", header.as_str())];
-        let answer = raw(address, "POST", "/create_topic", &headers, &body).await;
-        assert_eq!(answer.status, status, "an older leader would not ask: {answer:?}");
+        let response = send_raw(address, "POST", "/create_topic", &headers, &body).await;
+        assert_eq!(response.status, status, "an older leader would not ask: {response:?}");
     }
-    raw(address, "POST", "/create_topic", &[], &body).await;
-    let passed = |principal: &str| {
+    send_raw(address, "POST", "/create_topic", &[], &body).await;
+    let forwarded = |principal: &str| {
         json!({"cluster_id": "a cluster", "principal": principal, "host": "127.0.0.1",
             "change": {"CreateTopic": {"name": "Likes"}}})
     };
-    let mut of_root = passed("User:root");
-    of_root["is_judged"] = json!(true);
-    assert_eq!(*kept.0.lock().unwrap(), [of_root, passed("User:ANONYMOUS")]);
+    let mut root_request = forwarded("User:root");
+    root_request["is_judged"] = json!(true);
+    assert_eq!(*recorder.0.lock().unwrap(), [root_request, forwarded("User:ANONYMOUS")]);
 
-    let (leader, _published) = leading(|it| *it = settings(AUTHORIZED)).await;
-    let decided = async |body: &Value| {
-        let answer =
+    let (leader, _published) = leader_context(|config| *config = settings(AUTHORIZED)).await;
+    let decide = async |body: &Value| {
+        let response =
             leader.leader.answer_follower(body.to_string().as_bytes()).await.expect("an answer");
-        serde_json::from_slice::<Value>(&answer).expect("JSON")["done"].clone()
+        serde_json::from_slice::<Value>(&response).expect("JSON")["done"].clone()
     };
-    let mut of_nobody = passed("User:nobody");
-    of_nobody["is_judged"] = json!(true);
-    assert_eq!(decided(&of_nobody).await["Refused"]["code"], 29);
-    let by_an_older_node = decided(&passed("User:ANONYMOUS")).await;
-    assert!(by_an_older_node["Topic"]["topic_id"].is_string(), "{by_an_older_node}");
+    let mut unprivileged_request = forwarded("User:nobody");
+    unprivileged_request["is_judged"] = json!(true);
+    assert_eq!(decide(&unprivileged_request).await["Refused"]["code"], 29);
+    let legacy_result = decide(&forwarded("User:ANONYMOUS")).await;
+    assert!(legacy_result["Topic"]["topic_id"].is_string(), "{legacy_result}");
 }
 
 #[tokio::test]
-async fn a_name_on_loopback_is_evaluated_and_none_is_trusted() {
-    let node = authorized().await;
-    let client = Client::of(node.address()).await;
+async fn loopback_allows_anonymous_and_super_users() {
+    let node = node_with_authorizer().await;
+    let client = Client::connect(node.address()).await;
     assert_eq!(client.get("/v1/deltas").await.status, 200);
     assert_eq!(client.get("/v1/quorum").await.status, 200);
-    assert_eq!(ask(&node, ("root", "r"), "GET", "/v1/deltas", "").await.status, 200);
+    assert_eq!(send_as(&node, ("root", "r"), "GET", "/v1/deltas", "").await.status, 200);
 }

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::settings::Settings;
 
-use super::client::{Client, raw};
+use super::client::{Client, send_raw};
 use super::node::Node;
 use crate::requests::{self, BROKER, TOPIC, text};
 
@@ -58,18 +58,18 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
     let count = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&count);
     tokio::spawn(async move {
-        let mut open = Vec::new();
+        let mut streams = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; stream.read_u32().await.expect("a frame") as usize];
             stream.read_exact(&mut request).await.expect("a request");
-            let nth = counter.fetch_add(1, Ordering::SeqCst);
-            if let Some(body) = bodies.get(nth).or_else(|| bodies.last()) {
+            let index = counter.fetch_add(1, Ordering::SeqCst);
+            if let Some(body) = bodies.get(index).or_else(|| bodies.last()) {
                 // The correlation id, and no tagged fields.
                 let frame = [&request[4..8], &[0], body].concat();
                 stream.write_u32(frame.len() as u32).await.expect("it is open");
                 stream.write_all(&frame).await.expect("it is open");
             }
-            open.push(stream);
+            streams.push(stream);
         }
     });
     let mut registration = requests::registration(id, "a cluster", Uuid::from_u128(port.into()));
@@ -89,13 +89,13 @@ fn heartbeat(node: &Node, id: i32) -> BrokerHeartbeatRequest {
 
 /// A controller whose own file has a retention of one day, and the topics `a` and `own`, which has one of an hour.
 async fn cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
-    let node = Node::with(|it| {
-        it.broker_session_timeout_ms = 3_600_000;
-        it.given.insert("log.retention.hours".to_owned(), "24".to_owned());
-        edit(it);
+    let node = Node::with_settings(|settings| {
+        settings.broker_session_timeout_ms = 3_600_000;
+        settings.given.insert("log.retention.hours".to_owned(), "24".to_owned());
+        edit(settings);
     })
     .await;
-    let client = Client::of(node.address()).await;
+    let client = Client::connect(node.address()).await;
     for name in ["a", "own"] {
         assert_eq!(client.create_topic(name).await.status, 200);
     }
@@ -109,14 +109,14 @@ async fn retention(client: &Client, query: &str) -> Value {
     topic["assumed"].get("retention_ms").unwrap_or_else(|| &topic["retention_ms"]).clone()
 }
 
-async fn config(client: &Client, of: &str, name: &str) -> Value {
-    let all = client.get(&format!("/v1/{of}/configs")).await.json();
-    let mut configs = all["configs"].as_array().expect("a list").iter();
-    configs.find(|it| it["name"] == name).cloned().unwrap_or_default()
+async fn config(client: &Client, resource: &str, name: &str) -> Value {
+    let response = client.get(&format!("/v1/{resource}/configs")).await.json();
+    let mut configs = response["configs"].as_array().expect("a list").iter();
+    configs.find(|config| config["name"] == name).cloned().unwrap_or_default()
 }
 
 #[tokio::test]
-async fn the_file_of_a_broker_is_requested_once_and_applies_to_topics() {
+async fn static_broker_config_is_fetched_once() {
     let (node, client) = cluster(|_| {}).await;
     let file = response(&[
         ("log.retention.hours", "72", FILE),
@@ -126,9 +126,9 @@ async fn the_file_of_a_broker_is_requested_once_and_applies_to_topics() {
     ]);
     let count = start_broker(&node, 1, vec![file]).await;
     assert_eq!(retention(&client, "").await, THREE_DAYS_MS);
-    let csv = raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    let csv = send_raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     assert!(csv.contains(",compact,259200000,") && csv.contains(",compact,3600000,"), "{csv}");
-    for (of, name, value, source) in [
+    for (resource, name, value, source) in [
         ("topics/a", "retention.ms", json!("259200000"), "STATIC_BROKER_CONFIG"),
         ("topics/own", "retention.ms", json!("3600000"), "DYNAMIC_TOPIC_CONFIG"),
         ("topics/a", "segment.bytes", json!("1000000000"), "DEFAULT_CONFIG"),
@@ -137,9 +137,13 @@ async fn the_file_of_a_broker_is_requested_once_and_applies_to_topics() {
         ("brokers/1", "log.segment.bytes", json!("1000000000"), "DEFAULT_CONFIG"),
         ("brokers/1", "ssl.key.password", json!(null), "STATIC_BROKER_CONFIG"),
     ] {
-        let it = config(&client, of, name).await;
+        let entry = config(&client, resource, name).await;
         let expected = (&value, &json!(source), None);
-        assert_eq!((&it["value"], &it["source"], it.get("assumed")), expected, "{of} {name}");
+        assert_eq!(
+            (&entry["value"], &entry["source"], entry.get("assumed")),
+            expected,
+            "{resource} {name}"
+        );
     }
     assert_eq!(config(&client, "brokers/1", "num.io.threads").await, json!(null), "not reported");
     node.write(requests::set_config(BROKER, "", "log.retention.ms", "5000"), 1).await;
@@ -164,11 +168,11 @@ async fn without_a_response_values_are_the_broker_default() {
         start_broker(&node, id, bodies).await;
     }
     let list = client.get("/v1/topics").await.json();
-    for (at, (_, reason)) in cases.into_iter().enumerate() {
-        assert!(list["unknown_files"][at]["reason"].to_string().contains(reason), "{list}");
+    for (index, (_, reason)) in cases.into_iter().enumerate() {
+        assert!(list["unknown_files"][index]["reason"].to_string().contains(reason), "{list}");
     }
     assert_eq!(list["topics"][0]["assumed"]["retention_ms"], "broker default");
-    let csv = raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    let csv = send_raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     for row in [",broker default,broker default,", ",broker default,3600000,"] {
         assert!(csv.contains(row), "{csv}");
     }
@@ -176,7 +180,7 @@ async fn without_a_response_values_are_the_broker_default() {
         let query = format!("sort=retention&order={order}");
         assert_eq!(retention(&client, &query).await, 3_600_000, "known values come first");
     }
-    for (of, name, assumed) in [
+    for (resource, name, assumed) in [
         ("topics/a", "retention.ms", json!("broker default")),
         ("topics/a", "segment.bytes", json!("broker default")),
         ("topics/a", "remote.storage.enable", json!(null)),
@@ -184,7 +188,7 @@ async fn without_a_response_values_are_the_broker_default() {
         ("brokers/1", "log.retention.hours", json!("broker default")),
         ("brokers/1", "node.id", json!(null)),
     ] {
-        assert_eq!(config(&client, of, name).await["assumed"], assumed, "{of} {name}");
+        assert_eq!(config(&client, resource, name).await["assumed"], assumed, "{resource} {name}");
     }
     node.write(requests::set_config(BROKER, "1", "log.retention.ms", "4000"), 1).await;
     assert_eq!(retention(&client, "").await, "broker default", "three brokers are unknown");
@@ -193,20 +197,22 @@ async fn without_a_response_values_are_the_broker_default() {
 }
 
 #[tokio::test]
-async fn a_failed_request_is_repeated() {
+async fn failed_config_request_is_retried() {
     let (node, client) = cluster(|_| {}).await;
     start_broker(&node, 1, vec![Vec::new(), three_days()]).await;
     assert_eq!(retention(&client, "").await, "broker default");
-    let known = async {
+    let wait_for_retention = async {
         while retention(&client, "").await != THREE_DAYS_MS {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(60), known).await.expect("a retry");
+    tokio::time::timeout(std::time::Duration::from_secs(60), wait_for_retention)
+        .await
+        .expect("a retry");
 }
 
 #[tokio::test]
-async fn a_file_is_valid_for_one_broker_and_one_registration() {
+async fn static_config_is_cached_per_registration() {
     let (node, client) = cluster(|_| {}).await;
     start_broker(&node, 1, vec![three_days()]).await;
     start_broker(&node, 2, vec![response(&[("log.retention.minutes", "1", FILE)])]).await;
@@ -223,8 +229,8 @@ async fn a_file_is_valid_for_one_broker_and_one_registration() {
 }
 
 #[tokio::test]
-async fn no_broker_gets_a_request_if_that_is_turned_off() {
-    let (node, client) = cluster(|it| it.yakt_moves_sizes = false).await;
+async fn config_requests_can_be_disabled() {
+    let (node, client) = cluster(|settings| settings.yakt_moves_sizes = false).await;
     let count = start_broker(&node, 1, vec![three_days()]).await;
     assert_eq!(retention(&client, "").await, "broker default");
     assert_eq!(count.load(Ordering::SeqCst), 0);

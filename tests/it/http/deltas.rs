@@ -8,32 +8,32 @@ use super::client::Client;
 use super::node::Node;
 use crate::requests;
 
-async fn create(client: &Client, name: &str) -> super::client::Answer {
-    let answer = client.create_topic(name).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
-    answer
+async fn create(client: &Client, name: &str) -> super::client::HttpResponse {
+    let response = client.create_topic(name).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    response
 }
 
 async fn register(client: &Client, id: i32) -> String {
     let body = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": id}}).to_string();
-    let answer = client.post("/register_broker", &body).await.json();
-    answer["internalUUID"].as_str().expect("an id").to_owned()
+    let response = client.post("/register_broker", &body).await.json();
+    response["internalUUID"].as_str().expect("an id").to_owned()
 }
 
 fn keys(map: &Value) -> Vec<&str> {
     map.as_object().expect("a map").keys().map(String::as_str).collect()
 }
 
-fn told(deltas: &Value) -> Vec<String> {
-    let change = |it: &Value| {
-        let text = |name: &str| it[name].as_str().expect("text").to_owned();
+fn change_summaries(deltas: &Value) -> Vec<String> {
+    let change = |change: &Value| {
+        let text = |name: &str| change[name].as_str().expect("text").to_owned();
         format!("{} {} {}", text("op"), text("kind"), text("key"))
     };
     deltas["changes"].as_array().expect("changes").iter().map(change).collect()
 }
 
 #[tokio::test]
-async fn brokers_and_clients_follow_by_time_and_by_offset() {
+async fn deltas_are_polled_by_time_and_offset() {
     let (_node, client) = Node::with_client().await;
     let id = register(&client, 1).await;
     create(&client, "Likes").await;
@@ -45,42 +45,42 @@ async fn brokers_and_clients_follow_by_time_and_by_offset() {
 
     let all = client.post("/broker_mgmt", r#"{"timestamp": 0}"#).await;
     assert_eq!(all.header("YAKt-Full"), Some("true"));
-    let expect = [
+    let expected = [
         "ProducerIdsRecord:0".to_owned(),
         format!("RegisterBrokerRecord:{id}"),
         format!("RegistrationChangeBrokerRecord:{id}"),
         "TopicRecord:Likes".to_owned(),
     ];
-    assert_eq!(keys(&all.json()), expect);
+    assert_eq!(keys(&all.json()), expected);
     let clients = client.post("/client_mgmt", r#"{"timestamp": 0}"#).await;
-    assert_eq!(keys(&clients.json()), [&*expect[1], &expect[3]]);
+    assert_eq!(keys(&clients.json()), [&*expected[1], &expected[3]]);
 
     // The offset is exact: no change is reported twice.
     let offset = all.offset();
-    let ask = json!({"offset": offset}).to_string();
-    let nothing = client.post("/broker_mgmt", &ask).await;
-    assert_eq!((nothing.json(), nothing.header("YAKt-Full")), (json!({}), Some("false")));
+    let request = json!({"offset": offset}).to_string();
+    let empty = client.post("/broker_mgmt", &request).await;
+    assert_eq!((empty.json(), empty.header("YAKt-Full")), (json!({}), Some("false")));
     create(&client, "Comments").await;
-    let news = client.post("/broker_mgmt", &ask).await;
-    assert_eq!(keys(&news.json()), ["TopicRecord:Comments"]);
-    assert!(news.offset() > offset);
+    let delta = client.post("/broker_mgmt", &request).await;
+    assert_eq!(keys(&delta.json()), ["TopicRecord:Comments"]);
+    assert!(delta.offset() > offset);
 
     // A time repeats up to a second, and loses nothing.
-    let time: f64 = news.header("YAKt-Time").expect("a time").parse().expect("milliseconds");
+    let time: f64 = delta.header("YAKt-Time").expect("a time").parse().expect("milliseconds");
     create(&client, "Shares").await;
     let later = client.post("/client_mgmt", &json!({"timestamp": time / 1000.0}).to_string()).await;
     assert!(keys(&later.json()).contains(&"TopicRecord:Shares"), "{later:?}");
-    let as_it_came = client.post("/client_mgmt", &json!({"timestamp": time}).to_string()).await;
-    assert_eq!(as_it_came.json(), later.json(), "milliseconds are known by their size");
-    let behind = json!({"timestamp": time / 1000.0 - 660.0}).to_string();
-    let behind = client.post("/client_mgmt", &behind).await;
-    assert_eq!(behind.header("YAKt-Full"), Some("true"));
+    let in_millis = client.post("/client_mgmt", &json!({"timestamp": time}).to_string()).await;
+    assert_eq!(in_millis.json(), later.json(), "milliseconds are known by their size");
+    let old_time = json!({"timestamp": time / 1000.0 - 660.0}).to_string();
+    let old_time = client.post("/client_mgmt", &old_time).await;
+    assert_eq!(old_time.header("YAKt-Full"), Some("true"));
     let future = json!({"timestamp": time / 1000.0 + 3600.0}).to_string();
     assert_eq!(client.post("/client_mgmt", &future).await.json(), json!({}));
 }
 
 #[tokio::test]
-async fn changes_come_in_the_order_of_offsets() {
+async fn changes_are_ordered_by_offset() {
     let (_node, client) = Node::with_client().await;
     let start = client.get("/v1/deltas").await;
     assert_eq!((start.status, &start.json()["full"]), (200, &json!(true)));
@@ -90,36 +90,36 @@ async fn changes_come_in_the_order_of_offsets() {
     create(&client, "a").await;
     let created = create(&client, "b").await;
     register(&client, 1).await;
-    let news = client.get(&format!("/v1/deltas?after={next}")).await.json();
-    assert_eq!(told(&news), ["set topic a", "set topic b", "set broker 1"]);
-    assert_eq!(news["full"], false);
+    let delta = client.get(&format!("/v1/deltas?after={next}")).await.json();
+    assert_eq!(change_summaries(&delta), ["set topic a", "set topic b", "set broker 1"]);
+    assert_eq!(delta["full"], false);
     // Every offset that an answer holds is a cursor.
     let after_b = created.offset();
-    assert_eq!(news["changes"][1]["offset"].as_i64(), Some(after_b));
+    assert_eq!(delta["changes"][1]["offset"].as_i64(), Some(after_b));
     let rest = client.get(&format!("/v1/deltas?after={after_b}")).await.json();
-    assert_eq!(told(&rest), ["set broker 1"]);
-    let path = format!("/v1/deltas?after={}", news["next"]);
-    assert!(told(&client.get(&path).await.json()).is_empty());
+    assert_eq!(change_summaries(&rest), ["set broker 1"]);
+    let path = format!("/v1/deltas?after={}", delta["next"]);
+    assert!(change_summaries(&client.get(&path).await.json()).is_empty());
 
     // In pages, and of one kind.
     let first = client.get(&format!("/v1/deltas?after={next}&limit=1")).await.json();
-    assert_eq!(told(&first), ["set topic a"]);
+    assert_eq!(change_summaries(&first), ["set topic a"]);
     let second = client.get(&format!("/v1/deltas?after={}&limit=1", first["next"])).await.json();
-    assert_eq!(told(&second), ["set topic b"]);
+    assert_eq!(change_summaries(&second), ["set topic b"]);
     let brokers = client.get(&format!("/v1/deltas?after={next}&kinds=broker,config")).await.json();
-    assert_eq!(told(&brokers), ["set broker 1"]);
+    assert_eq!(change_summaries(&brokers), ["set broker 1"]);
 
     // By time.
     let since = client.get("/v1/deltas?since=2000-01-01T00:00:00Z&kinds=topic").await.json();
     assert_eq!(
-        (told(&since), &since["full"]),
+        (change_summaries(&since), &since["full"]),
         (vec!["set topic a".into(), "set topic b".into()], &json!(true))
     );
     let time = since["time"].as_i64().expect("a time");
     let future = client.get(&format!("/v1/deltas?since={}", time + 3_600_000)).await.json();
-    assert!(told(&future).is_empty());
+    assert!(change_summaries(&future).is_empty());
 
-    for bad in [
+    for bad_query in [
         "after=x",
         "after=1&since=1",
         "since=soon",
@@ -130,27 +130,27 @@ async fn changes_come_in_the_order_of_offsets() {
         "limit=0",
         "limit=x",
     ] {
-        assert_eq!(client.get(&format!("/v1/deltas?{bad}")).await.status, 400, "{bad}");
+        assert_eq!(client.get(&format!("/v1/deltas?{bad_query}")).await.status, 400, "{bad_query}");
     }
-    let beyond = client.get("/v1/deltas?after=1000000").await;
-    assert_eq!(beyond.status, 400);
-    assert!(beyond.body.contains("beyond the end, "), "the end is named: {beyond:?}");
+    let past_end = client.get("/v1/deltas?after=1000000").await;
+    assert_eq!(past_end.status, 400);
+    assert!(past_end.body.contains("beyond the end, "), "the end is named: {past_end:?}");
 }
 
 /// It is sent in pieces, and only an answer that is whole can be read.
 #[tokio::test]
-async fn a_long_answer_is_whole() {
+async fn large_response_is_complete() {
     const PARTITIONS: usize = 2_000;
     let (node, client) = Node::with_client().await;
     register(&client, 1).await;
     node.write(requests::create_topic("many", PARTITIONS as i32, 1), 7).await;
     let all = client.get("/v1/deltas?kinds=partition").await.json();
-    assert_eq!(told(&all).len(), PARTITIONS);
+    assert_eq!(change_summaries(&all).len(), PARTITIONS);
     assert_eq!(all["changes"][7]["value"]["topic"], "many");
 }
 
 #[tokio::test]
-async fn a_poll_waits_for_what_it_asked_for() {
+async fn long_poll_waits_for_matching_change() {
     let (node, client) = Node::with_client().await;
     let next = client.get("/v1/deltas").await.json()["next"].clone();
     let path = format!("/v1/deltas?after={next}&kinds=topic&wait=20");
@@ -162,16 +162,20 @@ async fn a_poll_waits_for_what_it_asked_for() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         create(&client, "late").await
     };
-    let (answer, _) = tokio::join!(poll, write);
-    assert_eq!(told(&answer.json()), ["set topic late"]);
+    let (response, _) = tokio::join!(poll, write);
+    assert_eq!(change_summaries(&response.json()), ["set topic late"]);
 
-    let begun = node.context.clock.ticks();
-    let answer = client.get(&format!("/v1/deltas?after={}&wait=1", answer.json()["next"])).await;
-    assert!(told(&answer.json()).is_empty() && node.context.clock.ticks().ms_since(begun) >= 1000);
+    let start = node.context.clock.ticks();
+    let response =
+        client.get(&format!("/v1/deltas?after={}&wait=1", response.json()["next"])).await;
+    assert!(
+        change_summaries(&response.json()).is_empty()
+            && node.context.clock.ticks().ms_since(start) >= 1000
+    );
 }
 
 #[tokio::test]
-async fn what_is_gone_is_reported_as_such() {
+async fn deletions_are_reported() {
     let (node, client) = Node::with_client().await;
     let id = register(&client, 1).await;
     let topic = create(&client, "Likes").await.json()["topicUUID"].clone();
@@ -183,9 +187,10 @@ async fn what_is_gone_is_reported_as_such() {
     node.write(requests::delete_topic("Likes"), 6).await;
     client.delete("/unregister_broker", &json!({"brokerId": id}).to_string()).await;
 
-    let news = client.get(&format!("/v1/deltas?after={before}&kinds=topic,partition,broker")).await;
+    let delta =
+        client.get(&format!("/v1/deltas?after={before}&kinds=topic,partition,broker")).await;
     assert_eq!(
-        told(&news.json()),
+        change_summaries(&delta.json()),
         ["delete partition Likes-0", "delete topic Likes", "delete broker 1"]
     );
     let map = client.post("/client_mgmt", &json!({"offset": before}).to_string()).await.json();

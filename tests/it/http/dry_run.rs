@@ -9,7 +9,7 @@ use yakt::controller::leader_router::RemoteLeader;
 use yakt::http::HttpContext;
 
 use super::client::Client;
-use super::node::{Node, following, leading, listening};
+use super::node::{Node, follower_context, leader_context, start_server};
 
 async fn register_brokers(client: &Client) {
     for id in [1, 2] {
@@ -26,7 +26,7 @@ fn body(api: &str, request: Value) -> String {
 }
 
 #[tokio::test]
-async fn a_plan_tells_what_would_be_done_and_does_nothing() {
+async fn plan_reports_changes_without_applying_them() {
     let (_node, client) = Node::with_client().await;
     register_brokers(&client).await;
     let topic = json!({"name": "a", "numPartitions": 2, "replication_factor": 2,
@@ -36,11 +36,14 @@ async fn a_plan_tells_what_would_be_done_and_does_nothing() {
     let plan = client.post("/v1/plan", &create).await;
     assert_eq!(plan.status, 200, "{plan:?}");
     let plan = plan.json();
-    let words = "created a: 2 partitions, 2 replicas each, retention.ms = 5";
-    assert_eq!(plan["changes"][0]["text"], words, "{plan}");
+    let expected = "created a: 2 partitions, 2 replicas each, retention.ms = 5";
+    assert_eq!(plan["changes"][0]["text"], expected, "{plan}");
     assert_eq!((&plan["records"], &plan["whole"]), (&json!(4), &json!(true)));
-    let answered = &plan["answer"]["topics"][0];
-    assert_eq!((&answered["errorCode"], &answered["numPartitions"]), (&json!(0), &json!(2)));
+    let topic_result = &plan["answer"]["topics"][0];
+    assert_eq!(
+        (&topic_result["errorCode"], &topic_result["numPartitions"]),
+        (&json!(0), &json!(2))
+    );
     let after = client.get("/v1/topics").await;
     assert_eq!((after.json(), after.offset()), (before.json(), before.offset()));
 
@@ -50,13 +53,13 @@ async fn a_plan_tells_what_would_be_done_and_does_nothing() {
 }
 
 #[tokio::test]
-async fn whatever_people_administer_a_cluster_by_can_be_planned() {
+async fn all_admin_requests_can_be_planned() {
     let (_node, client) = Node::with_client().await;
     register_brokers(&client).await;
     assert_eq!(client.create_topic("a").await.status, 200);
     let config = json!({"name": "retention.ms", "configOperation": 0, "value": "5"});
     let plain = json!({"name": "retention.ms", "value": "5"});
-    let of =
+    let resources =
         |config: &Value| json!([{"resourceType": 2, "resourceName": "a", "configs": [config]}]);
     let acl = json!({"resourceType": 2, "resourceName": "a", "principal": "User:b", "host": "*",
         "operation": 3, "permissionType": 3});
@@ -65,29 +68,29 @@ async fn whatever_people_administer_a_cluster_by_can_be_planned() {
         "ops": [{"key": "request_percentage", "value": 10.5}]});
     let password = json!({"name": "b", "mechanism": 1, "iterations": 4096, "salt": "c2FsdA==",
         "saltedPassword": "aHVudGVyMg=="});
-    let moved = json!({"name": "a", "partitions": [{"partitionIndex": 0, "replicas": [1]}]});
-    let elected = json!([{"topic": "a", "partitions": [0]}]);
+    let reassignment = json!({"name": "a", "partitions": [{"partitionIndex": 0, "replicas": [1]}]});
+    let election = json!([{"topic": "a", "partitions": [0]}]);
     let level = json!({"feature": "nope", "maxVersionLevel": 1});
     // Each with the name of what is answered, and what would be done.
     for (api, request, error, action) in [
         ("CreatePartitions", json!({"topics": [{"name": "a", "count": 3}]}), "", "partition.add"),
         ("DeleteTopics", json!({"topics": [{"name": "a"}]}), "", "topic.delete"),
         ("deletetopics", json!({"topics": [{"name": "b"}]}), "UNKNOWN_TOPIC_OR_PARTITION", ""),
-        ("IncrementalAlterConfigs", json!({"resources": of(&config)}), "", "config.set"),
-        ("AlterConfigsRequest", json!({"resources": of(&plain)}), "", "config.set"),
+        ("IncrementalAlterConfigs", json!({"resources": resources(&config)}), "", "config.set"),
+        ("AlterConfigsRequest", json!({"resources": resources(&plain)}), "", "config.set"),
         ("CreateAcls", json!({"creations": [acl]}), "SECURITY_DISABLED", ""),
         ("DeleteAcls", json!({"filters": [filter]}), "SECURITY_DISABLED", ""),
         ("AlterClientQuotas", json!({"entries": [quota]}), "", "quota.set"),
         ("AlterUserScramCredentials", json!({"upsertions": [password]}), "", "credential.set"),
         (
             "AlterPartitionReassignments",
-            json!({"topics": [moved]}),
+            json!({"topics": [reassignment]}),
             "UNKNOWN_TOPIC_OR_PARTITION",
             "",
         ),
         (
             "ElectLeaders",
-            json!({"electionType": 0, "topicPartitions": elected}),
+            json!({"electionType": 0, "topicPartitions": election}),
             "UNKNOWN_TOPIC_OR_PARTITION",
             "",
         ),
@@ -109,15 +112,15 @@ async fn whatever_people_administer_a_cluster_by_can_be_planned() {
         assert!(!plan.body.contains("aHVudGVyMg"), "{plan:?}");
         let changes = plan.json()["changes"].clone();
         assert_eq!(changes[0]["action"].as_str().unwrap_or_default(), action, "{api}: {plan:?}");
-        let wanted = if error.is_empty() { "\"errorCode\":0" } else { error };
-        assert!(plan.body.contains(wanted), "{api}: {plan:?}");
+        let expected = if error.is_empty() { "\"errorCode\":0" } else { error };
+        assert!(plan.body.contains(expected), "{api}: {plan:?}");
     }
 }
 
 #[tokio::test]
-async fn what_cannot_be_meant_is_refused_in_words() {
+async fn invalid_plan_request_is_rejected_with_reason() {
     let (_node, client) = Node::with_client().await;
-    for (api, request, words) in [
+    for (api, request, expected) in [
         ("Fetch", json!({}), "api must be one of AlterClientQuotas, "),
         ("DeleteTopics", json!([]), "request must be a JSON object."),
         ("DeleteTopics", json!({"topic": 1}), "topic is unknown: there are topics, timeoutMs."),
@@ -139,18 +142,18 @@ async fn what_cannot_be_meant_is_refused_in_words() {
         ),
     ] {
         let refused = client.post("/v1/plan", &body(api, request)).await;
-        let said = refused.json()["error"].to_string();
-        assert!(refused.status == 400 && said.contains(words), "{api}: {refused:?}");
+        let error = refused.json()["error"].to_string();
+        assert!(refused.status == 400 && error.contains(expected), "{api}: {refused:?}");
     }
 }
 
 /// The context of a leader; `is_old`: of a release that knows no plans.
-struct Behind {
+struct VersionedLeader {
     leader: HttpContext,
     is_old: bool,
 }
 
-impl RemoteLeader for Behind {
+impl RemoteLeader for VersionedLeader {
     fn send(&self, _key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         let leader = self.leader.leader.clone();
         let mut text = String::from_utf8(body.to_vec()).expect("it is JSON");
@@ -162,22 +165,23 @@ impl RemoteLeader for Behind {
 }
 
 #[tokio::test]
-async fn a_follower_has_the_leader_plan_and_an_older_one_does_nothing_of_it() {
-    let (leader, _published) = leading(|_| {}).await;
+async fn forwarded_plan_writes_nothing_on_any_version() {
+    let (leader, _published) = leader_context(|_| {}).await;
     let request = json!({"upsertions": [{"name": "b", "mechanism": 1, "iterations": 4096, "salt": "c2FsdA==",
         "saltedPassword": "aHVudGVyMg=="}]});
     for (is_old, status) in [(false, 200), (true, 400)] {
-        let (follower, published) = following(Arc::new(Behind { leader: leader.clone(), is_old }));
+        let (follower, published) =
+            follower_context(Arc::new(VersionedLeader { leader: leader.clone(), is_old }));
         let image = leader.published.borrow().image.clone();
-        published.send_modify(|now| Arc::make_mut(now).image = image.clone());
-        let node = listening(follower).await;
-        let client = Client::of(node.addresses()[0]).await;
+        published.send_modify(|state| Arc::make_mut(state).image = image.clone());
+        let node = start_server(follower).await;
+        let client = Client::connect(node.addresses()[0]).await;
         let plan =
             client.post("/v1/plan", &body("AlterUserScramCredentials", request.clone())).await;
         assert_eq!(plan.status, status, "{plan:?}");
-        let words =
+        let expected =
             if is_old { "it runs an older version" } else { "b has a new SCRAM-SHA-256 password" };
-        assert!(plan.body.contains(words), "{plan:?}");
+        assert!(plan.body.contains(expected), "{plan:?}");
         let end = leader.published.borrow().image.end_offset();
         assert_eq!(end, image.end_offset(), "nothing is written");
     }

@@ -13,15 +13,16 @@ use yakt::rules::authorize::AclOperation;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 
-use super::client::{Client, PATIENCE};
-use super::node::{Node, leading};
+use super::client::{Client, TIMEOUT};
+use super::node::{Node, leader_context};
 use super::users_fixture::{AUTHORIZED, allow, set_password, settings};
 
 /// A folder with an authority (`ca.pem`), this node (`node.pem`, and `next.pem` until 2041) and a client called `carol`.
 fn certificates() -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     let params = |name: &str, addresses: &[&str]| {
-        let addresses: Vec<String> = addresses.iter().map(|it| (*it).to_owned()).collect();
+        let addresses: Vec<String> =
+            addresses.iter().map(|address| (*address).to_owned()).collect();
         let mut params = CertificateParams::new(addresses).expect("names");
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -44,15 +45,15 @@ fn certificates() -> TempDir {
             params.not_after = rcgen::date_time_ymd(2041, 1, 1);
         }
         let signed = params.signed_by(&key, &issuer).expect("a certificate");
-        let both = format!("{}{}", key.serialize_pem(), signed.pem());
-        fs::write(folder.path().join(format!("{file}.pem")), both).expect("it is written");
+        let bundle = format!("{}{}", key.serialize_pem(), signed.pem());
+        fs::write(folder.path().join(format!("{file}.pem")), bundle).expect("it is written");
     }
     folder
 }
 
 /// A node that also listens by https, not on what counts as loopback.
 async fn node(folder: &TempDir, lines: &str) -> Node {
-    Node::with(|it| *it = with_https(folder, lines)).await
+    Node::with_settings(|config| *config = with_https(folder, lines)).await
 }
 
 fn with_https(folder: &TempDir, lines: &str) -> Settings {
@@ -64,15 +65,15 @@ fn with_https(folder: &TempDir, lines: &str) -> Settings {
 }
 
 /// The status and all that curl shows.
-async fn curl(node: &Node, folder: &TempDir, path: &str, more: &[&str]) -> (u16, String) {
+async fn curl(node: &Node, folder: &TempDir, path: &str, extra_args: &[&str]) -> (u16, String) {
     let url = format!("https://127.0.0.1:{}{path}", node.http.addresses()[1].port());
     let mut curl = Command::new("curl");
     curl.args(["-q", "-s", "-S", "-i", "--noproxy", "*", "--cacert", "ca.pem"]);
-    curl.args(more).arg(url).current_dir(folder.path());
-    let ran = tokio::task::spawn_blocking(move || curl.output());
-    let output = ran.await.expect("no panic").expect("there is curl");
+    curl.args(extra_args).arg(url).current_dir(folder.path());
+    let task = tokio::task::spawn_blocking(move || curl.output());
+    let output = task.await.expect("no panic").expect("there is curl");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let status = text.split(' ').nth(1).and_then(|it| it.parse().ok());
+    let status = text.split(' ').nth(1).and_then(|code| code.parse().ok());
     (status.unwrap_or_else(|| panic!("no answer: {text}")), text)
 }
 
@@ -83,31 +84,31 @@ async fn acls_authorize_https_requests() {
     let folder = certificates();
     let node = node(&folder, AUTHORIZED).await;
     let carol = ["-E", "carol.pem"];
-    let (status, told) = curl(&node, &folder, "/v1/quorum", &carol).await;
-    assert!(status == 403 && told.contains("User:CN=carol may not"), "{told}");
+    let (status, output) = curl(&node, &folder, "/v1/quorum", &carol).await;
+    assert!(status == 403 && output.contains("User:CN=carol may not"), "{output}");
     allow(&node, "CN=carol", AclOperation::Describe, None).await;
     assert_eq!(curl(&node, &folder, "/v1/quorum", &carol).await.0, 200);
 
     // A browser asks for a password at this answer.
-    let (status, told) = curl(&node, &folder, "/v1/quorum", &[]).await;
-    assert!(status == 401 && told.to_lowercase().contains("www-authenticate: basic"), "{told}");
-    assert!(told.contains("Log in with a client certificate"), "{told}");
+    let (status, output) = curl(&node, &folder, "/v1/quorum", &[]).await;
+    assert!(status == 401 && output.to_lowercase().contains("www-authenticate: basic"), "{output}");
+    assert!(output.contains("Log in with a client certificate"), "{output}");
     // Curl sends the password only when it is asked for.
     let root = ["--anyauth", "-u", "root:r"];
-    let (first, told) = curl(&node, &folder, "/v1/quorum", &root).await;
-    assert!(first == 401 && told.contains("HTTP/1.1 200"), "{told}");
+    let (first, output) = curl(&node, &folder, "/v1/quorum", &root).await;
+    assert!(first == 401 && output.contains("HTTP/1.1 200"), "{output}");
     assert_eq!(curl(&node, &folder, "/healthz", &[]).await.0, 200);
 
     set_password(&node, "alice", "a").await;
     let write = ["-u", "alice:a", "-d", TOPIC];
     assert_eq!(curl(&node, &folder, "/create_topic", &write).await.0, 403);
     allow(&node, "alice", AclOperation::Create, None).await;
-    let (status, told) = curl(&node, &folder, "/create_topic", &write).await;
-    assert_eq!(status, 200, "without yakt.http.writes: {told}");
+    let (status, output) = curl(&node, &folder, "/create_topic", &write).await;
+    assert_eq!(status, 200, "without yakt.http.writes: {output}");
     // A name that is given counts before the certificate.
-    let both = ["-E", "carol.pem", "-u", "alice:a"];
-    let (status, told) = curl(&node, &folder, "/v1/deltas", &both).await;
-    assert!(status == 403 && told.contains("User:alice"), "{told}");
+    let cert_and_password = ["-E", "carol.pem", "-u", "alice:a"];
+    let (status, output) = curl(&node, &folder, "/v1/deltas", &cert_and_password).await;
+    assert!(status == 403 && output.contains("User:alice"), "{output}");
 }
 
 /// The command line has the file that Kafka's tools take, and shows by HTTP what it shows to them.
@@ -127,22 +128,25 @@ async fn commands_log_in_as_kafkas_tools_do() {
         let mut yakt = Command::new(env!("CARGO_BIN_EXE_yakt"));
         yakt.args(["status", &url, "--command-config", "client.properties"]);
         yakt.current_dir(folder.path());
-        let ran = tokio::task::spawn_blocking(move || yakt.output());
-        let output = ran.await.expect("no panic").expect("it runs");
+        let task = tokio::task::spawn_blocking(move || yakt.output());
+        let output = task.await.expect("no panic").expect("it runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
-    let told = run("username=root password=r").await;
-    assert!(told.contains("node 3000 leads in epoch 1; 1 of 1 voters are up to date"), "{told}");
-    let told = run("username=root password=x").await;
+    let output = run("username=root password=r").await;
     assert!(
-        told.contains("answers 401 Unauthorized: The user or the password is wrong."),
-        "{told}"
+        output.contains("node 3000 leads in epoch 1; 1 of 1 voters are up to date"),
+        "{output}"
+    );
+    let output = run("username=root password=x").await;
+    assert!(
+        output.contains("answers 401 Unauthorized: The user or the password is wrong."),
+        "{output}"
     );
 }
 
 /// Resources that are open to all still require an authenticated principal.
 #[tokio::test]
-async fn strangers_stay_outside_although_no_acl_is_about_them() {
+async fn anonymous_clients_are_rejected_without_acls() {
     let folder = certificates();
     let lines = format!("{AUTHORIZED}allow.everyone.if.no.acl.found=true\n");
     let node = node(&folder, &lines).await;
@@ -158,49 +162,49 @@ async fn without_an_authorizer_every_authenticated_user_may_write() {
     let folder = certificates();
     let node = node(&folder, "").await;
     assert_eq!(curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
-    let (status, told) = curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await;
-    assert!(status == 401 && told.contains("unless you log in"), "{told}");
+    let (status, output) = curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await;
+    assert!(status == 401 && output.contains("unless you log in"), "{output}");
     assert_eq!(curl(&node, &folder, "/v1/quorum", &["-u", "a:b"]).await.0, 401);
     let carol = ["-E", "carol.pem", "-d", TOPIC];
     assert_eq!(curl(&node, &folder, "/create_topic", &carol).await.0, 200);
     // Kafka's requests would not give her the credentials of others either.
-    let (status, told) = curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await;
-    assert!(status == 403 && told.contains("User:CN=carol is not in super.users"), "{told}");
-    let plain = Client::of(node.address()).await;
+    let (status, output) = curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await;
+    assert!(status == 403 && output.contains("User:CN=carol is not in super.users"), "{output}");
+    let plain = Client::connect(node.address()).await;
     assert_eq!(plain.create_topic("Shares").await.status, 200, "loopback is as ever");
 }
 
 #[tokio::test]
-async fn snapshots_are_for_super_users_where_there_is_no_authorizer() {
+async fn snapshots_require_super_user_without_authorizer() {
     let folder = certificates();
     let node = node(&folder, "super.users=User:CN=carol\n").await;
-    let (status, told) = curl(&node, &folder, "/v1/snapshots/0-0", &["-E", "carol.pem"]).await;
-    assert_eq!(status, 404, "there is none of this name: {told}");
+    let (status, output) = curl(&node, &folder, "/v1/snapshots/0-0", &["-E", "carol.pem"]).await;
+    assert_eq!(status, 404, "there is none of this name: {output}");
     assert_eq!(curl(&node, &folder, "/v1/snapshots/0-0", &[]).await.0, 401);
 }
 
 /// Authenticated users, with or without an authorizer.
 #[tokio::test]
-async fn no_listener_takes_writes_where_the_key_forbids_them() {
+async fn disabled_writes_apply_to_all_listeners() {
     let folder = certificates();
     for authorizer in ["", AUTHORIZED] {
         let lines = format!("{authorizer}yakt.http.writes=false\nsuper.users=User:CN=carol\n");
         let node = node(&folder, &lines).await;
         let carol = ["-E", "carol.pem", "-d", TOPIC];
-        let (status, told) = curl(&node, &folder, "/create_topic", &carol).await;
-        assert!(status == 403 && told.contains("yakt.http.writes is false"), "{told}");
+        let (status, output) = curl(&node, &folder, "/create_topic", &carol).await;
+        assert!(status == 403 && output.contains("yakt.http.writes is false"), "{output}");
         let snapshot = curl(&node, &folder, "/v1/snapshots", &["-E", "carol.pem", "-X", "POST"]);
         assert_eq!(snapshot.await.0, 403);
         assert_eq!(curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await.0, 403);
         assert_eq!(curl(&node, &folder, "/v1/quorum", &carol[..2]).await.0, 200);
-        let plain = Client::of(node.address()).await;
+        let plain = Client::connect(node.address()).await;
         assert_eq!(plain.create_topic("Shares").await.status, 403, "nor does loopback");
     }
 }
 
 /// Where no Kafka listener authenticates its clients, Kafka wants them in super.users: that is meant for brokers.
 #[tokio::test]
-async fn an_anonymous_super_user_gives_no_access_over_https() {
+async fn anonymous_super_user_has_no_https_access() {
     let folder = certificates();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS\n";
@@ -210,39 +214,39 @@ async fn an_anonymous_super_user_gives_no_access_over_https() {
 }
 
 #[tokio::test]
-async fn a_new_certificate_is_shown_without_a_restart() {
+async fn certificate_is_reloaded_without_restart() {
     let folder = certificates();
-    let (context, published) = leading(|it| *it = with_https(&folder, "")).await;
+    let (context, published) = leader_context(|config| *config = with_https(&folder, "")).await;
     let security = ConnectionSecurity::load(&context.settings).expect("its certificates are good");
     let ports = http::bind(&context.settings).await.expect("free ports");
     let http = http::start(ports, context.clone(), security.web()).await.expect("it listens");
     let node = Node { http, context, published };
     let ends_2041 = async || {
-        let (status, told) = curl(&node, &folder, "/healthz", &["-v"]).await;
-        assert_eq!(status, 200, "{told}");
-        told.contains("2041")
+        let (status, output) = curl(&node, &folder, "/healthz", &["-v"]).await;
+        assert_eq!(status, 200, "{output}");
+        output.contains("2041")
     };
     assert!(!ends_2041().await);
     let path = |name: &str| folder.path().join(name);
     fs::rename(path("next.pem"), path("node.pem")).expect("it is replaced");
-    let news = security.refresh();
-    assert!(ends_2041().await, "{news:?}");
+    let events = security.refresh();
+    assert!(ends_2041().await, "{events:?}");
 }
 
 #[tokio::test]
-async fn an_unfinished_tls_handshake_is_closed_after_its_timeout() {
+async fn unfinished_tls_handshake_times_out() {
     let folder = certificates();
     let node = node(&folder, "").await;
     let address = node.http.addresses()[1];
-    let begun = Instant::now();
-    let mut crowd = Vec::new();
+    let start = Instant::now();
+    let mut connections = Vec::new();
     for _ in 0..200 {
-        crowd.push(TcpStream::connect(address).await.expect("it listens"));
+        connections.push(TcpStream::connect(address).await.expect("it listens"));
     }
     assert_eq!(curl(&node, &folder, "/healthz", &[]).await.0, 200, "they are in nobody's way");
-    let mut last = crowd.pop().expect("one of them");
-    let closed = tokio::time::timeout(PATIENCE, last.read_to_end(&mut Vec::new())).await;
+    let mut last = connections.pop().expect("one of them");
+    let closed = tokio::time::timeout(TIMEOUT, last.read_to_end(&mut Vec::new())).await;
     // It may be closed with bytes unread.
     let _ = closed.expect("a handshake has its time, as the head of a request has");
-    assert!(begun.elapsed().as_secs() >= 20, "others are slow, and may be");
+    assert!(start.elapsed().as_secs() >= 20, "others are slow, and may be");
 }

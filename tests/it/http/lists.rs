@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::client::{Client, raw};
+use super::client::{Client, send_raw};
 use super::node::Node;
 use super::users_fixture::{AUTHORIZED, settings};
 use crate::requests::{self, ALLOW, BROKER, DENY, READ, TOPIC};
@@ -12,9 +12,10 @@ use crate::requests::{self, ALLOW, BROKER, DENY, READ, TOPIC};
 async fn cluster() -> (Node, Client) {
     let (node, client) = Node::with_client().await;
     let post = async |path: &str, name: &str, fields: Value| {
-        let posted = client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
-        assert_eq!(posted.status, 200, "{posted:?}");
-        posted.json()
+        let response =
+            client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        response.json()
     };
     for (id, rack) in [(1, "north"), (2, "north"), (3, "south")] {
         let broker = json!({"brokerId": id, "brokerHost": "h", "brokerPort": 9092, "rackId": rack});
@@ -26,8 +27,8 @@ async fn cluster() -> (Node, Client) {
         ("single", vec![(json!([3]), json!([3]), 3)]),
     ] {
         let topic = post("/create_topic", "TopicRecord", json!({"name": name})).await;
-        for (at, (replicas, isr, leader)) in partitions.into_iter().enumerate() {
-            let partition = json!({"partitionId": at, "topicUUID": topic["topicUUID"],
+        for (index, (replicas, isr, leader)) in partitions.into_iter().enumerate() {
+            let partition = json!({"partitionId": index, "topicUUID": topic["topicUUID"],
                 "replicas": replicas, "ISR": isr, "leader": leader});
             post("/create_partition", "PartitionRecord", partition).await;
         }
@@ -37,12 +38,12 @@ async fn cluster() -> (Node, Client) {
     (node, client)
 }
 
-fn names(list: &Value, of: &str) -> Vec<String> {
-    let text = |it: &Value| match (&it["topic"], &it["partition"]) {
-        (Value::String(topic), at) => format!("{topic}-{at}"),
-        _ => it["name"].as_str().expect("a name").to_owned(),
+fn names(list: &Value, field: &str) -> Vec<String> {
+    let text = |item: &Value| match (&item["topic"], &item["partition"]) {
+        (Value::String(topic), index) => format!("{topic}-{index}"),
+        _ => item["name"].as_str().expect("a name").to_owned(),
     };
-    list[of].as_array().expect("a list").iter().map(text).collect()
+    list[field].as_array().expect("a list").iter().map(text).collect()
 }
 
 #[tokio::test]
@@ -64,49 +65,57 @@ async fn partitions_are_found_by_condition_and_broker() {
         ("topic=orders", "orders-0 orders-1"),
         ("topic=none", ""),
     ] {
-        let found = client.get(&format!("/v1/partitions?{query}")).await.json();
-        assert_eq!(names(&found, "partitions").join(" "), expected, "{query}");
-        assert_eq!(found["total"], json!(expected.split_whitespace().count()), "{query}");
+        let response = client.get(&format!("/v1/partitions?{query}")).await.json();
+        assert_eq!(names(&response, "partitions").join(" "), expected, "{query}");
+        assert_eq!(response["total"], json!(expected.split_whitespace().count()), "{query}");
     }
-    let bad = client.get("/v1/partitions?topic=orders&state=under_replicated").await.json();
-    let bad = &bad["partitions"][0];
-    assert_eq!(bad["states"], json!(["under_replicated", "at_min_isr", "not_preferred"]));
+    let under_replicated =
+        client.get("/v1/partitions?topic=orders&state=under_replicated").await.json();
+    let under_replicated = &under_replicated["partitions"][0];
+    assert_eq!(
+        under_replicated["states"],
+        json!(["under_replicated", "at_min_isr", "not_preferred"])
+    );
 
     let counted = client.get("/v1/partitions?counts=true&state=offline&topic=orders").await.json();
     let counts = json!({"under_replicated": 1, "at_min_isr": 1, "not_preferred": 1});
     assert_eq!((&counted["total"], &counted["counts"]), (&json!(0), &counts));
 
-    let (mut all, mut from) = (Vec::new(), 0);
+    let (mut partitions, mut from) = (Vec::new(), 0);
     while let Some(next) = {
         let page = client.get(&format!("/v1/partitions?limit=1&from={from}")).await.json();
-        all.extend(names(&page, "partitions"));
+        partitions.extend(names(&page, "partitions"));
         assert_eq!(page["total"], 4);
         page["next"].as_u64()
     } {
         from = next;
     }
-    assert_eq!(all.join(" "), "events-0 orders-0 orders-1 single-0");
-    for wrong in
+    assert_eq!(partitions.join(" "), "events-0 orders-0 orders-1 single-0");
+    for bad_query in
         ["state=bad", "broker=x", "broker=-1", "role=leader", "from=x", "limit=0", "counts=1"]
     {
-        assert_eq!(client.get(&format!("/v1/partitions?{wrong}")).await.status, 400, "{wrong}");
+        assert_eq!(
+            client.get(&format!("/v1/partitions?{bad_query}")).await.status,
+            400,
+            "{bad_query}"
+        );
     }
 }
 
 #[tokio::test]
-async fn a_broker_that_is_down_takes_partitions_offline() {
+async fn fenced_broker_takes_partitions_offline() {
     let (_node, client) = cluster().await;
     let brokers = client.get("/v1/brokers").await.json();
     let third = &brokers["brokers"][2];
     assert_eq!((&third["replica_count"], &third["leader_count"]), (&json!(3), &json!(1)));
-    let out_of_sync = [0, 1, 2].map(|at| &brokers["brokers"][at]["out_of_sync_count"]);
+    let out_of_sync = [0, 1, 2].map(|index| &brokers["brokers"][index]["out_of_sync_count"]);
     assert_eq!(out_of_sync, [0, 0, 1]);
     let cluster = client.get("/v1/cluster").await.json();
     assert_eq!([&cluster["not_preferred_partitions"], &cluster["reassigning_partitions"]], [1, 0]);
     let before = third["changed_at"].as_i64().expect("a time");
-    let down = json!({"name": "RegistrationChangeBrokerRecord", "fields":
+    let fence_request = json!({"name": "RegistrationChangeBrokerRecord", "fields":
         {"brokerId": third["incarnation_id"], "brokerStatus": "FENCED"}});
-    let fenced = client.post("/register_broker_change", &down.to_string()).await;
+    let fenced = client.post("/register_broker_change", &fence_request.to_string()).await;
     assert_eq!(fenced.status, 200, "{fenced:?}");
     let offline = client.get("/v1/partitions?state=offline").await.json();
     assert_eq!(names(&offline, "partitions"), ["single-0"]);
@@ -121,8 +130,8 @@ async fn a_broker_that_is_down_takes_partitions_offline() {
 async fn topics_are_sorted_and_found_by_their_settings() {
     let (_node, client) = cluster().await;
     let list = async |query: &str| {
-        let found = client.get(&format!("/v1/topics?{query}")).await.json();
-        (names(&found, "topics").join(" "), found)
+        let response = client.get(&format!("/v1/topics?{query}")).await.json();
+        (names(&response, "topics").join(" "), response)
     };
     for (query, expected) in [
         ("sort=partitions&order=desc", "orders events single"),
@@ -138,9 +147,9 @@ async fn topics_are_sorted_and_found_by_their_settings() {
     ] {
         assert_eq!(list(query).await.0, expected, "{query}");
     }
-    let (_, all) = list("limit=2").await;
-    assert_eq!((&all["total"], &all["next"]), (&json!(3), &json!("single")));
-    let (events, orders) = (&all["topics"][0], &all["topics"][1]);
+    let (_, response) = list("limit=2").await;
+    assert_eq!((&response["total"], &response["next"]), (&json!(3), &json!("single")));
+    let (events, orders) = (&response["topics"][0], &response["topics"][1]);
     assert_eq!((&events["retention_ms"], &events["config"]), (&json!(86_400_000), &json!({})));
     assert_eq!(orders["retention_ms"], 3_600_000);
     assert_eq!(orders["config"], json!({"retention.ms": "3600000"}));
@@ -148,45 +157,52 @@ async fn topics_are_sorted_and_found_by_their_settings() {
         (&orders["replication_factor"], &orders["cleanup_policy"]),
         (&json!(2), &json!("delete"))
     );
-    for wrong in ["sort=size", "order=up", "state=bad", "skip=-1", "sort=state&from=a"] {
-        assert_eq!(client.get(&format!("/v1/topics?{wrong}")).await.status, 400, "{wrong}");
+    for bad_query in ["sort=size", "order=up", "state=bad", "skip=-1", "sort=state&from=a"] {
+        assert_eq!(client.get(&format!("/v1/topics?{bad_query}")).await.status, 400, "{bad_query}");
     }
 }
 
 #[tokio::test]
-async fn configurations_say_value_default_and_source() {
+async fn configs_show_value_default_and_source() {
     let (_node, client) = cluster().await;
-    let one = async |path: &str, key: &str| {
-        let all = client.get(path).await.json();
-        let found = all["configs"].as_array().expect("configs").iter().find(|it| it["name"] == key);
-        let it = found.unwrap_or_else(|| panic!("{path} has no {key}"));
-        [it["value"].clone(), it["default"].clone(), it["source"].clone()]
+    let config_values = async |path: &str, key: &str| {
+        let response = client.get(path).await.json();
+        let entry = response["configs"]
+            .as_array()
+            .expect("configs")
+            .iter()
+            .find(|config| config["name"] == key);
+        let config = entry.unwrap_or_else(|| panic!("{path} has no {key}"));
+        [config["value"].clone(), config["default"].clone(), config["source"].clone()]
     };
     let week = json!("604800000");
     assert_eq!(
-        one("/v1/topics/orders/configs", "retention.ms").await,
+        config_values("/v1/topics/orders/configs", "retention.ms").await,
         [json!("3600000"), week.clone(), json!("DYNAMIC_TOPIC_CONFIG")]
     );
     assert_eq!(
-        one("/v1/topics/events/configs", "retention.ms").await,
+        config_values("/v1/topics/events/configs", "retention.ms").await,
         [json!("86400000"), week, json!("DYNAMIC_DEFAULT_BROKER_CONFIG")]
     );
     for broker in ["1", "default"] {
-        let set = one(&format!("/v1/brokers/{broker}/configs"), "log.retention.ms").await;
+        let values =
+            config_values(&format!("/v1/brokers/{broker}/configs"), "log.retention.ms").await;
         assert_eq!(
-            (&set[0], &set[2]),
+            (&values[0], &values[2]),
             (&json!("86400000"), &json!("DYNAMIC_DEFAULT_BROKER_CONFIG"))
         );
     }
-    for none in ["/v1/topics/none/configs", "/v1/brokers/9/configs", "/v1/brokers/x/configs"] {
-        assert_eq!(client.get(none).await.status, 404, "{none}");
+    for missing_path in
+        ["/v1/topics/none/configs", "/v1/brokers/9/configs", "/v1/brokers/x/configs"]
+    {
+        assert_eq!(client.get(missing_path).await.status, 404, "{missing_path}");
     }
 }
 
 #[tokio::test]
 async fn acls_that_apply_are_found_by_topic_and_principal() {
-    let node = Node::with(|it| *it = settings(AUTHORIZED)).await;
-    let client = Client::of(node.address()).await;
+    let node = Node::with_settings(|config| *config = settings(AUTHORIZED)).await;
+    let client = Client::connect(node.address()).await;
     let prefixed = 4;
     for (name, principal, permission, pattern) in [
         ("payments.", "User:media", ALLOW, prefixed),
@@ -198,30 +214,30 @@ async fn acls_that_apply_are_found_by_topic_and_principal() {
         request.creations[0].resource_pattern_type = pattern;
         node.write(request, 3).await;
     }
-    let found = async |query: &str| {
-        let found = client.get(&format!("/v1/acls?{query}")).await.json();
-        let text = |it: &Value| format!("{} {}", it["permission"], it["name"]).replace('"', "");
-        found["acls"].as_array().expect("acls").iter().map(text).collect::<Vec<_>>().join(", ")
+    let list_acls = async |query: &str| {
+        let response = client.get(&format!("/v1/acls?{query}")).await.json();
+        let text = |acl: &Value| format!("{} {}", acl["permission"], acl["name"]).replace('"', "");
+        response["acls"].as_array().expect("acls").iter().map(text).collect::<Vec<_>>().join(", ")
     };
-    let all = "DENY payments.events, ALLOW *, ALLOW payments.";
-    assert_eq!(found("topic=payments.events").await, all);
-    assert_eq!(found("topic=other").await, "ALLOW *");
-    assert_eq!(found("topic=payments.events&principal=User:bob").await, "ALLOW *");
+    let expected = "DENY payments.events, ALLOW *, ALLOW payments.";
+    assert_eq!(list_acls("topic=payments.events").await, expected);
+    assert_eq!(list_acls("topic=other").await, "ALLOW *");
+    assert_eq!(list_acls("topic=payments.events&principal=User:bob").await, "ALLOW *");
     assert_eq!(
-        found("principal=User:media").await,
+        list_acls("principal=User:media").await,
         "DENY payments.events, ALLOW *, ALLOW orders, ALLOW payments."
     );
-    assert_eq!(found("group=payments.events").await, "");
-    let answer = client.get("/v1/acls?limit=1").await.json();
+    assert_eq!(list_acls("group=payments.events").await, "");
+    let response = client.get("/v1/acls?limit=1").await.json();
     assert_eq!(
-        (&answer["super_users"], &answer["authorizer"]),
+        (&response["super_users"], &response["authorizer"]),
         (&json!(["User:root"]), &json!(true))
     );
     assert_eq!(client.get("/v1/acls?topic=a&group=b").await.status, 400);
 }
 
 #[tokio::test]
-async fn quotas_are_listed_and_all_lists_are_sheets() {
+async fn quotas_are_listed_and_lists_support_csv() {
     let (node, client) = cluster().await;
     node.write(requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0), 1).await;
     node.write(requests::set_quota(None, "consumer_byte_rate", 2048.0), 1).await;
@@ -235,8 +251,8 @@ async fn quotas_are_listed_and_all_lists_are_sheets() {
         ("/v1/topics", 4, ",retention.ms=3600000"),
         ("/v1/users", 1, "user,mechanism,iterations"),
     ] {
-        let sheet = raw(node.address(), "GET", &format!("{path}?format=csv"), &[], "").await;
-        assert_eq!(sheet.body.lines().count(), rows, "{sheet:?}");
-        assert!(sheet.body.contains(line), "{sheet:?}");
+        let csv = send_raw(node.address(), "GET", &format!("{path}?format=csv"), &[], "").await;
+        assert_eq!(csv.body.lines().count(), rows, "{csv:?}");
+        assert!(csv.body.contains(line), "{csv:?}");
     }
 }

@@ -90,7 +90,7 @@ const ATTRIBUTES: &[(&str, &str)] = &[
 ];
 
 /// What an operator asks first.
-const OWN: &[&str] = &[
+const NODE_METRICS: &[&str] = &[
     "yakt_build_info",
     "yakt_disk_used_bytes",
     "process_cpu_seconds_total",
@@ -114,21 +114,21 @@ pub(super) async fn use_a_quota(node: &Node) {
 }
 
 #[tokio::test]
-async fn a_node_that_is_no_voter_reports_itself_as_an_observer() {
+async fn non_voter_reports_observer_state() {
     let node = Node::start().await;
-    node.published.send_modify(|now| {
-        let quorum = &mut std::sync::Arc::make_mut(now).quorum;
+    node.published.send_modify(|state| {
+        let quorum = &mut std::sync::Arc::make_mut(state).quorum;
         quorum.voters = Default::default();
         (quorum.leader, quorum.active) = (Some(BrokerId(3001)), false);
     });
-    let client = Client::of(node.address()).await;
+    let client = Client::connect(node.address()).await;
     let page = client.get("/metrics").await.body;
     assert!(page.contains("current_state{current_state=\"observer\"} 1"), "{page}");
     assert_eq!(client.get("/get_node_info").await.json()["role"], "learner");
 }
 
 #[tokio::test]
-async fn everything_kafkas_controllers_tell_is_there_in_both_spellings() {
+async fn kafka_metrics_are_exposed_in_both_spellings() {
     let (node, client) = Node::with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
     client.post("/register_broker", &broker).await;
@@ -139,38 +139,40 @@ async fn everything_kafkas_controllers_tell_is_there_in_both_spellings() {
     metrics.api(3).time.note_us(1500);
 
     let page = client.get("/metrics").await;
-    assert!(page.header("content-type").is_some_and(|it| it.starts_with("text/plain")));
+    assert!(page.header("content-type").is_some_and(|value| value.starts_with("text/plain")));
     let names: Vec<_> = page
         .body
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.split(['{', ' ']).next())
         .collect();
-    let mut wanted: Vec<String> =
-        MUTATIONS.iter().chain(OWN).map(|name| (*name).to_owned()).collect();
+    let mut expected: Vec<String> =
+        MUTATIONS.iter().chain(NODE_METRICS).map(|name| (*name).to_owned()).collect();
     for name in GAUGES {
-        wanted.extend([(*name).to_owned(), format!("{name}_value")]);
+        expected.extend([(*name).to_owned(), format!("{name}_value")]);
     }
     for name in METERS {
-        wanted.extend([format!("{name}_total"), format!("{name}persec_count")]);
+        expected.extend([format!("{name}_total"), format!("{name}persec_count")]);
     }
     for name in HISTOGRAMS {
-        wanted.push((*name).to_owned());
-        wanted.extend(["count", "99thpercentile", "mean", "max"].map(|it| format!("{name}_{it}")));
+        expected.push((*name).to_owned());
+        expected.extend(
+            ["count", "99thpercentile", "mean", "max"].map(|suffix| format!("{name}_{suffix}")),
+        );
     }
     for (kind, name) in ATTRIBUTES {
-        wanted.push(format!("kafka_server_{kind}_{name}"));
-        wanted.push(format!("kafka_server_{}_{name}", kind.replace('_', "")));
+        expected.push(format!("kafka_server_{kind}_{name}"));
+        expected.push(format!("kafka_server_{}_{name}", kind.replace('_', "")));
     }
-    let missing: Vec<_> = wanted.iter().filter(|name| !names.contains(&name.as_str())).collect();
+    let missing: Vec<_> = expected.iter().filter(|name| !names.contains(&name.as_str())).collect();
     assert!(missing.is_empty(), "{missing:?} in\n{}", page.body);
     let dashboard = include_str!("../../../packaging/grafana.json");
     let name = regex::Regex::new("(?:kafka|yakt|process)_[a-z_]+").expect("a pattern");
-    let mut asked = name.find_iter(dashboard).map(|it| it.as_str()).peekable();
-    assert!(asked.peek().is_some());
+    let mut queried = name.find_iter(dashboard).map(|matched| matched.as_str()).peekable();
+    assert!(queried.peek().is_some());
     // This node has no disk.
-    let is_told = |name: &&str| names.contains(name) || name.starts_with("yakt_disk_");
-    let missing: Vec<_> = asked.filter(|name| !is_told(name)).collect();
+    let is_exposed = |name: &&str| names.contains(name) || name.starts_with("yakt_disk_");
+    let missing: Vec<_> = queried.filter(|name| !is_exposed(name)).collect();
     assert!(missing.is_empty(), "the dashboard asks for {missing:?}");
 
     for line in [
@@ -185,15 +187,21 @@ async fn everything_kafkas_controllers_tell_is_there_in_both_spellings() {
         "yakt_problems{name=\"offline_partitions\",severity=\"critical\"} 0",
         "yakt_voter_lag_records{voter=\"3000\"} 0",
     ] {
-        assert!(page.body.lines().any(|it| it == line), "{line} is not in\n{}", page.body);
+        assert!(
+            page.body.lines().any(|page_line| page_line == line),
+            "{line} is not in\n{}",
+            page.body
+        );
     }
     // Every name says what it is.
-    let about = page.body.lines().filter_map(|line| line.strip_prefix("# HELP "));
-    let about: std::collections::BTreeMap<_, _> =
-        about.filter_map(|line| line.split_once(' ')).collect();
-    let mute: Vec<_> =
-        names.iter().filter(|name| about.get(*name).is_none_or(|it| it.len() < 5)).collect();
-    assert!(mute.is_empty(), "{mute:?} have no HELP");
+    let help_texts = page.body.lines().filter_map(|line| line.strip_prefix("# HELP "));
+    let help_texts: std::collections::BTreeMap<_, _> =
+        help_texts.filter_map(|line| line.split_once(' ')).collect();
+    let undocumented: Vec<_> = names
+        .iter()
+        .filter(|name| help_texts.get(*name).is_none_or(|help| help.len() < 5))
+        .collect();
+    assert!(undocumented.is_empty(), "{undocumented:?} have no HELP");
     // The format wants all series of a name together, behind one TYPE line.
     let types: Vec<_> = page.body.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let distinct: std::collections::BTreeSet<_> = types.iter().collect();

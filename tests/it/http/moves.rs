@@ -5,7 +5,7 @@ use serde_json::json;
 use super::node::Node;
 
 #[tokio::test]
-async fn a_decommission_is_planned_begun_paused_and_cancelled() {
+async fn decommission_is_planned_started_paused_and_cancelled() {
     let (node, client) = Node::with_client().await;
     tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}});
@@ -20,9 +20,12 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
         (&json!("blocked"), &json!(2_000_000)),
         "{plan}"
     );
-    let read = client.get("/v1/moves/plan?decommission=1").await.json();
-    assert_eq!((&read["state"], &read["brokers"]), (&plan["state"], &plan["brokers"]));
-    for (method, path, status, words) in [
+    let fetched_plan = client.get("/v1/moves/plan?decommission=1").await.json();
+    assert_eq!(
+        (&fetched_plan["state"], &fetched_plan["brokers"]),
+        (&plan["state"], &plan["brokers"])
+    );
+    for (method, path, status, expected) in [
         ("GET", "/v1/moves/plan?decommission=9", 404, "Broker 9 is not registered"),
         ("GET", "/v1/moves/plan?decommission=one", 400, "id of a broker"),
         (
@@ -57,10 +60,10 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
         ("POST", "/v1/moves?paused=true", 400, "No decommission or rebalance"),
         ("POST", "/v1/moves", 400, "paused or throttle"),
     ] {
-        let answer = client.call(method, path, "").await;
+        let response = client.call(method, path, "").await;
         assert!(
-            answer.status == status && answer.json()["error"].to_string().contains(words),
-            "{path}: {answer:?}"
+            response.status == status && response.json()["error"].to_string().contains(expected),
+            "{path}: {response:?}"
         );
     }
     assert_eq!(
@@ -100,7 +103,7 @@ async fn a_decommission_is_planned_begun_paused_and_cancelled() {
 }
 
 #[tokio::test]
-async fn a_replication_factor_is_planned_begun_and_cancelled() {
+async fn replication_factor_change_is_planned_and_cancelled() {
     let (node, client) = Node::with_client().await;
     tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
     for id in 1..=3 {
@@ -123,9 +126,9 @@ async fn a_replication_factor_is_planned_begun_and_cancelled() {
     );
     assert_eq!(client.get("/v1/moves").await.json()["state"], "idle");
 
-    let begun = client.post(&path("factor=3&force=true"), "").await.json();
+    let started = client.post(&path("factor=3&force=true"), "").await.json();
     assert_eq!(
-        (&begun["state"], &begun["operations"][0]),
+        (&started["state"], &started["operations"][0]),
         (&json!("blocked"), &json!("change of the replication factor of a to 3"))
     );
     assert_eq!(client.delete("/v1/replication-factor?topics=a", "").await.json()["state"], "idle");

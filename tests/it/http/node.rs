@@ -44,20 +44,20 @@ pub(super) struct Node {
 impl Node {
     /// Leads a quorum of one, formatted and activated.
     pub(super) async fn start() -> Self {
-        Self::with(|_| {}).await
+        Self::with_settings(|_| {}).await
     }
 
     /// The same, and a client of it.
     pub(super) async fn with_client() -> (Self, Client) {
         let node = Self::start().await;
-        let client = Client::of(node.address()).await;
+        let client = Client::connect(node.address()).await;
         (node, client)
     }
 
     /// The same with other settings.
-    pub(super) async fn with(edit: impl FnOnce(&mut Settings)) -> Self {
-        let (context, published) = leading(edit).await;
-        let http = listening(context.clone()).await;
+    pub(super) async fn with_settings(edit: impl FnOnce(&mut Settings)) -> Self {
+        let (context, published) = leader_context(edit).await;
+        let http = start_server(context.clone()).await;
         Self { http, context, published }
     }
 
@@ -70,14 +70,14 @@ impl Node {
         let api = ApiKey::try_from(R::KEY).expect("a request has an API");
         let (caller, source) = (Arc::new(Caller::internal()), ChangeSource::Kafka(api));
         let reply = self.context.mailbox.submit(erase(request), caller, source, version);
-        let replied = reply.await.expect("the controller runs");
-        let refusal = replied.result.err().map(|(refusal, _)| refusal);
+        let completed = reply.await.expect("the controller runs");
+        let refusal = completed.result.err().map(|(refusal, _)| refusal);
         assert_eq!(refusal, None);
     }
 }
 
 /// The listener over this context.
-pub(super) async fn listening(context: HttpContext) -> HttpServer {
+pub(super) async fn start_server(context: HttpContext) -> HttpServer {
     let ports = http::bind(&context.settings).await.expect("a free port");
     let security =
         ConnectionSecurity::load(&context.settings).expect("its certificates are good").web();
@@ -85,7 +85,7 @@ pub(super) async fn listening(context: HttpContext) -> HttpServer {
 }
 
 /// The context of a leader, without the listener.
-pub(super) async fn leading(
+pub(super) async fn leader_context(
     edit: impl FnOnce(&mut Settings),
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
     let settings = settings(edit);
@@ -93,44 +93,44 @@ pub(super) async fn leading(
     let quorum = view(&settings, true);
     let log = Arc::new(MemoryLog::default());
     let tail = MetadataLog::new(0, [], Arc::clone(&log) as Arc<dyn LogHistory>);
-    let first = PublishedState { quorum, log: tail, ..PublishedState::default() };
-    let (published, watching) = watch::channel(Arc::new(first));
-    let memory = Memory { published: published.clone(), events: Mutex::new(events), log };
-    let memory = Arc::new(memory);
+    let initial = PublishedState { quorum, log: tail, ..PublishedState::default() };
+    let (published, state_receiver) = watch::channel(Arc::new(initial));
+    let raft = MemoryQuorum { published: published.clone(), events: Mutex::new(events), log };
+    let raft = Arc::new(raft);
     let (controller, handle) =
-        start_controller(&settings, Arc::clone(&memory) as Arc<dyn RaftClient>, receiver);
-    memory.say(QuorumEvent::Voters(vec![voter()]));
-    memory.say(QuorumEvent::Leading { epoch: 1, image: Default::default() });
-    let context = context(settings, handle, watching, Arc::new(NoLeader));
+        start_controller(&settings, Arc::clone(&raft) as Arc<dyn RaftClient>, receiver);
+    raft.send_event(QuorumEvent::Voters(vec![voter()]));
+    raft.send_event(QuorumEvent::Leading { epoch: 1, image: Default::default() });
+    let context = context(settings, handle, state_receiver, Arc::new(NoLeader));
     tokio::spawn(controller.with_observers(Arc::clone(context.feed.observers())).run());
     let mut activated = context.published.clone();
     let is_activated =
-        |now: &Arc<PublishedState>| now.image.features().metadata_version().is_some();
+        |state: &Arc<PublishedState>| state.image.features().metadata_version().is_some();
     activated.wait_for(is_activated).await.expect("the controller activates");
     (context, published)
 }
 
 /// The context of a node that follows, with this way to its leader. Nothing moves its state by itself.
-pub(super) fn following(
-    elsewhere: Arc<dyn RemoteLeader>,
+pub(super) fn follower_context(
+    remote_leader: Arc<dyn RemoteLeader>,
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
-    following_as(elsewhere, |_| {})
+    follower_context_with(remote_leader, |_| {})
 }
 
 /// The same with other settings.
-pub(super) fn following_as(
-    elsewhere: Arc<dyn RemoteLeader>,
+pub(super) fn follower_context_with(
+    remote_leader: Arc<dyn RemoteLeader>,
     edit: impl FnOnce(&mut Settings),
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
     let settings = settings(edit);
     let (events, receiver) = mpsc::unbounded_channel();
-    let first = PublishedState { quorum: view(&settings, false), ..PublishedState::default() };
-    let (published, watching) = watch::channel(Arc::new(first));
+    let initial = PublishedState { quorum: view(&settings, false), ..PublishedState::default() };
+    let (published, state_receiver) = watch::channel(Arc::new(initial));
     let (log, events) = (Arc::default(), Mutex::new(events));
-    let memory = Memory { published: published.clone(), events, log };
-    let (controller, handle) = start_controller(&settings, Arc::new(memory), receiver);
+    let raft = MemoryQuorum { published: published.clone(), events, log };
+    let (controller, handle) = start_controller(&settings, Arc::new(raft), receiver);
     tokio::spawn(controller.run());
-    (context(settings, handle, watching, elsewhere), published)
+    (context(settings, handle, state_receiver, remote_leader), published)
 }
 
 fn settings(edit: impl FnOnce(&mut Settings)) -> Settings {
@@ -147,34 +147,38 @@ fn settings(edit: impl FnOnce(&mut Settings)) -> Settings {
 
 fn start_controller(
     settings: &Settings,
-    propose: Arc<dyn RaftClient>,
+    raft_client: Arc<dyn RaftClient>,
     events: mpsc::UnboundedReceiver<QuorumEvent>,
 ) -> (ControllerLoop, ControllerHandle) {
-    let core =
-        QuorumController::new(Arc::new(settings.clone()), crate::seeds(), RandomSource::seeded(7));
-    ControllerLoop::new(core, Arc::new(SystemClock::new()), propose, events)
+    let controller = QuorumController::new(
+        Arc::new(settings.clone()),
+        crate::bootstrap_records(),
+        RandomSource::seeded(7),
+    );
+    ControllerLoop::new(controller, Arc::new(SystemClock::new()), raft_client, events)
 }
 
 fn context(
     settings: Settings,
     mailbox: ControllerHandle,
     published: watch::Receiver<Arc<PublishedState>>,
-    elsewhere: Arc<dyn RemoteLeader>,
+    remote_leader: Arc<dyn RemoteLeader>,
 ) -> HttpContext {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let feed = FetchServer::new(published.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
+    let fetch_server =
+        FetchServer::new(published.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
     let settings = Arc::new(settings);
     let leader = LeaderRouter {
         moves: MoveService::new(Arc::clone(&clock), None),
         published: published.clone(),
         mailbox: Arc::new(mailbox.clone()),
         quorum: Arc::new(NoLeader),
-        remote_leader: elsewhere,
+        remote_leader,
         settings: Arc::clone(&settings),
     };
     let metrics = Arc::new(Metrics::default());
     let health = Arc::new(HealthMonitor::new(
-        feed.clone(),
+        fetch_server.clone(),
         published.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
@@ -182,7 +186,7 @@ fn context(
     ));
     HttpContext {
         published,
-        feed,
+        feed: fetch_server,
         leader,
         mailbox,
         snapshots: Arc::new(NoSnapshots),
@@ -199,19 +203,19 @@ fn voter() -> Voter {
     Voter { id: BrokerId(3000), directory_id: Uuid::from_u128(3000), endpoints: vec![endpoint] }
 }
 
-fn view(settings: &Settings, leads: bool) -> QuorumView {
+fn view(settings: &Settings, is_leader: bool) -> QuorumView {
     QuorumView {
         node_id: settings.node_id.0,
         epoch: 1,
-        leader: Some(BrokerId(if leads { settings.node_id.0 } else { 3001 })),
-        active: leads,
+        leader: Some(BrokerId(if is_leader { settings.node_id.0 } else { 3001 })),
+        active: is_leader,
         voters: Arc::new(vec![voter()]),
         ..QuorumView::default()
     }
 }
 
 /// The quorum.
-struct Memory {
+struct MemoryQuorum {
     published: watch::Sender<Arc<PublishedState>>,
     events: Mutex<mpsc::UnboundedSender<QuorumEvent>>,
     log: Arc<MemoryLog>,
@@ -222,29 +226,32 @@ struct Memory {
 struct MemoryLog(Mutex<Vec<LoggedBatch>>);
 
 impl MemoryLog {
-    fn behind(&self, offset: i64) -> Vec<LoggedBatch> {
+    fn batches_after(&self, offset: i64) -> Vec<LoggedBatch> {
         let log = self.0.lock().expect("no test panics with it");
-        log.iter().filter(|it| it.batch.next_offset() > offset).cloned().collect()
+        log.iter().filter(|logged| logged.batch.next_offset() > offset).cloned().collect()
     }
 }
 
 impl LogHistory for MemoryLog {
     fn read(&self, offset: i64, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
-        Ok(self.logged(offset, bytes_max)?.into_iter().map(|it| it.batch).collect())
+        Ok(self.logged(offset, bytes_max)?.into_iter().map(|logged| logged.batch).collect())
     }
     /// One after another, so that a reader needs several requests.
     fn logged(&self, offset: i64, _bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>> {
-        let next = self.behind(offset).into_iter().next();
-        next.map(|it| vec![it]).ok_or_else(|| anyhow::anyhow!("{offset} is not there"))
+        let next = self.batches_after(offset).into_iter().next();
+        next.map(|logged| vec![logged]).ok_or_else(|| anyhow::anyhow!("{offset} is not there"))
     }
     fn back(&self, offset: i64, _bytes: u64) -> i64 {
-        let log = self.behind(-1);
-        let before = log.iter().rev().find(|it| it.batch.base_offset() < offset);
-        before.map_or(0, |it| it.batch.base_offset())
+        let log = self.batches_after(-1);
+        let before = log.iter().rev().find(|logged| logged.batch.base_offset() < offset);
+        before.map_or(0, |logged| logged.batch.base_offset())
     }
     fn offset_for_time(&self, time: i64) -> anyhow::Result<Option<i64>> {
-        let log = self.behind(-1);
-        Ok(log.iter().find(|it| it.batch.time() >= time).map(|it| it.batch.base_offset()))
+        let log = self.batches_after(-1);
+        Ok(log
+            .iter()
+            .find(|logged| logged.batch.time() >= time)
+            .map(|logged| logged.batch.base_offset()))
     }
     fn first_offset(&self) -> i64 {
         0
@@ -257,28 +264,28 @@ impl LogHistory for MemoryLog {
     }
 }
 
-impl Memory {
-    fn say(&self, event: QuorumEvent) {
+impl MemoryQuorum {
+    fn send_event(&self, event: QuorumEvent) {
         let _ = self.events.lock().expect("no test panics with it").send(event);
     }
 }
 
-impl RaftClient for Memory {
+impl RaftClient for MemoryQuorum {
     fn propose(&self, proposal: Proposal) {
         let Proposal { batch, sessionless, origins, .. } = proposal.clone();
         let logged = LoggedBatch { batch: batch.clone(), sessionless, origins };
         self.log.0.lock().expect("no test panics with it").push(logged);
-        self.published.send_modify(|now| {
-            let (image, mut tail) = (proposal.after.clone(), now.log.clone());
+        self.published.send_modify(|state| {
+            let (image, mut tail) = (proposal.after.clone(), state.log.clone());
             tail.push(batch);
-            *now = Arc::new(PublishedState { image, log: tail, ..PublishedState::clone(now) });
+            *state = Arc::new(PublishedState { image, log: tail, ..PublishedState::clone(state) });
         });
         let (ticket, outcome) = (proposal.ticket, ProposalOutcome::Applied);
-        self.say(QuorumEvent::Outcome { ticket, outcome });
+        self.send_event(QuorumEvent::Outcome { ticket, outcome });
     }
     fn barrier(&self, epoch: i32) {
         let image = Some(self.published.borrow().image.clone());
-        self.say(QuorumEvent::Barrier { epoch, image });
+        self.send_event(QuorumEvent::Barrier { epoch, image });
     }
     fn resign(&self, _epoch: i32) {}
     fn add_voter(&self, _voter: Voter) -> BoxedFuture<Result<(), Refusal>> {

@@ -22,60 +22,60 @@ fn envelope(name: &str, fields: Value) -> String {
 /// Posts, expects this status, and gives back the answer.
 async fn post(client: &Client, path: &str, body: impl ToString, status: u16) -> Value {
     let body = body.to_string();
-    let answer = client.post(path, &body).await;
-    assert_eq!(answer.status, status, "{path} {body}: {answer:?}");
-    answer.json()
+    let response = client.post(path, &body).await;
+    assert_eq!(response.status, status, "{path} {body}: {response:?}");
+    response.json()
 }
 
 #[tokio::test]
-async fn the_originals_own_client_goes_on_working() {
+async fn original_client_still_works() {
     let (mut node, client) = Node::with_client().await;
     node_info(&client).await;
-    let [_, one] = brokers(&client).await;
+    let [_, broker_1] = brokers(&client).await;
     let topics = topics(&client).await;
     partitions(&client, &topics).await;
     replicas(&client).await;
-    producers(&client, &one).await;
-    changes(&client, &one).await;
-    unregistering(&client, &one).await;
-    deltas(&client, &one).await;
+    producers(&client, &broker_1).await;
+    changes(&client, &broker_1).await;
+    unregister(&client, &broker_1).await;
+    deltas(&client, &broker_1).await;
     node.http.stop().await;
 }
 
 async fn node_info(client: &Client) {
     let info = client.get("/get_node_info").await.json();
-    let expect = json!({
+    let expected = json!({
         "nid": 3000, "ip": "127.0.0.1", "port": 9093, "role": "leader", "leader": 3000, "term": 1,
     });
-    assert_eq!(info, expect);
+    assert_eq!(info, expected);
 }
 
 /// Register 0, register 1, 1 again; active brokers, broker by id.
 async fn brokers(client: &Client) -> [Value; 2] {
-    let zero = post(client, "/register_broker", broker(0, "8000"), 200).await;
-    let one = post(client, "/register", broker(1, "8001"), 200).await;
-    assert_eq!(one["brokerId"], 1);
+    let broker_0 = post(client, "/register_broker", broker(0, "8000"), 200).await;
+    let broker_1 = post(client, "/register", broker(1, "8001"), 200).await;
+    assert_eq!(broker_1["brokerId"], 1);
     post(client, "/register_broker", broker(1, "8001"), 400).await;
 
-    let ids = [zero["internalUUID"].clone(), one["internalUUID"].clone()];
+    let ids = [broker_0["internalUUID"].clone(), broker_1["internalUUID"].clone()];
     for spelling in ["/get_active_brokers", "/get_all_active_brokers"] {
         let active = client.get(spelling).await.json();
         assert_eq!(active["active_brokers_ids"], json!(ids));
     }
     let by_id = json!({"internalUUID": ids[1]});
     let record = post(client, "/get_broker_by_id", by_id, 200).await;
-    let named = (&record["type"], &record["name"]);
-    assert_eq!(named, (&json!("metadata"), &json!("RegisterBrokerRecord")));
-    let expect = json!({
+    let type_and_name = (&record["type"], &record["name"]);
+    assert_eq!(type_and_name, (&json!("metadata"), &json!("RegisterBrokerRecord")));
+    let expected = json!({
         "internalUUID": ids[1], "brokerId": 1, "brokerHost": "127.0.0.1", "brokerPort": 8001,
         "securityProtocol": "PLAINTEXT", "brokerStatus": "ALIVE", "rackId": null, "epoch": 0,
         "brokerEpoch": record["fields"]["brokerEpoch"],
     });
-    assert_eq!(record["fields"], expect);
+    assert_eq!(record["fields"], expected);
     let seconds = record["timestamp"].as_f64().expect("seconds");
     assert!(seconds > 1.7e9, "the time is the server's");
-    let nobody = r#"{"internalUUID": "nobody"}"#;
-    for (body, status) in [(nobody, 404), ("{}", 400), ("[]", 400), ("x", 400)] {
+    let unknown_broker = r#"{"internalUUID": "nobody"}"#;
+    for (body, status) in [(unknown_broker, 404), ("{}", 400), ("[]", 400), ("x", 400)] {
         post(client, "/get_broker_by_id", body, status).await;
     }
     ids
@@ -94,8 +94,8 @@ async fn topics(client: &Client) -> [Value; 2] {
     post(client, "/create_topic", duplicate, 400).await;
     let likes = json!({"topic_name": "Likes"});
     let topic = post(client, "/get_topic_by_name", likes, 200).await;
-    let expect = json!({"name": "Likes", "topicUUID": ids[0]});
-    assert_eq!(topic["fields"], expect);
+    let expected = json!({"name": "Likes", "topicUUID": ids[0]});
+    assert_eq!(topic["fields"], expected);
     post(client, "/get_topic_by_name", json!({"topic_name": "Nope"}), 404).await;
     ids
 }
@@ -110,18 +110,18 @@ async fn partitions(client: &Client, [likes, comments]: &[Value; 2]) {
         envelope("PartitionRecord", fields)
     };
     let unknown = json!("AAAAAAAAAAAAAAAAAAAAZQ");
-    let nowhere = partition(&unknown, json!([0]), json!([0]), json!("0"));
-    post(client, "/create_partition", nowhere, 404).await;
-    let good = partition(likes, json!([0, "1"]), json!([0, 1]), json!("1"));
-    let created = post(client, "/create_partition", &good, 200).await;
+    let unknown_topic = partition(&unknown, json!([0]), json!([0]), json!("0"));
+    post(client, "/create_partition", unknown_topic, 404).await;
+    let valid = partition(likes, json!([0, "1"]), json!([0, 1]), json!("1"));
+    let created = post(client, "/create_partition", &valid, 200).await;
     assert_eq!(created, json!({"partitionId": 0}));
-    for bad in [
-        good,
+    for invalid in [
+        valid,
         partition(comments, json!([0, 5]), json!([0]), json!("")),
         partition(comments, json!([0]), json!([1]), json!("")),
         partition(comments, json!([0, 1]), json!([0]), json!(1)),
     ] {
-        post(client, "/create_partition", bad, 400).await;
+        post(client, "/create_partition", invalid, 400).await;
     }
 }
 
@@ -133,8 +133,8 @@ async fn replicas(client: &Client) {
         [("/add_replica", "addingReplicas"), ("/remove_replica", "removingReplicas")]
     {
         let body = envelope("PartitionRecord", json!({"partitionId": 0, field: 2}));
-        let answer = post(client, path, body, 200).await;
-        assert_eq!(answer, json!({"partitionId": 0}), "{path}");
+        let response = post(client, path, body, 200).await;
+        assert_eq!(response, json!({"partitionId": 0}), "{path}");
         let all = post(client, "/broker_mgmt", json!({"timestamp": 0}), 200).await;
         after.push(all["PartitionRecord:Likes-0"]["fields"].clone());
     }
@@ -153,8 +153,8 @@ async fn producers(client: &Client, broker: &Value) {
     let readme = envelope("ProducerIDsRecord", json!({"brokerId": broker}));
     let recorded = post(client, "/register_producer", readme, 200).await;
     assert_eq!(recorded["producerId"], 1000);
-    let nobody = envelope("ProducerIdsRecord", json!({"brokerId": "nobody"}));
-    post(client, "/record_producer", nobody, 404).await;
+    let unknown_broker = envelope("ProducerIdsRecord", json!({"brokerId": "nobody"}));
+    post(client, "/record_producer", unknown_broker, 404).await;
 }
 
 /// Changes a broker, then tries to change an unknown one.
@@ -168,12 +168,12 @@ async fn changes(client: &Client, broker: &Value) {
     };
     let path = "/register_broker_change";
     let changed = post(client, path, change(broker, "FENCED"), 200).await;
-    let expect = json!({
+    let expected = json!({
         "internalUUID": broker, "brokerId": 1, "brokerHost": "h", "brokerPort": 9999,
         "securityProtocol": "SSL", "brokerStatus": "FENCED", "rackId": null, "epoch": 1,
         "brokerEpoch": changed["fields"]["brokerEpoch"],
     });
-    assert_eq!(changed["fields"], expect);
+    assert_eq!(changed["fields"], expected);
     post(client, path, change(&json!("x"), "ALIVE"), 404).await;
     post(client, path, change(broker, "SLEEPY"), 400).await;
     let (route, readme) =
@@ -184,14 +184,14 @@ async fn changes(client: &Client, broker: &Value) {
 }
 
 /// Unregister: the broker is CLOSED and keeps its record, and its id is free.
-async fn unregistering(client: &Client, id: &Value) {
+async fn unregister(client: &Client, id: &Value) {
     let delete = async |body: Value, status: u16| {
-        let answer = client.delete("/unregister_broker", &body.to_string()).await;
-        assert_eq!(answer.status, status, "{answer:?}");
-        answer.json()
+        let response = client.delete("/unregister_broker", &body.to_string()).await;
+        assert_eq!(response.status, status, "{response:?}");
+        response.json()
     };
-    let gone = delete(json!({"brokerId": id}), 200).await;
-    let message = gone["message"].as_str().expect("a message");
+    let response = delete(json!({"brokerId": id}), 200).await;
+    let message = response["message"].as_str().expect("a message");
     assert!(message.contains("CLOSED"), "{message}");
     let record = post(client, "/get_broker_by_id", json!({"internalUUID": id}), 200).await;
     assert_eq!(record["fields"]["brokerStatus"], "CLOSED");
@@ -213,17 +213,17 @@ async fn deltas(client: &Client, closed: &Value) {
     assert!(clients.get("TopicRecord:Comments").is_some(), "{clients}");
     assert!(clients.get("ProducerIdsRecord:1000").is_none(), "{clients}");
     let end = client.get("/get_node_info").await.offset();
-    let now = json!({"offset": end});
-    assert_eq!(post(client, "/broker_mgmt", &now, 200).await, json!({}));
+    let request = json!({"offset": end});
+    assert_eq!(post(client, "/broker_mgmt", &request, 200).await, json!({}));
     let body = envelope("TopicRecord", json!({"name": "Shares"}));
     post(client, "/create_topic", body, 200).await;
-    let news = post(client, "/client_mgmt", &now, 200).await;
-    let keys: Vec<_> = news.as_object().expect("a map").keys().collect();
+    let delta = post(client, "/client_mgmt", &request, 200).await;
+    let keys: Vec<_> = delta.as_object().expect("a map").keys().collect();
     assert_eq!(keys, ["TopicRecord:Shares"]);
 }
 
 #[tokio::test]
-async fn a_registration_by_frame_takes_the_place_of_one_over_http() {
+async fn kafka_registration_replaces_http_registration() {
     let (node, client) = Node::with_client().await;
     let old =
         post(&client, "/register_broker", broker(1, "8001"), 200).await["internalUUID"].clone();
@@ -244,10 +244,11 @@ async fn a_registration_by_frame_takes_the_place_of_one_over_http() {
 }
 
 #[tokio::test]
-async fn a_node_never_gives_a_wildcard_for_its_address() {
+async fn node_info_never_returns_wildcard_address() {
     for host in ["", "0.0.0.0"] {
-        let node = Node::with(|settings| settings.listeners[0].host = host.to_owned()).await;
-        let info = Client::of(node.address()).await.get("/get_node_info").await.json();
+        let node =
+            Node::with_settings(|settings| settings.listeners[0].host = host.to_owned()).await;
+        let info = Client::connect(node.address()).await.get("/get_node_info").await.json();
         assert_eq!(
             (&info["ip"], &info["port"]),
             (&json!(yakt::sockets::host_name()), &json!(9093))
@@ -256,7 +257,7 @@ async fn a_node_never_gives_a_wildcard_for_its_address() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_said_with_400() {
+async fn invalid_requests_return_400() {
     let (_node, client) = Node::with_client().await;
     let cases = [
         ("/register_broker", envelope("TopicRecord", json!({"brokerId": 1}))),
@@ -298,14 +299,14 @@ async fn what_is_wrong_is_said_with_400() {
         ("/client_mgmt", r#"{"offset": 1000000}"#.to_owned()),
     ];
     for (path, body) in cases {
-        let answer = client.post(path, &body).await;
-        assert_eq!(answer.status, 400, "{path} {body}: {answer:?}");
+        let response = client.post(path, &body).await;
+        assert_eq!(response.status, 400, "{path} {body}: {response:?}");
     }
     assert!(client.get("/get_active_brokers").await.json()["active_brokers_ids"] == json!([]));
 }
 
 #[tokio::test]
-async fn clients_get_a_host_that_they_can_connect_to() {
+async fn unusable_broker_host_is_rejected() {
     let (_node, client) = Node::with_client().await;
     let register = |host: &str| {
         envelope(
@@ -314,8 +315,8 @@ async fn clients_get_a_host_that_they_can_connect_to() {
         )
     };
     for host in ["http://h", "127.0.0.1:9092", "0.0.0.0", "::", "Büro-PC", "a b"] {
-        let answer = client.post("/register_broker", &register(host)).await;
-        assert_eq!(answer.status, 400, "{host}: {answer:?}");
+        let response = client.post("/register_broker", &register(host)).await;
+        assert_eq!(response.status, 400, "{host}: {response:?}");
     }
     assert_eq!(client.post("/register_broker", &register(" 127.0.0.1 \r\n")).await.status, 200);
     let all = client.post("/broker_mgmt", r#"{"timestamp": 0}"#).await.json();
@@ -324,9 +325,9 @@ async fn clients_get_a_host_that_they_can_connect_to() {
 }
 
 #[tokio::test]
-async fn without_writes_reads_go_on() {
-    let node = Node::with(|settings| settings.yakt_http_writes = false).await;
-    let client = Client::of(node.address()).await;
+async fn reads_work_when_writes_are_disabled() {
+    let node = Node::with_settings(|settings| settings.yakt_http_writes = false).await;
+    let client = Client::connect(node.address()).await;
     let body = envelope("TopicRecord", json!({"name": "Likes"}));
     let refused = client.post("/create_topic", &body).await;
     assert_eq!(refused.status, 403);

@@ -4,34 +4,36 @@ use serde_json::Value;
 
 /// Panics unless the document says that this route may answer so.
 #[track_caller]
-pub(super) fn check_answer(document: &Value, method: &str, path: &str, status: u16, body: &str) {
+pub(super) fn check_response(document: &Value, method: &str, path: &str, status: u16, body: &str) {
     let path = path.split('?').next().unwrap_or_default();
     let operation = &operation(document, path)[method.to_ascii_lowercase()];
-    let place = if status == 200 {
+    let content = if status == 200 {
         &operation["responses"]["200"]["content"]
     } else {
         assert!(operation.is_null() || operation["responses"]["default"].is_object());
         &document["components"]["responses"]["Error"]["content"]
     };
-    let Some(schema) = place.get("application/json").and_then(|it| it.get("schema")) else {
-        assert!(place.is_object(), "{method} {path} is not in the document");
+    let Some(schema) =
+        content.get("application/json").and_then(|media_type| media_type.get("schema"))
+    else {
+        assert!(content.is_object(), "{method} {path} is not in the document");
         return;
     };
     let value = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {body}"));
-    if let Err(why) = check(document, schema, &value) {
-        panic!("{method} {path} {status}: {why} in {body}");
+    if let Err(reason) = check(document, schema, &value) {
+        panic!("{method} {path} {status}: {reason} in {body}");
     }
 }
 
 /// The document's entry for a path, whose parameters are in braces.
 fn operation<'a>(document: &'a Value, path: &str) -> &'a Value {
-    let fits = |pattern: &str| {
-        let (parts, asked) = (pattern.split('/'), path.split('/'));
-        parts.clone().count() == asked.clone().count()
-            && parts.zip(asked).all(|(part, asked)| part.starts_with('{') || part == asked)
+    let is_match = |pattern: &str| {
+        let (parts, segments) = (pattern.split('/'), path.split('/'));
+        parts.clone().count() == segments.clone().count()
+            && parts.zip(segments).all(|(part, segment)| part.starts_with('{') || part == segment)
     };
     let paths = document["paths"].as_object().expect("paths");
-    paths.iter().find(|(pattern, _)| fits(pattern)).map_or(&Value::Null, |(_, entry)| entry)
+    paths.iter().find(|(pattern, _)| is_match(pattern)).map_or(&Value::Null, |(_, entry)| entry)
 }
 
 fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
@@ -39,13 +41,14 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
         let target = document.pointer(&target[1..]).expect("references lead somewhere");
         return check(document, target, value);
     }
-    for (word, all) in [("oneOf", false), ("anyOf", false), ("allOf", true)] {
-        let Some(choices) = schema[word].as_array() else {
+    for (keyword, needs_all) in [("oneOf", false), ("anyOf", false), ("allOf", true)] {
+        let Some(choices) = schema[keyword].as_array() else {
             continue;
         };
-        let fitting = choices.iter().filter(|it| check(document, it, value).is_ok()).count();
-        if (all && fitting < choices.len()) || fitting == 0 {
-            return Err(format!("{value} fits {fitting} of {word} {schema}"));
+        let match_count =
+            choices.iter().filter(|choice| check(document, choice, value).is_ok()).count();
+        if (needs_all && match_count < choices.len()) || match_count == 0 {
+            return Err(format!("{value} fits {match_count} of {keyword} {schema}"));
         }
     }
     check_type(&schema["type"], value)?;
@@ -64,12 +67,11 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
             }
         }
         for (name, field) in fields {
-            let known =
+            let field_schema =
                 schema["properties"].get(name).or_else(|| schema.get("additionalProperties"));
-            match known {
-                Some(known) => {
-                    check(document, known, field).map_err(|why| format!("{name}: {why}"))?
-                }
+            match field_schema {
+                Some(field_schema) => check(document, field_schema, field)
+                    .map_err(|reason| format!("{name}: {reason}"))?,
                 None if schema["properties"].is_object() => {
                     return Err(format!("{name} is not in the document"));
                 }
@@ -80,8 +82,8 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
     Ok(())
 }
 
-fn check_type(wanted: &Value, value: &Value) -> Result<(), String> {
-    let one = |wanted: &str| match wanted {
+fn check_type(expected_type: &Value, value: &Value) -> Result<(), String> {
+    let has_type = |expected_type: &str| match expected_type {
         "object" => value.is_object(),
         "array" => value.is_array(),
         "string" => value.is_string(),
@@ -91,27 +93,29 @@ fn check_type(wanted: &Value, value: &Value) -> Result<(), String> {
         "null" => value.is_null(),
         _ => false,
     };
-    let fits = match wanted {
-        Value::String(wanted) => one(wanted),
-        Value::Array(choices) => choices.iter().filter_map(Value::as_str).any(one),
+    let is_match = match expected_type {
+        Value::String(expected_type) => has_type(expected_type),
+        Value::Array(choices) => choices.iter().filter_map(Value::as_str).any(has_type),
         _ => true,
     };
-    if fits { Ok(()) } else { Err(format!("{value} is not {wanted}")) }
+    if is_match { Ok(()) } else { Err(format!("{value} is not {expected_type}")) }
 }
 
 #[test]
-fn the_check_finds_what_is_wrong() {
+fn schema_check_rejects_invalid_values() {
     let document = serde_json::json!({"components": {"schemas": {"A": {
         "type": "object",
         "required": ["n"],
         "properties": {"n": {"type": "integer"}, "s": {"type": ["string", "null"], "enum": ["x", null]}},
     }}}});
     let schema = serde_json::json!({"type": "array", "items": {"$ref": "#/components/schemas/A"}});
-    let good = [r#"[]"#, r#"[{"n": 1}]"#, r#"[{"n": 1, "s": "x"}, {"n": 2, "s": null}]"#];
-    let bad =
+    let valid = [r#"[]"#, r#"[{"n": 1}]"#, r#"[{"n": 1, "s": "x"}, {"n": 2, "s": null}]"#];
+    let invalid =
         [r#"{}"#, r#"[{}]"#, r#"[{"n": 1.5}]"#, r#"[{"n": 1, "s": "y"}]"#, r#"[{"n": 1, "t": 1}]"#];
-    for (text, expect) in good.map(|it| (it, true)).into_iter().chain(bad.map(|it| (it, false))) {
+    for (text, is_valid) in
+        valid.map(|text| (text, true)).into_iter().chain(invalid.map(|text| (text, false)))
+    {
         let value = serde_json::from_str(text).expect("JSON");
-        assert_eq!(check(&document, &schema, &value).is_ok(), expect, "{text}");
+        assert_eq!(check(&document, &schema, &value).is_ok(), is_valid, "{text}");
     }
 }

@@ -26,13 +26,13 @@ pub(super) fn settings(lines: &str) -> Settings {
          yakt.http.listeners=http://127.0.0.1:0\n{lines}"
     );
     let entries = text.lines().filter_map(|line| line.split_once('='));
-    let given = entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let settings = Settings::from_given(given).expect("valid");
+    let properties = entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let settings = Settings::from_given(properties).expect("valid");
     Settings { cluster_id: "a cluster".to_owned(), ..settings }
 }
 
 /// A header's value.
-pub(super) fn basic(user: &str, password: &str) -> String {
+pub(super) fn basic_auth(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 

@@ -8,7 +8,7 @@ use yakt::ids::{BrokerId, DivergedBroker, Endpoint, Uuid};
 use yakt::rules::authorize::AclOperation;
 use yakt::sockets::host_name;
 
-use super::client::{Client, raw, topic};
+use super::client::{Client, send_raw, topic};
 use super::node::Node;
 use super::users_fixture::{AUTHORIZED, allow, set_password, settings};
 
@@ -44,15 +44,18 @@ async fn resources_are_read() {
     assert!(features.contains(&json!({"name": "metadata.version", "level": 30})));
 
     let brokers = client.get("/v1/brokers").await.json();
-    let told = &brokers["brokers"][0];
+    let broker_json = &brokers["brokers"][0];
     assert_eq!(
-        (&told["id"], &told["status"], &told["sessionless"]),
+        (&broker_json["id"], &broker_json["status"], &broker_json["sessionless"]),
         (&json!(1), &json!("ALIVE"), &json!(true))
     );
     let endpoint =
         json!({"name": "PLAINTEXT", "host": "h", "port": 9092, "security_protocol": "PLAINTEXT"});
-    assert_eq!((&told["rack"], &told["endpoints"]), (&json!("r"), &json!([endpoint])));
-    assert_eq!(brokers.as_object().map(|it| it.len()), Some(1), "{brokers}");
+    assert_eq!(
+        (&broker_json["rack"], &broker_json["endpoints"]),
+        (&json!("r"), &json!([endpoint]))
+    );
+    assert_eq!(brokers.as_object().map(|fields| fields.len()), Some(1), "{brokers}");
 
     let topics = client.get("/v1/topics?limit=1").await.json();
     assert_eq!((&topics["topics"][0]["name"], &topics["next"]), (&json!("a"), &json!("b.c")));
@@ -66,9 +69,9 @@ async fn resources_are_read() {
     assert_eq!(client.get("/v1/topics?limit=-1").await.status, 400);
 
     assert_eq!(client.get("/v1/snapshots").await.json(), json!({"snapshots": []}));
-    let made = client.post("/v1/snapshots", "").await.json();
+    let snapshot = client.post("/v1/snapshots", "").await.json();
     assert_eq!(
-        (&made["id"], &made["end_offset"]),
+        (&snapshot["id"], &snapshot["end_offset"]),
         (&json!("00000000000000000005-0000000001"), &json!(5))
     );
     assert_eq!(client.get("/v1/snapshots/00000000000000000005-0000000001").await.status, 404);
@@ -76,12 +79,13 @@ async fn resources_are_read() {
 }
 
 #[tokio::test]
-async fn long_lists_come_in_parts() {
+async fn long_lists_are_paginated() {
     let (_node, client) = Node::with_client().await;
     let post = async |path: &str, name: &str, fields: Value| {
-        let posted = client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
-        assert_eq!(posted.status, 200, "{posted:?}");
-        posted.json()
+        let response =
+            client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        response.json()
     };
     for (id, rack) in [(1, "north"), (2, "south"), (3, "north")] {
         let broker = json!({"brokerId": id, "brokerHost": "h", "brokerPort": 9092, "rackId": rack});
@@ -90,7 +94,10 @@ async fn long_lists_come_in_parts() {
     let brokers = async |query: &str| {
         let page = client.get(&format!("/v1/brokers?{query}")).await.json();
         let ids = page["brokers"].as_array().expect("brokers").iter();
-        (ids.map(|it| it["id"].as_i64().expect("an id")).collect::<Vec<_>>(), page["next"].as_i64())
+        (
+            ids.map(|broker| broker["id"].as_i64().expect("an id")).collect::<Vec<_>>(),
+            page["next"].as_i64(),
+        )
     };
     assert_eq!(brokers("q=NORTH&limit=1").await, (vec![1], Some(1)));
     assert_eq!(brokers("q=NORTH&limit=1&from=1").await, (vec![3], None));
@@ -104,16 +111,16 @@ async fn long_lists_come_in_parts() {
         let partition = json!({"partitionId": id, "topicUUID": topic, "replicas": [1]});
         post("/create_partition", "PartitionRecord", partition).await;
     }
-    let part = client.get("/v1/topics/a?from=1&limit=1").await.json();
-    assert_eq!((&part["partitions"][0]["partition"], &part["next"]), (&json!(1), &json!(2)));
-    assert_eq!((&part["partition_count"], &part["unwell_count"]), (&json!(3), &json!(0)));
-    let unwell = client.get("/v1/topics/a?unwell=true").await.json();
-    assert_eq!((&unwell["partitions"], &unwell["next"]), (&json!([]), &json!(null)));
-    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unwell);
+    let page = client.get("/v1/topics/a?from=1&limit=1").await.json();
+    assert_eq!((&page["partitions"][0]["partition"], &page["next"]), (&json!(1), &json!(2)));
+    assert_eq!((&page["partition_count"], &page["unwell_count"]), (&json!(3), &json!(0)));
+    let unhealthy = client.get("/v1/topics/a?unwell=true").await.json();
+    assert_eq!((&unhealthy["partitions"], &unhealthy["next"]), (&json!([]), &json!(null)));
+    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unhealthy);
     assert_eq!(client.get("/v1/topics/a?unwell=yes").await.status, 400);
-    let whole = client.get("/v1/topics/a").await.json();
-    assert_eq!(whole["partitions"].as_array().map(Vec::len), Some(3));
-    assert_eq!(whole["partition_count"], json!(null), "a full request returns the same");
+    let full_topic = client.get("/v1/topics/a").await.json();
+    assert_eq!(full_topic["partitions"].as_array().map(Vec::len), Some(3));
+    assert_eq!(full_topic["partition_count"], json!(null), "a full request returns the same");
 }
 
 #[tokio::test]
@@ -122,8 +129,8 @@ async fn health_follows_the_quorum() {
     for path in ["/healthz", "/readyz"] {
         assert_eq!(client.get(path).await.status, 200, "{path}");
     }
-    node.published.send_modify(|now| {
-        let quorum = &mut Arc::make_mut(now).quorum;
+    node.published.send_modify(|state| {
+        let quorum = &mut Arc::make_mut(state).quorum;
         (quorum.leader, quorum.active) = (None, false);
     });
     let unready = client.get("/readyz").await;
@@ -135,7 +142,7 @@ async fn health_follows_the_quorum() {
 }
 
 #[tokio::test]
-async fn problems_have_names_that_stay() {
+async fn health_problems_have_stable_names() {
     let (node, client) = Node::with_client().await;
     let healthy = client.get("/v1/health").await.json();
     let expected =
@@ -156,14 +163,16 @@ async fn problems_have_names_that_stay() {
     node.context.metrics.disk_free_bytes.set(1 << 20);
     let health = client.get("/v1/health").await.json();
     let problems = health["problems"].as_array().expect("problems");
-    let short = |it: &Value| (it["name"].clone(), it["count"].clone(), it["objects"].clone());
+    let summarize = |problem: &Value| {
+        (problem["name"].clone(), problem["count"].clone(), problem["objects"].clone())
+    };
     let expected = [
         (json!("offline_partitions"), json!(1), json!(["a-0"])),
         (json!("under_replicated_partitions"), json!(1), json!(["a-0"])),
         (json!("fenced_brokers"), json!(1), json!(["1"])),
         (json!("low_disk_space"), json!(1), json!(["3000"])),
     ];
-    assert_eq!(problems.iter().map(short).collect::<Vec<_>>(), expected, "{health}");
+    assert_eq!(problems.iter().map(summarize).collect::<Vec<_>>(), expected, "{health}");
     assert_eq!(
         (&health["status"], &problems[0]["severity"]),
         (&json!("critical"), &json!("critical"))
@@ -182,25 +191,27 @@ async fn unknown_routes_and_wrong_methods_are_reported_in_json() {
         ("GET", "/v1/topics?limit=1&limit=2", 400),
         ("GET", "/v1/topics/%FF", 400),
     ] {
-        let answer = client.call(method, path, "").await;
-        assert_eq!(answer.status, status, "{method} {path}");
-        assert!(answer.json()["error"].is_string());
+        let response = client.call(method, path, "").await;
+        assert_eq!(response.status, status, "{method} {path}");
+        assert!(response.json()["error"].is_string());
     }
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_may_read_nothing_into_it() {
+async fn cross_origin_requests_are_rejected() {
     let advertised =
         Endpoint { name: "CONTROLLER".to_owned(), host: "node1.example".to_owned(), port: 9093 };
-    let node = Node::with(|settings| settings.advertised_listeners = vec![advertised]).await;
+    let node =
+        Node::with_settings(|settings| settings.advertised_listeners = vec![advertised]).await;
     let address = node.address();
     let body = topic("x");
-    let foreign = [("Origin", "http://evil.example")];
-    let answer = raw(address, "POST", "/create_topic", &foreign, &body).await;
-    assert_eq!(answer.status, 403, "{answer:?}");
-    let own = format!("http://{address}");
-    let answer = raw(address, "POST", "/create_topic", &[("Origin", &own)], &body).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let foreign_origin = [("Origin", "http://evil.example")];
+    let response = send_raw(address, "POST", "/create_topic", &foreign_origin, &body).await;
+    assert_eq!(response.status, 403, "{response:?}");
+    let own_origin = format!("http://{address}");
+    let response =
+        send_raw(address, "POST", "/create_topic", &[("Origin", &own_origin)], &body).await;
+    assert_eq!(response.status, 200, "{response:?}");
 
     // A site's own name may lead here: its pages are at home then. Programs are no pages.
     let port = address.port();
@@ -214,69 +225,69 @@ async fn pages_of_other_sites_may_read_nothing_into_it() {
     ] {
         let origin = format!("http://{host}");
         let page = [("Host", host.as_str()), ("Origin", &origin)];
-        let answer = raw(address, "POST", "/create_topic", &page, &body).await;
-        assert_eq!(answer.status, status, "{host}: {answer:?}");
-        assert_eq!(raw(address, "POST", "/create_topic", &page[..1], &body).await.status, 400);
+        let response = send_raw(address, "POST", "/create_topic", &page, &body).await;
+        assert_eq!(response.status, status, "{host}: {response:?}");
+        assert_eq!(send_raw(address, "POST", "/create_topic", &page[..1], &body).await.status, 400);
     }
     let page = [("Host", "evil.example")];
-    assert_eq!(raw(address, "GET", "/v1/snapshots/x", &page, "").await.status, 403);
-    assert_eq!(raw(address, "GET", "/v1/snapshots/x", &[], "").await.status, 404);
+    assert_eq!(send_raw(address, "GET", "/v1/snapshots/x", &page, "").await.status, 403);
+    assert_eq!(send_raw(address, "GET", "/v1/snapshots/x", &[], "").await.status, 404);
 }
 
 #[tokio::test]
-async fn browsers_keep_the_files_that_the_page_names() {
+async fn console_assets_are_cacheable() {
     let node = Node::start().await;
     let get = async |path: &str, headers: &[(&str, &str)]| {
-        raw(node.address(), "GET", path, headers, "").await
+        send_raw(node.address(), "GET", path, headers, "").await
     };
     let page = get("/", &[]).await;
     assert_eq!(page.header("cache-control"), Some("no-cache"));
-    let known = [("If-None-Match", page.header("etag").expect("a tag"))];
-    assert_eq!(get("/", &known).await.status, 304);
+    let if_none_match = [("If-None-Match", page.header("etag").expect("a tag"))];
+    assert_eq!(get("/", &if_none_match).await.status, 304);
     let script =
-        page.body.split('"').find(|it| it.starts_with("/console/main.js")).expect("a link");
+        page.body.split('"').find(|part| part.starts_with("/console/main.js")).expect("a link");
     let plain = get(script, &[("Accept-Encoding", "gzip, deflate;q=0")]).await;
     assert_eq!(plain.header("cache-control"), Some("max-age=31536000, immutable"));
     assert_eq!(plain.header("content-encoding"), None);
-    let small = get(script, &[("Accept-Encoding", "gzip, deflate, br")]).await;
-    assert_eq!(small.header("content-encoding"), Some("deflate"));
-    let of_other_release = get("/console/main.js?0123", &[]).await;
-    assert_eq!(of_other_release.header("cache-control"), Some("no-cache"));
+    let compressed = get(script, &[("Accept-Encoding", "gzip, deflate, br")]).await;
+    assert_eq!(compressed.header("content-encoding"), Some("deflate"));
+    let other_release_script = get("/console/main.js?0123", &[]).await;
+    assert_eq!(other_release_script.header("cache-control"), Some("no-cache"));
 }
 
 /// A page whose site's name was made to lead here asks without an `Origin`: its browser takes it for this node's.
 #[tokio::test]
-async fn no_route_is_read_by_a_page_under_a_name_of_its_own() {
+async fn browser_request_with_unknown_host_is_rejected() {
     let (node, client) = Node::with_client().await;
     let mut paths = vec!["/".to_owned(), "/console/main.js".to_owned()];
     paths.extend(client.reading_routes());
     assert!(paths.len() > 20, "{paths:?}");
     for path in paths {
         let page = [("Host", "a-page.example:5012"), ("Accept-Language", "de")];
-        let refused = raw(node.address(), "GET", &path, &page, "").await;
+        let refused = send_raw(node.address(), "GET", &path, &page, "").await;
         assert_eq!(refused.status, 403, "{path}: {refused:?}");
         assert!(refused.body.contains("is not a known name of this node"), "{refused:?}");
     }
     // Prometheus calls it by the name of a service, and people in a browser by localhost.
     let scrape = [("Host", "kafka-yakt.data.svc:5012"), ("User-Agent", "Prometheus/3.5.0")];
-    assert_eq!(raw(node.address(), "GET", "/metrics", &scrape, "").await.status, 200);
-    let person = [("Host", "localhost:5012"), ("Accept-Language", "de")];
-    assert_eq!(raw(node.address(), "GET", "/v1/acls", &person, "").await.status, 200);
+    assert_eq!(send_raw(node.address(), "GET", "/metrics", &scrape, "").await.status, 200);
+    let browser = [("Host", "localhost:5012"), ("Accept-Language", "de")];
+    assert_eq!(send_raw(node.address(), "GET", "/v1/acls", &browser, "").await.status, 200);
 }
 
 /// The document has all routes: one that may write either knows the parameter or refuses it.
 #[tokio::test]
-async fn a_dry_run_changes_nothing_by_any_route() {
+async fn dry_run_changes_nothing_on_any_route() {
     let (node, client) = Node::with_client().await;
     let end = || node.published.borrow().image.end_offset();
     let mut refused = 0;
     for (method, path, body) in client.writing_routes() {
         let before = end();
         let path = path + "?dry_run=true";
-        let answer = raw(node.address(), &method, &path, &[], &body).await;
-        assert_eq!(end(), before, "{method} {path}: {answer:?}");
-        match answer.status {
-            400 if answer.body.contains("has no dry run") => refused += 1,
+        let response = send_raw(node.address(), &method, &path, &[], &body).await;
+        assert_eq!(end(), before, "{method} {path}: {response:?}");
+        match response.status {
+            400 if response.body.contains("has no dry run") => refused += 1,
             _ => assert!(
                 [
                     "/v1/snapshots",
@@ -289,11 +300,11 @@ async fn a_dry_run_changes_nothing_by_any_route() {
                     "/v1/topics/"
                 ]
                 .iter()
-                .any(|it| path.starts_with(it))
+                .any(|prefix| path.starts_with(prefix))
                     || ["/get_", "/broker_mgmt", "/client_mgmt"]
                         .iter()
-                        .any(|it| path.starts_with(it)),
-                "{method} {path}: {answer:?}"
+                        .any(|prefix| path.starts_with(prefix)),
+                "{method} {path}: {response:?}"
             ),
         }
     }
@@ -304,43 +315,45 @@ async fn a_dry_run_changes_nothing_by_any_route() {
 }
 
 #[tokio::test]
-async fn a_snapshot_says_where_it_ends() {
+async fn snapshot_download_reports_its_end_offset() {
     let node = Node::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let id = SnapshotId { end_offset: 5, epoch: 1 };
     let head = SnapshotHeader { last_contained_log_time: 1_234, ..SnapshotHeader::default() };
-    let written = snapshot_file::write(&folder.path().join(id.file_name()), id, &head, 30, []);
-    written.expect("it is written");
-    let kept = Arc::new(Snapshot::open(folder.path(), id).expect("it is there"));
-    node.published.send_modify(|now| Arc::make_mut(now).snapshots = Arc::new(vec![kept]));
+    let result = snapshot_file::write(&folder.path().join(id.file_name()), id, &head, 30, []);
+    result.expect("it is written");
+    let snapshot = Arc::new(Snapshot::open(folder.path(), id).expect("it is there"));
+    node.published.send_modify(|state| Arc::make_mut(state).snapshots = Arc::new(vec![snapshot]));
     // It may have been replaced since the client read the list.
     drop(folder);
     let path = format!("/v1/snapshots/{id}");
-    let answer = raw(node.address(), "GET", &path, &[], "").await;
-    assert_eq!((answer.status, answer.offset()), (200, 5));
-    assert_eq!(answer.header("YAKt-Time"), Some("1234"));
-    assert!(raw(node.address(), "GET", "/healthz", &[], "").await.offset() > 5);
+    let response = send_raw(node.address(), "GET", &path, &[], "").await;
+    assert_eq!((response.status, response.offset()), (200, 5));
+    assert_eq!(response.header("YAKt-Time"), Some("1234"));
+    assert!(send_raw(node.address(), "GET", "/healthz", &[], "").await.offset() > 5);
 }
 
 #[tokio::test]
-async fn a_configured_voter_is_unready_while_the_voters_have_its_lost_directory() {
-    let node =
-        Node::with(|it| it.controller_quorum_voters = vec![(it.node_id, "h".to_owned(), 1)]).await;
-    let client = Client::of(node.address()).await;
+async fn voter_with_new_directory_id_is_unready() {
+    let node = Node::with_settings(|config| {
+        config.controller_quorum_voters = vec![(config.node_id, "h".to_owned(), 1)]
+    })
+    .await;
+    let client = Client::connect(node.address()).await;
     for (directory_id, status) in
         [(Uuid::from_u128(99), 503), (node.context.settings.directory_id, 200)]
     {
-        node.published.send_modify(|now| {
-            Arc::make_mut(&mut Arc::make_mut(now).quorum.voters)[0].directory_id = directory_id;
+        node.published.send_modify(|state| {
+            Arc::make_mut(&mut Arc::make_mut(state).quorum.voters)[0].directory_id = directory_id;
         });
-        let answer = client.get("/readyz").await;
-        assert_eq!(answer.status, status, "{answer:?}");
-        assert_eq!(answer.body.contains("not a voter"), status == 503);
+        let response = client.get("/readyz").await;
+        assert_eq!(response.status, status, "{response:?}");
+        assert_eq!(response.body.contains("not a voter"), status == 503);
     }
 }
 
 #[tokio::test]
-async fn a_broker_that_knows_more_makes_the_quorum_unready() {
+async fn diverged_broker_makes_quorum_unready() {
     let (node, client) = Node::with_client().await;
     assert_eq!(client.get("/readyz").await.status, 200);
     let (broker, directory_id) = (BrokerId(1), Uuid::from_u128(1));
@@ -363,9 +376,9 @@ async fn a_broker_that_knows_more_makes_the_quorum_unready() {
 }
 
 #[tokio::test]
-async fn lists_are_searched_paged_and_become_sheets() {
-    let node = Node::with(|it| *it = settings(AUTHORIZED)).await;
-    let client = Client::of(node.address()).await;
+async fn lists_support_search_paging_and_csv() {
+    let node = Node::with_settings(|config| *config = settings(AUTHORIZED)).await;
+    let client = Client::connect(node.address()).await;
     for name in ["b", "=a"] {
         set_password(&node, name, "p").await;
         allow(&node, name, AclOperation::Describe, None).await;
@@ -377,28 +390,28 @@ async fn lists_are_searched_paged_and_become_sheets() {
     let acls = client.get("/v1/acls?q=user:b").await.json();
     assert_eq!(acls["acls"].as_array().map(Vec::len), Some(1), "{acls}");
     assert_eq!(acls["acls"][0]["permission"], "ALLOW");
-    for wrong in ["/v1/acls?limit=0", "/v1/users?from=x", "/v1/topics?format=xls"] {
-        assert_eq!(client.get(wrong).await.status, 400, "{wrong}");
+    for bad_path in ["/v1/acls?limit=0", "/v1/users?from=x", "/v1/topics?format=xls"] {
+        assert_eq!(client.get(bad_path).await.status, 400, "{bad_path}");
     }
 
-    let ask = async |path: &str, headers: &[(&str, &str)]| {
-        raw(node.address(), "GET", path, headers, "").await
+    let get = async |path: &str, headers: &[(&str, &str)]| {
+        send_raw(node.address(), "GET", path, headers, "").await
     };
-    let sheet = ask("/v1/acls?format=csv&limit=1", &[]).await;
-    assert!(sheet.header("content-type").is_some_and(|it| it.starts_with("text/csv")));
-    assert_eq!((sheet.header("YAKt-Next"), sheet.body.lines().count()), (Some("1"), 2));
-    let sheet = ask("/v1/audit?order=asc&action=credential", &[("Accept", "text/csv")]).await;
-    assert!(sheet.body.starts_with("time,offset,principal,"), "{sheet:?}");
-    assert!(sheet.body.contains(",'=a has a new SCRAM"), "no formula: {sheet:?}");
-    assert_eq!(sheet.header("Vary"), Some("accept"), "caches keep both forms apart");
-    let document = ask("/openapi.json", &[]).await.json();
-    let answers = &document["paths"]["/v1/audit"]["get"]["responses"]["200"]["content"];
-    assert!(answers["text/csv"].is_object() && answers["application/json"].is_object());
+    let csv = get("/v1/acls?format=csv&limit=1", &[]).await;
+    assert!(csv.header("content-type").is_some_and(|value| value.starts_with("text/csv")));
+    assert_eq!((csv.header("YAKt-Next"), csv.body.lines().count()), (Some("1"), 2));
+    let csv = get("/v1/audit?order=asc&action=credential", &[("Accept", "text/csv")]).await;
+    assert!(csv.body.starts_with("time,offset,principal,"), "{csv:?}");
+    assert!(csv.body.contains(",'=a has a new SCRAM"), "no formula: {csv:?}");
+    assert_eq!(csv.header("Vary"), Some("accept"), "caches keep both forms apart");
+    let document = get("/openapi.json", &[]).await.json();
+    let content = &document["paths"]["/v1/audit"]["get"]["responses"]["200"]["content"];
+    assert!(content["text/csv"].is_object() && content["application/json"].is_object());
 }
 
 /// Generated clients send none, and servers between may drop it.
 #[tokio::test]
-async fn a_delete_needs_no_body() {
+async fn delete_needs_no_body() {
     let (_node, client) = Node::with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
     let id = client.post("/register_broker", &broker).await.json()["internalUUID"].clone();

@@ -6,13 +6,15 @@ use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
 #[test]
-fn every_link_leads_to_a_file_and_a_heading() {
+fn all_links_and_anchors_resolve() {
     let pages: BTreeMap<PathBuf, String> = markdown_files()
         .into_iter()
-        .map(|path| (path.clone(), prose(&fs::read_to_string(root().join(path)).unwrap())))
+        .map(|path| {
+            (path.clone(), strip_code_blocks(&fs::read_to_string(root().join(path)).unwrap()))
+        })
         .collect();
     assert!(pages.len() > 10, "only {} pages were found", pages.len());
-    let mut wrong = Vec::new();
+    let mut broken_links = Vec::new();
     for (page, text) in &pages {
         for link in links(text) {
             if link.contains("://") || link.starts_with("mailto:") {
@@ -20,17 +22,17 @@ fn every_link_leads_to_a_file_and_a_heading() {
             }
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target =
-                if file.is_empty() { page.clone() } else { normal(&page.with_file_name(file)) };
+                if file.is_empty() { page.clone() } else { normalize(&page.with_file_name(file)) };
             if !root().join(&target).exists() {
-                wrong.push(format!("{}: {link}: there is no such file", page.display()));
+                broken_links.push(format!("{}: {link}: there is no such file", page.display()));
             } else if !anchor.is_empty()
                 && !pages.get(&target).is_some_and(|text| anchors(text).contains(anchor))
             {
-                wrong.push(format!("{}: {link}: there is no such heading", page.display()));
+                broken_links.push(format!("{}: {link}: there is no such heading", page.display()));
             }
         }
     }
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+    assert!(broken_links.is_empty(), "\n{}", broken_links.join("\n"));
 }
 
 fn root() -> &'static Path {
@@ -39,14 +41,14 @@ fn root() -> &'static Path {
 
 /// The Markdown files that git knows, relative to the repository.
 fn markdown_files() -> Vec<PathBuf> {
-    let listed =
+    let output =
         Command::new("git").arg("-C").arg(root()).args(["ls-files", "*.md"]).output().unwrap();
-    let listed = String::from_utf8(listed.stdout).unwrap();
-    listed.lines().map(PathBuf::from).filter(|path| root().join(path).exists()).collect()
+    let output = String::from_utf8(output.stdout).unwrap();
+    output.lines().map(PathBuf::from).filter(|path| root().join(path).exists()).collect()
 }
 
 /// A page without its blocks of code, fenced or indented by four columns outside of lists.
-fn prose(text: &str) -> String {
+fn strip_code_blocks(text: &str) -> String {
     let mut fenced = false;
     let mut prose = String::new();
     for line in text.lines() {
@@ -72,7 +74,7 @@ fn links(text: &str) -> Vec<&str> {
 /// The anchors that GitHub gives the headings of a page, and those that the page sets itself.
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
-    let mut seen = BTreeMap::<String, usize>::new();
+    let mut slug_counts = BTreeMap::<String, usize>::new();
     for heading in text.lines().filter(|line| line.starts_with('#')) {
         let slug: String = heading
             .trim_start_matches('#')
@@ -82,26 +84,26 @@ fn anchors(text: &str) -> BTreeSet<String> {
             .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'))
             .map(|c| if c == ' ' { '-' } else { c })
             .collect();
-        let count = seen.entry(slug.clone()).or_default();
+        let count = slug_counts.entry(slug.clone()).or_default();
         anchors.insert(if *count == 0 { slug } else { format!("{slug}-{count}") });
         *count += 1;
     }
-    let own = text.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
-    anchors.extend(own.map(|(id, _)| id.to_owned()));
+    let explicit = text.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
+    anchors.extend(explicit.map(|(id, _)| id.to_owned()));
     anchors
 }
 
 /// A relative path without `.` and `..`.
-fn normal(path: &Path) -> PathBuf {
-    let mut normal = PathBuf::new();
+fn normalize(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
     for part in path.components() {
         match part {
             Component::ParentDir => {
-                normal.pop();
+                normalized.pop();
             }
             Component::CurDir => {}
-            other => normal.push(other),
+            other => normalized.push(other),
         }
     }
-    normal
+    normalized
 }

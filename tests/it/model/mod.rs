@@ -22,23 +22,23 @@ use std::hash::Hash;
 use stateright::{Checker, HasDiscoveries, Model, Path};
 
 /// A model whose states and steps can be read.
-trait Told: Model<State: Shown, Action: Shown> + Send + Sync + 'static {
+trait TitledModel: Model<State: Printable, Action: Printable> + Send + Sync + 'static {
     /// What it shows, without which rule, and its bounds.
     fn title(&self) -> String;
 }
 
 /// What the checker and the reader want of a state or an action.
-trait Shown: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static {}
-impl<T: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static> Shown for T {}
+trait Printable: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static {}
+impl<T: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static> Printable for T {}
 
 /// Whether `scripts/suites/model --wide` asks for wider bounds.
-fn wide() -> bool {
+fn is_wide() -> bool {
     std::env::var_os("YAKT_MODEL_WIDE").is_some()
 }
 
 /// Explores everything within the bounds: every invariant holds, and every thing that should come up does.
 #[track_caller]
-fn holds<M: Told>(model: M) {
+fn assert_holds<M: TitledModel>(model: M) {
     let title = model.title();
     let checker = model.checker().threads(2).spawn_bfs().join();
     println!(
@@ -47,25 +47,25 @@ fn holds<M: Told>(model: M) {
         checker.max_depth()
     );
     for property in checker.model().properties() {
-        let found = checker.discovery(property.name);
+        let discovery = checker.discovery(property.name);
         if property.expectation.discovery_is_failure() {
             assert!(
-                found.is_none(),
+                discovery.is_none(),
                 "{}",
-                trace(&title, property.name, found.expect("it is some"))
+                trace(&title, property.name, discovery.expect("it is some"))
             );
         } else {
-            assert!(found.is_some(), "{title}: never: {}", property.name);
+            assert!(discovery.is_some(), "{title}: never: {}", property.name);
         }
     }
 }
 
 /// A guard is missing: the checker finds a shortest way to break `invariant`.
 #[track_caller]
-fn breaks<M: Told>(model: M, invariant: &'static str) {
+fn assert_violates<M: TitledModel>(model: M, invariant: &'static str) {
     let title = model.title();
-    let enough = HasDiscoveries::AnyOf([invariant].into());
-    let checker = model.checker().threads(2).finish_when(enough).spawn_bfs().join();
+    let stop_condition = HasDiscoveries::AnyOf([invariant].into());
+    let checker = model.checker().threads(2).finish_when(stop_condition).spawn_bfs().join();
     match checker.discovery(invariant) {
         Some(path) => println!("{}", trace(&title, invariant, path)),
         None => panic!(

@@ -10,7 +10,7 @@ use std::fmt;
 use stateright::{Model, Property};
 use yakt::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 
-use super::{Told, breaks, holds};
+use super::{TitledModel, assert_holds, assert_violates};
 
 const NODES: usize = 3;
 
@@ -18,11 +18,11 @@ const NODES: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
     /// `quorum/bootstrap_rule.rs`: a missing voter may have the log.
-    AllAnswer,
+    AllVotersRespond,
     /// The same: no log begins beside one that is seen.
-    NoSecond,
+    NoSecondLog,
     /// `quorum/divergence.rs`: nothing is replicated to a node whose log is another one.
-    Compare,
+    CompareLogs,
 }
 
 struct OneLog {
@@ -30,18 +30,18 @@ struct OneLog {
     losses: u8,
     /// Directories that an administrator formats.
     formats: u8,
-    without: Option<Rule>,
+    disabled: Option<Rule>,
 }
 
 impl OneLog {
-    fn keeps(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
+    fn is_enabled(&self, rule: Rule) -> bool {
+        self.disabled != Some(rule)
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    runs: bool,
+    is_running: bool,
     /// Which log it has; 0: none.
     log: u8,
     is_formatted: bool,
@@ -55,9 +55,9 @@ struct World {
     losses: u8,
     formats: u8,
     /// The newest log.
-    newest: u8,
+    newest_log: u8,
     /// A second log was created without an operator's request.
-    is_forgotten: bool,
+    has_unintended_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -83,8 +83,14 @@ impl Model for OneLog {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let node = Node { runs: true, log: 1, ..Node::default() };
-        vec![World { nodes: [node; NODES], losses: 0, formats: 0, newest: 1, is_forgotten: false }]
+        let node = Node { is_running: true, log: 1, ..Node::default() };
+        vec![World {
+            nodes: [node; NODES],
+            losses: 0,
+            formats: 0,
+            newest_log: 1,
+            has_unintended_log: false,
+        }]
     }
 
     fn actions(&self, _: &World, actions: &mut Vec<Action>) {
@@ -104,25 +110,25 @@ impl Model for OneLog {
     fn next_state(&self, before: &World, action: Action) -> Option<World> {
         let mut world = before.clone();
         match action {
-            Action::Start(node) => world.nodes[node].runs = true,
-            Action::Stop(node) => world.nodes[node].runs = false,
+            Action::Start(node) => world.nodes[node].is_running = true,
+            Action::Stop(node) => world.nodes[node].is_running = false,
             Action::Lose(node) => {
-                let can = !world.nodes[node].runs && world.nodes[node].log > 0;
-                if !can || world.losses == self.losses {
+                let is_possible = !world.nodes[node].is_running && world.nodes[node].log > 0;
+                if !is_possible || world.losses == self.losses {
                     return None;
                 }
                 world.losses += 1;
                 world.nodes[node] = Node::default();
             }
             Action::Format(node) => {
-                let can = !world.nodes[node].runs && world.nodes[node].log == 0;
-                if !can || world.formats == self.formats {
+                let is_possible = !world.nodes[node].is_running && world.nodes[node].log == 0;
+                if !is_possible || world.formats == self.formats {
                     return None;
                 }
                 world.formats += 1;
                 world.nodes[node].is_formatted = true;
             }
-            Action::Begin(node) => world.begin(self, node)?,
+            Action::Begin(node) => world.bootstrap(self, node)?,
             Action::Replicate { leader, to } => world.replicate(self, leader, to)?,
         }
         (world != *before).then_some(world)
@@ -130,12 +136,12 @@ impl Model for OneLog {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONE_LOG, |_, world: &World| !world.is_forgotten),
+            Property::always(ONE_LOG, |_, world: &World| !world.has_unintended_log),
             Property::always(NOT_MIXED, |_, world: &World| {
                 world.nodes.iter().all(|node| !node.is_mixed)
             }),
             Property::sometimes("an administrator begins a second log", |model, world: &World| {
-                model.formats < 2 || world.newest == 2
+                model.formats < 2 || world.newest_log == 2
             }),
             Property::sometimes("who lost its directory has the log again", |_, world: &World| {
                 world.losses > 0 && world.nodes.iter().all(|node| node.log == 1)
@@ -148,42 +154,44 @@ const ONE_LOG: &str = "no log begins by itself while there is another one";
 const NOT_MIXED: &str = "no node has entries of two logs";
 
 impl World {
-    fn begin(&mut self, model: &OneLog, node: usize) -> Option<()> {
+    fn bootstrap(&mut self, model: &OneLog, node: usize) -> Option<()> {
         let states = self.nodes.map(|other| match other {
-            Node { runs: false, .. } => VoterState::Missing,
+            Node { is_running: false, .. } => VoterState::Missing,
             Node { log: 0, is_formatted, .. } => VoterState::Empty { is_formatted },
             _ => VoterState::HasLog,
         });
-        let may = match may_begin(&states) {
-            Err(BootstrapObstacle::Missing) => !model.keeps(Rule::AllAnswer),
+        let is_allowed = match may_begin(&states) {
+            Err(BootstrapObstacle::Missing) => !model.is_enabled(Rule::AllVotersRespond),
             Err(BootstrapObstacle::HasLog) => {
-                let empty = |it: &&Node| it.runs && it.log == 0;
-                !model.keeps(Rule::NoSecond) && self.nodes.iter().filter(empty).count() > NODES / 2
+                let empty = |node: &&Node| node.is_running && node.log == 0;
+                !model.is_enabled(Rule::NoSecondLog)
+                    && self.nodes.iter().filter(empty).count() > NODES / 2
             }
             other => other.is_ok(),
         };
-        if !may || !self.nodes[node].runs || self.nodes[node].log > 0 {
+        if !is_allowed || !self.nodes[node].is_running || self.nodes[node].log > 0 {
             return None;
         }
-        let formatted = self.nodes.iter().filter(|it| it.is_formatted).count();
-        let there_is_one = self.nodes.iter().any(|it| it.log > 0);
-        self.is_forgotten = there_is_one && formatted <= NODES / 2;
-        self.newest += 1;
-        for other in self.nodes.iter_mut().filter(|it| it.runs && it.log == 0) {
-            other.log = self.newest;
+        let formatted = self.nodes.iter().filter(|voter| voter.is_formatted).count();
+        let has_log = self.nodes.iter().any(|voter| voter.log > 0);
+        self.has_unintended_log = has_log && formatted <= NODES / 2;
+        self.newest_log += 1;
+        for other in self.nodes.iter_mut().filter(|voter| voter.is_running && voter.log == 0) {
+            other.log = self.newest_log;
         }
         Some(())
     }
 
     fn replicate(&mut self, model: &OneLog, leader: usize, to: usize) -> Option<()> {
         let from = self.nodes[leader];
-        let beside = self.nodes.iter().filter(|it| it.runs && it.log == from.log).count();
+        let same_log_count =
+            self.nodes.iter().filter(|voter| voter.is_running && voter.log == from.log).count();
         let other = &mut self.nodes[to];
-        if !from.runs || from.log == 0 || beside <= NODES / 2 || !other.runs {
+        if !from.is_running || from.log == 0 || same_log_count <= NODES / 2 || !other.is_running {
             return None;
         }
         if other.log != 0 && other.log != from.log {
-            if model.keeps(Rule::Compare) {
+            if model.is_enabled(Rule::CompareLogs) {
                 return None;
             }
             other.is_mixed = true;
@@ -195,10 +203,10 @@ impl World {
 
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, node) in self.nodes.iter().enumerate() {
-            let runs = if node.runs { "" } else { " off" };
+        for (index, node) in self.nodes.iter().enumerate() {
+            let status = if node.is_running { "" } else { " off" };
             let formatted = if node.is_formatted { " formatted" } else { "" };
-            write!(f, "{place}:[log {}{runs}{formatted}] ", node.log)?;
+            write!(f, "{index}:[log {}{status}{formatted}] ", node.log)?;
         }
         Ok(())
     }
@@ -217,12 +225,12 @@ impl fmt::Display for Action {
     }
 }
 
-impl Told for OneLog {
+impl TitledModel for OneLog {
     fn title(&self) -> String {
-        let without = self.without.map(|rule| format!(" without {rule:?}"));
+        let suffix = self.disabled.map(|rule| format!(" without {rule:?}"));
         format!(
             "one log{} ({NODES} nodes, {} directories lost, {} formatted)",
-            without.unwrap_or_default(),
+            suffix.unwrap_or_default(),
             self.losses,
             self.formats
         )
@@ -230,16 +238,18 @@ impl Told for OneLog {
 }
 
 #[test]
-fn a_cluster_has_one_log_and_two_are_never_mixed() {
-    holds(OneLog { losses: 2, formats: 0, without: None });
-    holds(OneLog { losses: 2, formats: 2, without: None });
+fn cluster_has_one_unmixed_log() {
+    assert_holds(OneLog { losses: 2, formats: 0, disabled: None });
+    assert_holds(OneLog { losses: 2, formats: 2, disabled: None });
 }
 
 #[test]
-fn without_any_of_its_rules_there_are_two_or_one_that_is_mixed() {
-    for (rule, formats, invariant) in
-        [(Rule::AllAnswer, 0, ONE_LOG), (Rule::NoSecond, 0, ONE_LOG), (Rule::Compare, 2, NOT_MIXED)]
-    {
-        breaks(OneLog { losses: 2, formats, without: Some(rule) }, invariant);
+fn each_rule_is_needed_for_one_log() {
+    for (rule, formats, invariant) in [
+        (Rule::AllVotersRespond, 0, ONE_LOG),
+        (Rule::NoSecondLog, 0, ONE_LOG),
+        (Rule::CompareLogs, 2, NOT_MIXED),
+    ] {
+        assert_violates(OneLog { losses: 2, formats, disabled: Some(rule) }, invariant);
     }
 }

@@ -14,7 +14,7 @@ use std::fmt;
 use stateright::{Model, Property};
 use yakt::quorum::skip_stale_batches::{BatchBase, StaleBatchFence};
 
-use super::{Told, breaks, holds, wide};
+use super::{TitledModel, assert_holds, assert_violates, is_wide};
 
 const NODES: usize = 2;
 /// Proposals under way of one leader (`controller/quorum_controller.rs`, `PROPOSALS_IN_FLIGHT_MAX`).
@@ -34,30 +34,30 @@ enum Rule {
     /// `quorum/snapshot.rs`: the guard is part of a snapshot.
     GuardInSnapshot,
     /// `quorum/apply/images_awaiting_commit.rs`: an image is found by term, run and offset, and given up with its proposal.
-    PlaceOfImage,
+    ImagePosition,
     /// `quorum/openraft_config.rs`, `enable_leader_restore`: a leader that restarts is one no longer.
-    Deposed,
+    NoLeaderRestore,
     /// `controller/quorum_controller/resync.rs`: a new run begins when everything under way has ended.
-    SettlingWaits,
-    /// `controller/quorum_controller/leadership_change.rs`, `drop_lead`: lost leadership drops `ahead`.
+    ResyncWaits,
+    /// `controller/quorum_controller/leadership_change.rs`, `drop_leader_state`: lost leadership drops `ahead`.
     DropsAhead,
     /// `controller/quorum_controller/deferred_answers.rs`: an answer waits for the outcome of its own proposal, not for an offset.
     OwnOutcome,
     /// openraft: what it appended ends as unknown only when it is cut off.
-    UnknownIsCutOff,
+    UnknownIsTruncated,
 }
 
-struct Ahead {
+struct StaleBatchModel {
     terms: u8,
     batches: u8,
     /// Refused proposals and restarts.
-    accidents: u8,
-    without: &'static [Rule],
+    faults: u8,
+    disabled: &'static [Rule],
 }
 
-impl Ahead {
-    fn keeps(&self, rule: Rule) -> bool {
-        !self.without.contains(&rule)
+impl StaleBatchModel {
+    fn is_enabled(&self, rule: Rule) -> bool {
+        !self.disabled.contains(&rule)
     }
 
     /// The guard, or what is left of it.
@@ -66,24 +66,24 @@ impl Ahead {
         fence: &mut StaleBatchFence,
         batch: &Batch,
         entry_term: u8,
-        next: usize,
+        next_offset: usize,
     ) -> bool {
-        let mut claim = BatchBase {
+        let mut base = BatchBase {
             term: u64::from(batch.term),
             run: batch.run,
-            base_offset: batch.on.len() as i64,
+            base_offset: batch.base_image.len() as i64,
         };
-        let (entry_term, next) = (u64::from(entry_term), next as i64);
-        if !self.keeps(Rule::Runs) {
-            return claim.term == entry_term && claim.base_offset == next;
+        let (entry_term, next_offset) = (u64::from(entry_term), next_offset as i64);
+        if !self.is_enabled(Rule::Runs) {
+            return base.term == entry_term && base.base_offset == next_offset;
         }
-        if !self.keeps(Rule::BaseOffset) {
-            claim.base_offset = next;
+        if !self.is_enabled(Rule::BaseOffset) {
+            base.base_offset = next_offset;
         }
-        if !self.keeps(Rule::GuardsTerm) {
-            claim.term = entry_term;
+        if !self.is_enabled(Rule::GuardsTerm) {
+            base.term = entry_term;
         }
-        fence.pass(claim, entry_term, next)
+        fence.pass(base, entry_term, next_offset)
     }
 }
 
@@ -100,9 +100,9 @@ struct Batch {
     number: u8,
     term: u8,
     run: u32,
-    on: Image,
+    base_image: Image,
     /// The process that proposed it: node and how often it had been restarted.
-    by: (usize, u8),
+    proposer: (usize, u8),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -129,22 +129,22 @@ enum Event {
     Barrier(u8, Option<Image>),
 }
 
-/// `controller/quorum_controller.rs`, `Lead`.
+/// `controller/quorum_controller.rs`, `LeaderState`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Lead {
+struct LeaderState {
     term: u8,
     run: u32,
     ahead: Image,
     /// Proposals whose answers wait, and whether each has ended.
-    parked: VecDeque<(u8, bool)>,
-    settling: bool,
-    barrier_asked: bool,
+    deferred: VecDeque<(u8, bool)>,
+    is_resyncing: bool,
+    barrier_requested: bool,
 }
 
-impl Lead {
-    fn begin(term: u8, ahead: Image) -> Self {
-        let parked = VecDeque::new();
-        Self { term, run: 1, ahead, parked, settling: false, barrier_asked: false }
+impl LeaderState {
+    fn new(term: u8, ahead: Image) -> Self {
+        let deferred = VecDeque::new();
+        Self { term, run: 1, ahead, deferred, is_resyncing: false, barrier_requested: false }
     }
 }
 
@@ -158,12 +158,12 @@ struct State {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    lives: u8,
+    restarts: u8,
     /// The newest term that it knows of.
     term: u8,
-    lead: Option<Lead>,
+    leader_state: Option<LeaderState>,
     /// The image that a deposed leader has kept; set only when the rule is disabled.
-    kept: Option<Image>,
+    stale_image: Option<Image>,
     /// Handed over, not appended yet.
     proposals: VecDeque<Batch>,
     /// Images of what it proposed (`quorum/apply/images_awaiting_commit.rs`): batch, term, run, and the image after it.
@@ -180,18 +180,18 @@ struct World {
     term: u8,
     leader: Option<usize>,
     batches: u8,
-    accidents: u8,
+    faults: u8,
     /// The responses to clients, one bit per batch.
     acknowledged: u32,
     refused: u32,
     /// A batch has met another state than the one it was decided on.
-    wrong: Option<u8>,
+    stale_batch: Option<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
     /// openraft's election; so many entries that were not committed survive it.
-    Elect { node: usize, kept: usize },
+    Elect { node: usize, retained: usize },
     /// `quorum/apply/leader_barrier.rs`, `changed`: a node learns the newest term.
     Learn { node: usize },
     /// `controller/quorum_controller/proposing.rs`: a leader decides on `ahead`.
@@ -205,7 +205,7 @@ enum Action {
     /// `quorum/apply/state_machine.rs`, `apply_entry`.
     Apply { node: usize },
     /// `controller/quorum_controller.rs`, `step`: the controller handles its oldest event.
-    Hear { node: usize },
+    HandleEvent { node: usize },
     /// `quorum/mod.rs`, `barrier`.
     Barrier { node: usize },
     /// `quorum/mod.rs`, `start`: only the log and a snapshot of so many entries are left.
@@ -214,13 +214,13 @@ enum Action {
     Forget { node: usize },
 }
 
-const MEETS: &str = "a batch is applied to the state it was decided on";
-const AGREE: &str = "a node holds what its log leads to";
-const STAYS: &str = "what was acknowledged is in the log";
-const NEVER: &str = "what was refused never happens";
-const IDLE: &str = "when nothing is under way, ahead is what is committed";
+const APPLIED_TO_BASE: &str = "a batch is applied to the state it was decided on";
+const STATE_MATCHES_LOG: &str = "a node holds what its log leads to";
+const ACKNOWLEDGED_IN_LOG: &str = "what was acknowledged is in the log";
+const REFUSED_NOT_APPLIED: &str = "what was refused never happens";
+const IDLE_LEADER_IN_SYNC: &str = "when nothing is under way, ahead is what is committed";
 
-impl Model for Ahead {
+impl Model for StaleBatchModel {
     type State = World;
     type Action = Action;
 
@@ -228,7 +228,7 @@ impl Model for Ahead {
         let state = State { applied: 1, ..State::default() };
         let node = Node { term: 1, state, ..Node::default() };
         let mut nodes = [node.clone(), node];
-        nodes[0].lead = Some(Lead::begin(1, Image::new()));
+        nodes[0].leader_state = Some(LeaderState::new(1, Image::new()));
         vec![World {
             nodes,
             log: vec![Entry { term: 1, batch: None }],
@@ -236,25 +236,25 @@ impl Model for Ahead {
             term: 1,
             leader: Some(0),
             batches: 0,
-            accidents: 0,
+            faults: 0,
             acknowledged: 0,
             refused: 0,
-            wrong: None,
+            stale_batch: None,
         }]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         actions.push(Action::Commit);
         for node in 0..NODES {
-            let open = world.log.len() - world.committed;
-            actions.extend((0..=open).map(|kept| Action::Elect { node, kept }));
+            let uncommitted = world.log.len() - world.committed;
+            actions.extend((0..=uncommitted).map(|retained| Action::Elect { node, retained }));
             actions.extend([
                 Action::Learn { node },
                 Action::Decide { node },
                 Action::Append { node },
                 Action::Refuse { node },
                 Action::Apply { node },
-                Action::Hear { node },
+                Action::HandleEvent { node },
                 Action::Barrier { node },
                 Action::Forget { node },
             ]);
@@ -264,57 +264,63 @@ impl Model for Ahead {
     }
 
     fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        if before.wrong.is_some() {
+        if before.stale_batch.is_some() {
             return None;
         }
         let mut world = before.clone();
-        let happens = match action {
-            Action::Elect { node, kept } => world.elect(self, node, kept),
+        let is_enabled = match action {
+            Action::Elect { node, retained } => world.elect(self, node, retained),
             Action::Learn { node } => world.learn(node),
             Action::Decide { node } => world.decide(self, node),
             Action::Append { node } => world.append(self, node),
             Action::Refuse { node } => world.refuse(self, node),
             Action::Commit => world.commit(),
             Action::Apply { node } => world.apply(self, node),
-            Action::Hear { node } => world.hear(self, node),
+            Action::HandleEvent { node } => world.handle_event(self, node),
             Action::Barrier { node } => world.barrier(self, node),
             Action::Restart { node, snapshot } => world.restart(self, node, snapshot),
             Action::Forget { node } => world.forget(self, node),
         };
-        happens.then_some(world)
+        is_enabled.then_some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(MEETS, |_, world: &World| world.wrong.is_none()),
-            Property::always(AGREE, |model, world: &World| {
+            Property::always(APPLIED_TO_BASE, |_, world: &World| world.stale_batch.is_none()),
+            Property::always(STATE_MATCHES_LOG, |model, world: &World| {
                 let agrees = |node: &Node| node.state == world.replayed(model, node.state.applied);
                 world.nodes.iter().all(agrees)
             }),
-            Property::always(STAYS, |model, world: &World| {
+            Property::always(ACKNOWLEDGED_IN_LOG, |model, world: &World| {
                 let State { image, .. } = world.replayed(model, world.committed);
                 world.acknowledged & !bits(&image) == 0
             }),
-            Property::always(NEVER, |model, world: &World| {
+            Property::always(REFUSED_NOT_APPLIED, |model, world: &World| {
                 let State { image, .. } = world.replayed(model, world.committed);
                 world.refused & bits(&image) == 0
             }),
-            Property::always(IDLE, |_, world: &World| world.idle_and_elsewhere().is_none()),
+            Property::always(IDLE_LEADER_IN_SYNC, |_, world: &World| {
+                world.diverged_idle_leader().is_none()
+            }),
             Property::sometimes("a batch is void", |model, world: &World| {
                 let batches = world.log[..world.committed].iter();
                 let batches = batches.filter(|entry| entry.batch.is_some());
                 batches.count() > world.replayed(model, world.committed).image.len()
             }),
             Property::sometimes("a leader decides again in a second run", |_, world: &World| {
-                let lead = |node: &Node| node.lead.as_ref().is_some_and(|lead| lead.run > 1);
-                world.nodes.iter().any(|node| lead(node) && node.state.image.len() > 1)
+                let is_second_run = |node: &Node| {
+                    node.leader_state.as_ref().is_some_and(|is_second_run| is_second_run.run > 1)
+                };
+                world.nodes.iter().any(|node| is_second_run(node) && node.state.image.len() > 1)
             }),
             Property::sometimes("a node leads once more", |_, world: &World| {
-                let lead = world.nodes[0].lead.as_ref();
-                lead.is_some_and(|lead| lead.term > 1 && lead.term == world.term)
+                let leader_state = world.nodes[0].leader_state.as_ref();
+                leader_state.is_some_and(|leader_state| {
+                    leader_state.term > 1 && leader_state.term == world.term
+                })
             }),
             Property::sometimes("two nodes decide at once", |_, world: &World| {
-                world.nodes.iter().all(|node| node.lead.is_some())
+                world.nodes.iter().all(|node| node.leader_state.is_some())
             }),
         ]
     }
@@ -322,7 +328,7 @@ impl Model for Ahead {
 
 impl World {
     /// What the first so many entries of the log lead to.
-    fn replayed(&self, model: &Ahead, entries: usize) -> State {
+    fn replayed(&self, model: &StaleBatchModel, entries: usize) -> State {
         let mut state = State { applied: entries, ..State::default() };
         for entry in &self.log[..entries] {
             let end = state.image.len();
@@ -335,22 +341,32 @@ impl World {
     }
 
     /// The leader, if nothing is under way and it would decide on something else than what is committed.
-    fn idle_and_elsewhere(&self) -> Option<usize> {
+    fn diverged_idle_leader(&self) -> Option<usize> {
         let leader = self.leader?;
         let node = &self.nodes[leader];
-        let lead = node.lead.as_ref().filter(|lead| lead.term == self.term && !lead.settling)?;
+        let leader_state = node
+            .leader_state
+            .as_ref()
+            .filter(|leader_state| leader_state.term == self.term && !leader_state.is_resyncing)?;
         let all_applied = node.state.applied == self.log.len();
-        let idle = lead.parked.is_empty() && node.proposals.is_empty() && node.events.is_empty();
-        (all_applied && idle && lead.ahead != node.state.image).then_some(leader)
+        let idle =
+            leader_state.deferred.is_empty() && node.proposals.is_empty() && node.events.is_empty();
+        (all_applied && idle && leader_state.ahead != node.state.image).then_some(leader)
     }
 
     /// Reports a proposal's outcome to the process that proposed it, if it still runs.
-    fn tell(&mut self, (node, life): (usize, u8), batch: u8, outcome: Outcome, model: &Ahead) {
+    fn report_outcome(
+        &mut self,
+        (node, restarts): (usize, u8),
+        batch: u8,
+        outcome: Outcome,
+        model: &StaleBatchModel,
+    ) {
         let node = &mut self.nodes[node];
-        if node.lives != life {
+        if node.restarts != restarts {
             return;
         }
-        if outcome != Outcome::Applied && model.keeps(Rule::PlaceOfImage) {
+        if outcome != Outcome::Applied && model.is_enabled(Rule::ImagePosition) {
             node.pending.retain(|(number, ..)| *number != batch);
         }
         if node.is_listening() {
@@ -358,22 +374,22 @@ impl World {
         }
     }
 
-    fn elect(&mut self, model: &Ahead, node: usize, kept: usize) -> bool {
+    fn elect(&mut self, model: &StaleBatchModel, node: usize, retained: usize) -> bool {
         if self.term == model.terms {
             return false;
         }
         self.term += 1;
         self.leader = Some(node);
-        for entry in self.log.split_off(self.committed + kept) {
+        for entry in self.log.split_off(self.committed + retained) {
             if let Some(batch) = entry.batch {
-                self.tell(batch.by, batch.number, Outcome::Unknown, model);
+                self.report_outcome(batch.proposer, batch.number, Outcome::Unknown, model);
             }
         }
         self.log.push(Entry { term: self.term, batch: None });
-        for at in 0..NODES {
+        for index in 0..NODES {
             // Delaying an event makes no difference to a controller that does not lead.
-            if at == node || !self.nodes[at].is_listening() {
-                self.learn(at);
+            if index == node || !self.nodes[index].is_listening() {
+                self.learn(index);
             }
         }
         true
@@ -391,51 +407,58 @@ impl World {
         true
     }
 
-    fn decide(&mut self, model: &Ahead, at: usize) -> bool {
-        let node = &mut self.nodes[at];
-        let Some(lead) = node.lead.as_mut().filter(|lead| !lead.settling) else {
+    fn decide(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let node = &mut self.nodes[index];
+        let Some(leader_state) =
+            node.leader_state.as_mut().filter(|leader_state| !leader_state.is_resyncing)
+        else {
             return false;
         };
-        if lead.parked.len() == IN_FLIGHT_MAX || self.batches == model.batches {
+        if leader_state.deferred.len() == IN_FLIGHT_MAX || self.batches == model.batches {
             return false;
         }
         self.batches += 1;
         let number = self.batches;
         let batch = Batch {
             number,
-            term: lead.term,
-            run: lead.run,
-            on: lead.ahead.clone(),
-            by: (at, node.lives),
+            term: leader_state.term,
+            run: leader_state.run,
+            base_image: leader_state.ahead.clone(),
+            proposer: (index, node.restarts),
         };
-        lead.ahead.push(number);
-        lead.parked.push_back((number, false));
-        node.pending.push((number, lead.term, lead.run, lead.ahead.clone()));
+        leader_state.ahead.push(number);
+        leader_state.deferred.push_back((number, false));
+        node.pending.push((
+            number,
+            leader_state.term,
+            leader_state.run,
+            leader_state.ahead.clone(),
+        ));
         node.proposals.push_back(batch);
         true
     }
 
-    fn append(&mut self, model: &Ahead, node: usize) -> bool {
+    fn append(&mut self, model: &StaleBatchModel, node: usize) -> bool {
         let Some(batch) = self.nodes[node].proposals.pop_front() else {
             return false;
         };
-        let own_term = batch.term == self.term || !model.keeps(Rule::AppendsTerm);
-        if self.leader == Some(node) && own_term {
+        let is_current_term = batch.term == self.term || !model.is_enabled(Rule::AppendsTerm);
+        if self.leader == Some(node) && is_current_term {
             self.log.push(Entry { term: self.term, batch: Some(batch) });
         } else {
-            self.tell(batch.by, batch.number, Outcome::Refused, model);
+            self.report_outcome(batch.proposer, batch.number, Outcome::Refused, model);
         }
         true
     }
 
-    fn refuse(&mut self, model: &Ahead, node: usize) -> bool {
+    fn refuse(&mut self, model: &StaleBatchModel, node: usize) -> bool {
         let front = self.nodes[node].proposals.pop_front();
         let Some(batch) = front.filter(|_| self.leader == Some(node)) else {
             return false;
         };
-        self.accidents += 1;
-        self.tell(batch.by, batch.number, Outcome::Refused, model);
-        self.accidents <= model.accidents
+        self.faults += 1;
+        self.report_outcome(batch.proposer, batch.number, Outcome::Refused, model);
+        self.faults <= model.faults
     }
 
     fn commit(&mut self) -> bool {
@@ -443,45 +466,49 @@ impl World {
         self.committed <= self.log.len()
     }
 
-    fn apply(&mut self, model: &Ahead, at: usize) -> bool {
-        let node = &mut self.nodes[at];
-        let next = node.state.applied;
-        let entry = self.log[..self.committed].get(next);
+    fn apply(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let node = &mut self.nodes[index];
+        let next_index = node.state.applied;
+        let entry = self.log[..self.committed].get(next_index);
         let Some(entry) = entry.filter(|entry| entry.term <= node.term).cloned() else {
             return false;
         };
         node.state.applied += 1;
         let Some(batch) = entry.batch else {
-            if self.leader == Some(at) && entry.term == node.term && node.term == self.term {
+            if self.leader == Some(index) && entry.term == node.term && node.term == self.term {
                 let image = node.state.image.clone();
                 node.events.push_back(Event::Leading(entry.term, image));
             }
             return true;
         };
         let end = node.state.image.len();
-        let own = node.take_pending(model, &batch);
+        let pending_image = node.take_pending(model, &batch);
         if !model.pass(&mut node.state.fence, &batch, entry.term, end) {
-            if batch.by.0 == at {
-                self.tell(batch.by, batch.number, Outcome::Refused, model);
+            if batch.proposer.0 == index {
+                self.report_outcome(batch.proposer, batch.number, Outcome::Refused, model);
             }
             return true;
         }
-        if node.state.image != batch.on {
-            self.wrong = Some(batch.number);
+        if node.state.image != batch.base_image {
+            self.stale_batch = Some(batch.number);
         }
         node.state.image.push(batch.number);
-        if let Some(after) = own {
+        if let Some(after) = pending_image {
             node.state.image = after;
         }
-        if batch.by.0 == at {
-            self.tell(batch.by, batch.number, Outcome::Applied, model);
+        if batch.proposer.0 == index {
+            self.report_outcome(batch.proposer, batch.number, Outcome::Applied, model);
         }
-        if !model.keeps(Rule::OwnOutcome) {
-            let end = self.nodes[at].state.image.len();
-            let lead = self.nodes[at].lead.as_ref();
-            let released = lead.into_iter().flat_map(|lead| {
-                let from = lead.ahead.len() - lead.parked.len();
-                lead.parked.iter().take(end.saturating_sub(from)).map(|(number, _)| *number)
+        if !model.is_enabled(Rule::OwnOutcome) {
+            let end = self.nodes[index].state.image.len();
+            let leader_state = self.nodes[index].leader_state.as_ref();
+            let released = leader_state.into_iter().flat_map(|leader_state| {
+                let from = leader_state.ahead.len() - leader_state.deferred.len();
+                leader_state
+                    .deferred
+                    .iter()
+                    .take(end.saturating_sub(from))
+                    .map(|(number, _)| *number)
             });
             let released: Image = released.collect();
             self.acknowledged |= bits(&released);
@@ -489,34 +516,44 @@ impl World {
         true
     }
 
-    fn hear(&mut self, model: &Ahead, at: usize) -> bool {
-        let node = &mut self.nodes[at];
+    fn handle_event(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let node = &mut self.nodes[index];
         let Some(event) = node.events.pop_front() else {
             return false;
         };
         match event {
             Event::Leading(term, image) => {
-                let kept = node.kept.take();
-                node.lead = Some(Lead::begin(term, kept.unwrap_or(image)));
+                let stale_image = node.stale_image.take();
+                node.leader_state = Some(LeaderState::new(term, stale_image.unwrap_or(image)));
             }
             Event::Following => {
-                let lost = node.lead.take().filter(|_| !model.keeps(Rule::DropsAhead));
-                node.kept = lost.map(|lead| lead.ahead).or_else(|| node.kept.take());
+                let lost_state =
+                    node.leader_state.take().filter(|_| !model.is_enabled(Rule::DropsAhead));
+                node.stale_image = lost_state
+                    .map(|leader_state| leader_state.ahead)
+                    .or_else(|| node.stale_image.take());
             }
             Event::Outcome(batch, outcome) => {
-                let waits = node.lead.as_mut().is_some_and(|lead| lead.ended(batch, outcome));
+                let is_awaited = node
+                    .leader_state
+                    .as_mut()
+                    .is_some_and(|leader_state| leader_state.complete(batch, outcome));
                 match outcome {
-                    Outcome::Applied if waits => self.acknowledged |= bits(&[batch]),
-                    Outcome::Refused if waits => self.refused |= bits(&[batch]),
+                    Outcome::Applied if is_awaited => self.acknowledged |= bits(&[batch]),
+                    Outcome::Refused if is_awaited => self.refused |= bits(&[batch]),
                     _ => {}
                 }
             }
             Event::Barrier(term, image) => {
-                if let Some(lead) = node.lead.as_mut().filter(|it| it.term == term && it.settling) {
-                    lead.barrier_asked = false;
+                if let Some(leader_state) = node
+                    .leader_state
+                    .as_mut()
+                    .filter(|leader| leader.term == term && leader.is_resyncing)
+                {
+                    leader_state.barrier_requested = false;
                     if let Some(image) = image {
-                        (lead.settling, lead.ahead) = (false, image);
-                        lead.run += 1;
+                        (leader_state.is_resyncing, leader_state.ahead) = (false, image);
+                        leader_state.run += 1;
                     }
                 }
             }
@@ -524,84 +561,89 @@ impl World {
         true
     }
 
-    fn barrier(&mut self, model: &Ahead, at: usize) -> bool {
-        let node = &mut self.nodes[at];
-        let Some(lead) = node.lead.as_mut().filter(|it| it.settling && !it.barrier_asked) else {
+    fn barrier(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let node = &mut self.nodes[index];
+        let Some(leader_state) = node
+            .leader_state
+            .as_mut()
+            .filter(|leader| leader.is_resyncing && !leader.barrier_requested)
+        else {
             return false;
         };
-        let under_way = !lead.parked.is_empty() && model.keeps(Rule::SettlingWaits);
-        let leads = self.leader == Some(at) && self.term == lead.term;
-        if under_way || !leads || node.state.applied < self.committed {
+        let in_flight = !leader_state.deferred.is_empty() && model.is_enabled(Rule::ResyncWaits);
+        let is_leader = self.leader == Some(index) && self.term == leader_state.term;
+        if in_flight || !is_leader || node.state.applied < self.committed {
             return false;
         }
-        lead.barrier_asked = true;
+        leader_state.barrier_requested = true;
         let image = Some(node.state.image.clone());
-        node.events.push_back(Event::Barrier(lead.term, image));
+        node.events.push_back(Event::Barrier(leader_state.term, image));
         true
     }
 
-    fn restart(&mut self, model: &Ahead, at: usize, snapshot: usize) -> bool {
+    fn restart(&mut self, model: &StaleBatchModel, index: usize, snapshot: usize) -> bool {
         let mut state = self.replayed(model, snapshot);
-        if !model.keeps(Rule::GuardInSnapshot) {
+        if !model.is_enabled(Rule::GuardInSnapshot) {
             state.fence = StaleBatchFence::default();
         }
-        let Node { lives, term, .. } = self.nodes[at];
-        let mut node = Node { lives: lives + 1, term, state, ..Node::default() };
-        if self.leader == Some(at) && model.keeps(Rule::Deposed) {
+        let Node { restarts, term, .. } = self.nodes[index];
+        let mut node = Node { restarts: restarts + 1, term, state, ..Node::default() };
+        if self.leader == Some(index) && model.is_enabled(Rule::NoLeaderRestore) {
             self.leader = None;
-        } else if self.leader == Some(at) && self.log[snapshot - 1].term == term {
+        } else if self.leader == Some(index) && self.log[snapshot - 1].term == term {
             let image = node.state.image.clone();
             node.events.push_back(Event::Leading(term, image));
         }
-        self.nodes[at] = node;
-        self.accidents += 1;
-        self.accidents <= model.accidents
+        self.nodes[index] = node;
+        self.faults += 1;
+        self.faults <= model.faults
     }
 
-    fn forget(&mut self, model: &Ahead, at: usize) -> bool {
-        let open = self.log[self.committed..].iter();
-        let mut open = open.filter_map(|entry| entry.batch.as_ref());
-        let Some(batch) = open.find(|batch| batch.by.0 == at).cloned() else {
+    fn forget(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let uncommitted = self.log[self.committed..].iter();
+        let mut uncommitted = uncommitted.filter_map(|entry| entry.batch.as_ref());
+        let Some(batch) = uncommitted.find(|batch| batch.proposer.0 == index).cloned() else {
             return false;
         };
-        self.accidents += 1;
-        self.tell(batch.by, batch.number, Outcome::Unknown, model);
-        self.accidents <= model.accidents && !model.keeps(Rule::UnknownIsCutOff)
+        self.faults += 1;
+        self.report_outcome(batch.proposer, batch.number, Outcome::Unknown, model);
+        self.faults <= model.faults && !model.is_enabled(Rule::UnknownIsTruncated)
     }
 }
 
 impl Node {
     /// Whether events affect its controller: it leads, or has queued events that may make it lead.
     fn is_listening(&self) -> bool {
-        self.lead.is_some() || !self.events.is_empty()
+        self.leader_state.is_some() || !self.events.is_empty()
     }
 
     /// The image that came with a batch, if it was proposed here (`Pending::take`).
-    fn take_pending(&mut self, model: &Ahead, batch: &Batch) -> Option<Image> {
-        let place = (batch.term, batch.run, batch.on.len());
-        let of = |(_, term, run, after): &(u8, u8, u32, Image)| (*term, *run, after.len() - 1);
-        let found = if model.keeps(Rule::PlaceOfImage) {
-            self.pending.retain(|waiting| of(waiting) >= place);
-            self.pending.iter().position(|waiting| of(waiting) == place)
+    fn take_pending(&mut self, model: &StaleBatchModel, batch: &Batch) -> Option<Image> {
+        let position = (batch.term, batch.run, batch.base_image.len());
+        let position_of =
+            |(_, term, run, after): &(u8, u8, u32, Image)| (*term, *run, after.len() - 1);
+        let matching = if model.is_enabled(Rule::ImagePosition) {
+            self.pending.retain(|pending| position_of(pending) >= position);
+            self.pending.iter().position(|pending| position_of(pending) == position)
         } else {
-            self.pending.iter().position(|waiting| of(waiting).2 == place.2)
+            self.pending.iter().position(|pending| position_of(pending).2 == position.2)
         };
-        found.map(|at| self.pending.remove(at).3)
+        matching.map(|index| self.pending.remove(index).3)
     }
 }
 
-impl Lead {
+impl LeaderState {
     /// A proposal has ended. Returns `false` if no request waits for it (`Core::on_outcome`).
-    fn ended(&mut self, batch: u8, outcome: Outcome) -> bool {
-        let parked = self.parked.iter_mut().find(|(number, _)| *number == batch);
-        let Some((_, ended)) = parked else {
+    fn complete(&mut self, batch: u8, outcome: Outcome) -> bool {
+        let deferred = self.deferred.iter_mut().find(|(number, _)| *number == batch);
+        let Some((_, is_complete)) = deferred else {
             return false;
         };
-        *ended = true;
-        while self.parked.front().is_some_and(|(_, ended)| *ended) {
-            self.parked.pop_front();
+        *is_complete = true;
+        while self.deferred.front().is_some_and(|(_, is_complete)| *is_complete) {
+            self.deferred.pop_front();
         }
-        self.settling |= outcome != Outcome::Applied;
+        self.is_resyncing |= outcome != Outcome::Applied;
         true
     }
 }
@@ -609,19 +651,25 @@ impl Lead {
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "log[")?;
-        for (at, entry) in self.log.iter().enumerate() {
-            let end = if at + 1 == self.committed { "|" } else { " " };
+        for (index, entry) in self.log.iter().enumerate() {
+            let end = if index + 1 == self.committed { "|" } else { " " };
             match &entry.batch {
-                Some(batch) => write!(f, "{}.{}on{:?}{end}", entry.term, batch.number, batch.on)?,
+                Some(batch) => {
+                    write!(f, "{}.{}on{:?}{end}", entry.term, batch.number, batch.base_image)?
+                }
                 None => write!(f, "{}{end}", entry.term)?,
             }
         }
         write!(f, "]")?;
-        for (place, node) in self.nodes.iter().enumerate() {
-            write!(f, " {place}:{:?}", node.state.image)?;
-            if let Some(lead) = &node.lead {
-                let settling = if lead.settling { " settling" } else { "" };
-                write!(f, " t{}r{}ahead{:?}{settling}", lead.term, lead.run, lead.ahead)?;
+        for (index, node) in self.nodes.iter().enumerate() {
+            write!(f, " {index}:{:?}", node.state.image)?;
+            if let Some(leader_state) = &node.leader_state {
+                let suffix = if leader_state.is_resyncing { " settling" } else { "" };
+                write!(
+                    f,
+                    " t{}r{}ahead{:?}{suffix}",
+                    leader_state.term, leader_state.run, leader_state.ahead
+                )?;
             }
         }
         Ok(())
@@ -631,14 +679,16 @@ impl fmt::Display for World {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Elect { node, kept } => write!(f, "{node} is elected, {kept} open entries stay"),
+            Self::Elect { node, retained } => {
+                write!(f, "{node} is elected, {retained} open entries stay")
+            }
             Self::Learn { node } => write!(f, "{node} hears of the new term"),
             Self::Decide { node } => write!(f, "{node} decides"),
             Self::Append { node } => write!(f, "{node}'s proposal reaches the log"),
             Self::Refuse { node } => write!(f, "{node}'s proposal is refused"),
             Self::Commit => write!(f, "an entry is committed"),
             Self::Apply { node } => write!(f, "{node} applies an entry"),
-            Self::Hear { node } => write!(f, "{node}'s controller hears news"),
+            Self::HandleEvent { node } => write!(f, "{node}'s controller hears news"),
             Self::Barrier { node } => write!(f, "{node} passes a barrier"),
             Self::Restart { node, snapshot } => {
                 write!(f, "{node} restarts with {snapshot} entries")
@@ -648,50 +698,50 @@ impl fmt::Display for Action {
     }
 }
 
-impl Told for Ahead {
+impl TitledModel for StaleBatchModel {
     fn title(&self) -> String {
-        let without = match self.without {
+        let suffix = match self.disabled {
             [] => String::new(),
             rules => format!(" without {rules:?}"),
         };
         format!(
-            "ahead meets{without} ({NODES} nodes, {} terms, {} batches, {} accidents)",
-            self.terms, self.batches, self.accidents
+            "ahead meets{suffix} ({NODES} nodes, {} terms, {} batches, {} accidents)",
+            self.terms, self.batches, self.faults
         )
     }
 }
 
-fn model(without: &'static [Rule], [terms, batches, accidents]: [u8; 3]) -> Ahead {
-    Ahead { terms, batches, accidents, without }
+fn model(disabled: &'static [Rule], [terms, batches, faults]: [u8; 3]) -> StaleBatchModel {
+    StaleBatchModel { terms, batches, faults, disabled }
 }
 
 #[test]
-fn what_was_decided_ahead_meets_what_it_was_decided_on() {
-    holds(model(&[], if wide() { [3, 3, 1] } else { [2, 3, 1] }));
+fn batch_applies_only_to_its_base_state() {
+    assert_holds(model(&[], if is_wide() { [3, 3, 1] } else { [2, 3, 1] }));
 }
 
 /// Rules that guard the same thing twice: each may go, but not both.
 #[test]
-fn some_rules_are_there_twice() {
-    holds(model(&[Rule::GuardsTerm], [2, 3, 1]));
-    holds(model(&[Rule::AppendsTerm], [2, 3, 1]));
-    breaks(model(&[Rule::GuardsTerm, Rule::AppendsTerm], [2, 3, 1]), IDLE);
-    holds(model(&[Rule::Runs], [2, 3, 1]));
-    breaks(model(&[Rule::Runs, Rule::SettlingWaits], [2, 4, 1]), MEETS);
+fn redundant_rules_cover_each_other() {
+    assert_holds(model(&[Rule::GuardsTerm], [2, 3, 1]));
+    assert_holds(model(&[Rule::AppendsTerm], [2, 3, 1]));
+    assert_violates(model(&[Rule::GuardsTerm, Rule::AppendsTerm], [2, 3, 1]), IDLE_LEADER_IN_SYNC);
+    assert_holds(model(&[Rule::Runs], [2, 3, 1]));
+    assert_violates(model(&[Rule::Runs, Rule::ResyncWaits], [2, 4, 1]), APPLIED_TO_BASE);
 }
 
 #[test]
-fn without_any_other_of_its_rules_it_does_not() {
+fn each_other_rule_is_needed_against_stale_batches() {
     for (rule, invariant) in [
-        (&[Rule::BaseOffset] as &[Rule], MEETS),
-        (&[Rule::GuardInSnapshot], AGREE),
-        (&[Rule::PlaceOfImage], AGREE),
-        (&[Rule::Deposed], AGREE),
-        (&[Rule::SettlingWaits], IDLE),
-        (&[Rule::DropsAhead], IDLE),
-        (&[Rule::OwnOutcome], STAYS),
-        (&[Rule::UnknownIsCutOff], IDLE),
+        (&[Rule::BaseOffset] as &[Rule], APPLIED_TO_BASE),
+        (&[Rule::GuardInSnapshot], STATE_MATCHES_LOG),
+        (&[Rule::ImagePosition], STATE_MATCHES_LOG),
+        (&[Rule::NoLeaderRestore], STATE_MATCHES_LOG),
+        (&[Rule::ResyncWaits], IDLE_LEADER_IN_SYNC),
+        (&[Rule::DropsAhead], IDLE_LEADER_IN_SYNC),
+        (&[Rule::OwnOutcome], ACKNOWLEDGED_IN_LOG),
+        (&[Rule::UnknownIsTruncated], IDLE_LEADER_IN_SYNC),
     ] {
-        breaks(model(rule, [2, 3, 1]), invariant);
+        assert_violates(model(rule, [2, 3, 1]), invariant);
     }
 }

@@ -12,7 +12,7 @@ use std::fmt;
 use arrayvec::ArrayVec;
 use stateright::{Model, Property};
 
-use super::{Told, breaks, holds, wide};
+use super::{TitledModel, assert_holds, assert_violates, is_wide};
 
 const NODES: usize = 3;
 const LOG_MAX: usize = 8;
@@ -23,7 +23,7 @@ enum Rule {
     /// `quorum/apply/leader_barrier.rs`: leading begins when the first entry of the own term is applied.
     Barrier,
     /// `quorum/apply/state_machine.rs`, `publish`: only what is committed and applied is shown.
-    ShowApplied,
+    PublishApplied,
     /// `feed/leader_check.rs`: a fetch is answered only in the epoch that it names.
     Epoch,
     /// openraft: a majority commits entries of the leader's own term only, and older ones with them.
@@ -35,22 +35,22 @@ enum Rule {
     /// `quorum/log/writer.rs`: an entry is synced before it is acknowledged.
     DurableLog,
     /// `quorum/openraft_config.rs`, `enable_leader_restore`: a leader that restarts is one no longer.
-    Deposed,
+    NoLeaderRestore,
     /// `format/lost_log_recovery.rs`: a voter that has lost its directory restarts as an observer.
-    Fate,
+    LostLogBecomesObserver,
 }
 
-struct Seen {
+struct VisibleRecordsModel {
     terms: u8,
     writes: u8,
     /// Restarts, and snapshots that are sent.
-    accidents: u8,
-    without: Option<Rule>,
+    faults: u8,
+    disabled: Option<Rule>,
 }
 
-impl Seen {
-    fn keeps(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
+impl VisibleRecordsModel {
+    fn is_enabled(&self, rule: Rule) -> bool {
+        self.disabled != Some(rule)
     }
 }
 
@@ -79,17 +79,18 @@ impl Node {
         (self.log.last().map_or(0, |entry| entry.term), self.log.len())
     }
 
-    fn shows(&self, model: &Seen) -> Records {
-        let shown = if model.keeps(Rule::ShowApplied) { self.applied } else { self.log.len() };
-        let shown = self.log.iter().take(shown);
-        shown.map(|entry| entry.record).filter(|record| *record > 0).collect()
+    fn visible_records(&self, model: &VisibleRecordsModel) -> Records {
+        let visible =
+            if model.is_enabled(Rule::PublishApplied) { self.applied } else { self.log.len() };
+        let visible = self.log.iter().take(visible);
+        visible.map(|entry| entry.record).filter(|record| *record > 0).collect()
     }
 
     /// Whether it answers and decides as the leader.
-    fn leads(&self, model: &Seen) -> bool {
-        let newest = self.applied.checked_sub(1).and_then(|at| self.log.get(at));
-        let passed = newest.is_some_and(|entry| entry.term == self.term);
-        self.elected && (passed || !model.keeps(Rule::Barrier))
+    fn is_active_leader(&self, model: &VisibleRecordsModel) -> bool {
+        let last_applied = self.applied.checked_sub(1).and_then(|index| self.log.get(index));
+        let passed_barrier = last_applied.is_some_and(|entry| entry.term == self.term);
+        self.elected && (passed_barrier || !model.is_enabled(Rule::Barrier))
     }
 
     /// It votes in this term, or follows its leader.
@@ -99,17 +100,17 @@ impl Node {
     }
 
     /// It is killed and begins again with the snapshot of so many entries.
-    fn restart(&mut self, model: &Seen, snapshot: usize) {
-        let elected = self.elected && !model.keeps(Rule::Deposed);
-        if !model.keeps(Rule::DurableVote) {
+    fn restart(&mut self, model: &VisibleRecordsModel, snapshot: usize) {
+        let elected = self.elected && !model.is_enabled(Rule::NoLeaderRestore);
+        if !model.is_enabled(Rule::DurableVote) {
             self.term = self.last().0;
         }
-        if !model.keeps(Rule::DurableLog) {
+        if !model.is_enabled(Rule::DurableLog) {
             self.log.pop();
         }
         self.applied = snapshot;
         (self.elected, self.matched) = (elected, [0; NODES]);
-        if !model.keeps(Rule::Fate) {
+        if !model.is_enabled(Rule::LostLogBecomesObserver) {
             *self = Self::default();
         }
     }
@@ -119,15 +120,15 @@ impl Node {
 struct World {
     nodes: [Node; NODES],
     writes: u8,
-    accidents: u8,
+    faults: u8,
     /// The observer: the newest epoch it knows, and the records it has received as committed.
     epoch: u8,
-    seen: Records,
-    broken: Option<Broken>,
+    fetched: Records,
+    violation: Option<Violation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Broken {
+enum Violation {
     HighWatermark,
     Record,
     Committed,
@@ -144,15 +145,15 @@ enum Action {
     /// `controller/quorum_controller.rs`, then `quorum/apply/proposer.rs`: a leader decides, and its batch is appended.
     Write { leader: usize },
     /// `quorum/snapshot.rs`, `build` on the leader and `install` on the other.
-    Install { leader: usize, on: usize },
+    Install { leader: usize, follower: usize },
     /// `quorum/mod.rs`, `start`: what was applied is forgotten, but for a snapshot of so many entries. A
     /// node that has lost its directory needs no action: it takes no part any more (`format/lost_log_recovery.rs`).
     Restart { node: usize, snapshot: usize },
     /// `feed/fetch.rs`, `decide`: the observer asks.
-    Fetch { of: usize },
+    Fetch { target: usize },
 }
 
-impl Model for Seen {
+impl Model for VisibleRecordsModel {
     type State = World;
     type Action = Action;
 
@@ -162,7 +163,14 @@ impl Model for Seen {
             Node { term: 1, log: [first].into_iter().collect(), applied: 1, ..Node::default() };
         let mut nodes = [node.clone(), node.clone(), node];
         (nodes[0].elected, nodes[0].matched) = (true, [1; NODES]);
-        vec![World { nodes, writes: 0, accidents: 0, epoch: 1, seen: Records::new(), broken: None }]
+        vec![World {
+            nodes,
+            writes: 0,
+            faults: 0,
+            epoch: 1,
+            fetched: Records::new(),
+            violation: None,
+        }]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
@@ -171,13 +179,13 @@ impl Model for Seen {
                 actions.extend([
                     Action::Elect { node, voter: other },
                     Action::Append { leader: node, to: other },
-                    Action::Install { leader: node, on: other },
+                    Action::Install { leader: node, follower: other },
                 ]);
             }
             actions.extend([
                 Action::Apply { leader: node },
                 Action::Write { leader: node },
-                Action::Fetch { of: node },
+                Action::Fetch { target: node },
             ]);
             let snapshots = 0..=world.nodes[node].applied;
             actions.extend(snapshots.map(|snapshot| Action::Restart { node, snapshot }));
@@ -185,44 +193,47 @@ impl Model for Seen {
     }
 
     fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        if before.broken.is_some() {
+        if before.violation.is_some() {
             return None;
         }
         let mut world = before.clone();
-        let happens = match action {
+        let is_enabled = match action {
             Action::Elect { node, voter } => world.elect(self, node, voter),
             Action::Append { leader, to } => world.append(leader, to),
             Action::Apply { leader } => world.apply(self, leader),
             Action::Write { leader } => world.write(self, leader),
-            Action::Install { leader, on } => world.install(self, leader, on),
+            Action::Install { leader, follower } => world.install(self, leader, follower),
             Action::Restart { node, snapshot } => world.restart(self, node, snapshot),
-            Action::Fetch { of } => world.fetch(self, of),
+            Action::Fetch { target } => world.fetch(self, target),
         };
-        (happens && world != *before).then_some(world)
+        (is_enabled && world != *before).then_some(world)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(HIGH_WATERMARK, |_, world: &World| {
-                world.broken != Some(Broken::HighWatermark)
+                world.violation != Some(Violation::HighWatermark)
             }),
-            Property::always(RECORD, |_, world: &World| world.broken != Some(Broken::Record)),
-            Property::always(COMMITTED, |_, world: &World| world.broken != Some(Broken::Committed)),
+            Property::always(RECORD, |_, world: &World| world.violation != Some(Violation::Record)),
+            Property::always(COMMITTED, |_, world: &World| {
+                world.violation != Some(Violation::Committed)
+            }),
             Property::sometimes(
                 "a new leader knows less than the observer has seen",
                 |model, world: &World| {
-                    let behind =
-                        |node: &Node| node.elected && node.shows(model).len() < world.seen.len();
-                    world.nodes.iter().any(|node| behind(node) && node.term > world.epoch)
+                    let is_behind = |node: &Node| {
+                        node.elected && node.visible_records(model).len() < world.fetched.len()
+                    };
+                    world.nodes.iter().any(|node| is_behind(node) && node.term > world.epoch)
                 },
             ),
             Property::sometimes("two nodes lead at once", |model, world: &World| {
-                world.nodes.iter().filter(|node| node.leads(model)).count() > 1
+                world.nodes.iter().filter(|node| node.is_active_leader(model)).count() > 1
             }),
             Property::sometimes(
                 "the observer reads on in the last term",
                 |model, world: &World| {
-                    world.epoch == model.terms && world.seen.len() == usize::from(model.writes)
+                    world.epoch == model.terms && world.fetched.len() == usize::from(model.writes)
                 },
             ),
         ]
@@ -234,10 +245,10 @@ const RECORD: &str = "a record that an observer has seen stays what it is";
 const COMMITTED: &str = "nothing that is committed is cut off";
 
 impl World {
-    fn elect(&mut self, model: &Seen, node: usize, voter: usize) -> bool {
+    fn elect(&mut self, model: &VisibleRecordsModel, node: usize, voter: usize) -> bool {
         let term = self.nodes[node].term.max(self.nodes[voter].term) + 1;
-        let fits = self.nodes[node].last() >= self.nodes[voter].last();
-        if term > model.terms || (!fits && model.keeps(Rule::LongerLog)) {
+        let is_up_to_date = self.nodes[node].last() >= self.nodes[voter].last();
+        if term > model.terms || (!is_up_to_date && model.is_enabled(Rule::LongerLog)) {
             return false;
         }
         self.nodes[voter].learn(term);
@@ -250,52 +261,52 @@ impl World {
     }
 
     /// Whether that node accepts this leader's messages: it knows of no newer term.
-    fn is_heard(&self, leader: usize, by: usize) -> bool {
-        let (from, to) = (&self.nodes[leader], &self.nodes[by]);
-        let rival = to.elected && to.term == from.term;
-        from.elected && to.term <= from.term && !rival
+    fn is_accepted_by(&self, leader: usize, follower: usize) -> bool {
+        let (from, to) = (&self.nodes[leader], &self.nodes[follower]);
+        let is_rival = to.elected && to.term == from.term;
+        from.elected && to.term <= from.term && !is_rival
     }
 
     fn append(&mut self, leader: usize, to: usize) -> bool {
-        if !self.is_heard(leader, to) {
+        if !self.is_accepted_by(leader, to) {
             return false;
         }
         let (term, applied) = (self.nodes[leader].term, self.nodes[leader].applied);
         let log = self.nodes[leader].log.clone();
         let node = &mut self.nodes[to];
         node.learn(term);
-        let mut same = log.iter().zip(&node.log).take_while(|(a, b)| a == b).count();
-        if let Some(next) = log.get(same) {
-            if node.applied > same {
-                self.broken = Some(Broken::Committed);
+        let mut common = log.iter().zip(&node.log).take_while(|(a, b)| a == b).count();
+        if let Some(next) = log.get(common) {
+            if node.applied > common {
+                self.violation = Some(Violation::Committed);
             }
-            node.log.truncate(same);
+            node.log.truncate(common);
             node.log.push(*next);
-            same += 1;
+            common += 1;
         }
-        node.applied = node.applied.max(applied.min(same));
-        self.nodes[leader].matched[to] = same;
+        node.applied = node.applied.max(applied.min(common));
+        self.nodes[leader].matched[to] = common;
         true
     }
 
-    fn apply(&mut self, model: &Seen, leader: usize) -> bool {
+    fn apply(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
         let node = &mut self.nodes[leader];
         let mut matched = node.matched;
         matched[leader] = node.log.len();
         matched.sort_unstable();
         let majority = matched[NODES / 2];
-        let own = majority > 0 && node.log[majority - 1].term == node.term;
-        let behind = majority <= node.applied;
-        if !node.elected || behind || (!own && model.keeps(Rule::OwnTerm)) {
+        let is_own_term = majority > 0 && node.log[majority - 1].term == node.term;
+        let is_behind = majority <= node.applied;
+        if !node.elected || is_behind || (!is_own_term && model.is_enabled(Rule::OwnTerm)) {
             return false;
         }
         node.applied += 1;
         true
     }
 
-    fn write(&mut self, model: &Seen, leader: usize) -> bool {
+    fn write(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
         let node = &mut self.nodes[leader];
-        if !node.leads(model) || self.writes == model.writes {
+        if !node.is_active_leader(model) || self.writes == model.writes {
             return false;
         }
         self.writes += 1;
@@ -303,59 +314,59 @@ impl World {
         true
     }
 
-    fn install(&mut self, model: &Seen, leader: usize, on: usize) -> bool {
+    fn install(&mut self, model: &VisibleRecordsModel, leader: usize, follower: usize) -> bool {
         let Node { term, applied, log, .. } = self.nodes[leader].clone();
-        if !self.is_heard(leader, on) || self.nodes[on].applied >= applied {
+        if !self.is_accepted_by(leader, follower) || self.nodes[follower].applied >= applied {
             return false;
         }
-        self.accidents += 1;
-        let node = &mut self.nodes[on];
+        self.faults += 1;
+        let node = &mut self.nodes[follower];
         node.learn(term);
         if node.log.get(applied - 1) != log.get(applied - 1) {
             node.log = log.into_iter().take(applied).collect();
         }
         node.applied = applied;
-        self.accidents <= model.accidents
+        self.faults <= model.faults
     }
 
-    fn restart(&mut self, model: &Seen, node: usize, snapshot: usize) -> bool {
-        self.accidents += 1;
+    fn restart(&mut self, model: &VisibleRecordsModel, node: usize, snapshot: usize) -> bool {
+        self.faults += 1;
         self.nodes[node].restart(model, snapshot);
-        self.accidents <= model.accidents
+        self.faults <= model.faults
     }
 
-    fn fetch(&mut self, model: &Seen, of: usize) -> bool {
-        let node = &self.nodes[of];
-        let holds_back = node.elected && !node.leads(model);
-        let newer = self.epoch > node.term && model.keeps(Rule::Epoch);
-        if holds_back || newer {
+    fn fetch(&mut self, model: &VisibleRecordsModel, target: usize) -> bool {
+        let node = &self.nodes[target];
+        let is_before_barrier = node.elected && !node.is_active_leader(model);
+        let has_newer_epoch = self.epoch > node.term && model.is_enabled(Rule::Epoch);
+        if is_before_barrier || has_newer_epoch {
             return false;
         }
-        if self.epoch < node.term && model.keeps(Rule::Epoch) {
+        if self.epoch < node.term && model.is_enabled(Rule::Epoch) {
             self.epoch = node.term;
             return true;
         }
-        if !node.leads(model) {
+        if !node.is_active_leader(model) {
             return false;
         }
-        let shown = node.shows(model);
-        if shown.len() < self.seen.len() {
-            self.broken = Some(Broken::HighWatermark);
-        } else if !shown.starts_with(&self.seen) {
-            self.broken = Some(Broken::Record);
+        let visible = node.visible_records(model);
+        if visible.len() < self.fetched.len() {
+            self.violation = Some(Violation::HighWatermark);
+        } else if !visible.starts_with(&self.fetched) {
+            self.violation = Some(Violation::Record);
         }
-        self.seen = shown;
+        self.fetched = visible;
         true
     }
 }
 
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, node) in self.nodes.iter().enumerate() {
+        for (id, node) in self.nodes.iter().enumerate() {
             let role = if node.elected { "L" } else { "" };
-            write!(f, "{place}:t{}{role}[", node.term)?;
-            for (at, entry) in node.log.iter().enumerate() {
-                let end = match at + 1 {
+            write!(f, "{id}:t{}{role}[", node.term)?;
+            for (index, entry) in node.log.iter().enumerate() {
+                let end = match index + 1 {
                     end if end == node.applied => "|",
                     _ => " ",
                 };
@@ -363,7 +374,7 @@ impl fmt::Display for World {
             }
             write!(f, "] ")?;
         }
-        write!(f, "observer:t{}{:?}", self.epoch, self.seen.as_slice())
+        write!(f, "observer:t{}{:?}", self.epoch, self.fetched.as_slice())
     }
 }
 
@@ -374,54 +385,56 @@ impl fmt::Display for Action {
             Self::Append { leader, to } => write!(f, "{leader} replicates to {to}"),
             Self::Apply { leader } => write!(f, "{leader} commits and applies an entry"),
             Self::Write { leader } => write!(f, "{leader} writes"),
-            Self::Install { leader, on } => write!(f, "{on} gets the snapshot of {leader}"),
+            Self::Install { leader, follower } => {
+                write!(f, "{follower} gets the snapshot of {leader}")
+            }
             Self::Restart { node, snapshot } => {
                 write!(f, "{node} restarts with {snapshot} entries")
             }
-            Self::Fetch { of } => write!(f, "the observer asks {of}"),
+            Self::Fetch { target } => write!(f, "the observer asks {target}"),
         }
     }
 }
 
-impl Told for Seen {
+impl TitledModel for VisibleRecordsModel {
     fn title(&self) -> String {
-        let without = self.without.map(|rule| format!(" without {rule:?}"));
+        let suffix = self.disabled.map(|rule| format!(" without {rule:?}"));
         format!(
             "seen stays{} ({NODES} nodes, {} terms, {} records, {} accidents)",
-            without.unwrap_or_default(),
+            suffix.unwrap_or_default(),
             self.terms,
             self.writes,
-            self.accidents
+            self.faults
         )
     }
 }
 
-fn model(without: Option<Rule>, [terms, writes, accidents]: [u8; 3]) -> Seen {
-    Seen { terms, writes, accidents, without }
+fn model(disabled: Option<Rule>, [terms, writes, faults]: [u8; 3]) -> VisibleRecordsModel {
+    VisibleRecordsModel { terms, writes, faults, disabled }
 }
 
 #[test]
-fn what_was_seen_stays() {
-    if wide() {
-        return holds(model(None, [3, 2, 1]));
+fn fetched_records_are_never_lost() {
+    if is_wide() {
+        return assert_holds(model(None, [3, 2, 1]));
     }
-    holds(model(None, [2, 2, 1]));
-    holds(model(None, [3, 1, 0]));
+    assert_holds(model(None, [2, 2, 1]));
+    assert_holds(model(None, [3, 1, 0]));
 }
 
 #[test]
-fn without_any_of_its_rules_it_does_not() {
+fn each_rule_is_needed_for_visible_records() {
     for (rule, invariant, bounds) in [
         (Rule::Barrier, HIGH_WATERMARK, [2, 1, 0]),
-        (Rule::ShowApplied, RECORD, [2, 2, 0]),
+        (Rule::PublishApplied, RECORD, [2, 2, 0]),
         (Rule::Epoch, HIGH_WATERMARK, [2, 1, 0]),
         (Rule::OwnTerm, COMMITTED, [4, 1, 0]),
         (Rule::LongerLog, COMMITTED, [2, 1, 0]),
         (Rule::DurableVote, COMMITTED, [2, 2, 1]),
         (Rule::DurableLog, COMMITTED, [2, 1, 1]),
-        (Rule::Deposed, HIGH_WATERMARK, [1, 1, 1]),
-        (Rule::Fate, COMMITTED, [2, 1, 1]),
+        (Rule::NoLeaderRestore, HIGH_WATERMARK, [1, 1, 1]),
+        (Rule::LostLogBecomesObserver, COMMITTED, [2, 1, 1]),
     ] {
-        breaks(model(Some(rule), bounds), invariant);
+        assert_violates(model(Some(rule), bounds), invariant);
     }
 }

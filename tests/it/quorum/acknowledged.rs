@@ -11,18 +11,18 @@ use super::node::Decider;
 
 /// One client's view: the writes that were acknowledged as applied.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct WriteClient {
     pub(super) applied: BTreeSet<String>,
     /// Rise over all attempts, on whichever node.
     run: u32,
     ticket: u64,
 }
 
-impl Told {
+impl WriteClient {
     /// Proposes to the current leader what is not known to be applied, and waits for the outcomes;
     /// `kill` dies in the middle of it.
     pub(super) fn attempt(&mut self, cluster: &mut Cluster, names: &[String], kill: Option<usize>) {
-        let (leader, epoch) = cluster.anybody_leading();
+        let (leader, epoch) = cluster.wait_for_leader();
         let (runtime, node) = cluster.node(leader);
         let Some(ahead) = runtime.block_on(node.try_barrier(epoch)) else {
             return kill.into_iter().for_each(|victim| cluster.kill(victim));
@@ -44,7 +44,7 @@ impl Told {
         if let Some(victim) = kill {
             let half = tickets.len() / 2;
             let outcomes = runtime.block_on(node.outcomes(half));
-            self.note(&mut tickets, outcomes);
+            self.record_outcomes(&mut tickets, outcomes);
             cluster.kill(victim);
             if victim == leader {
                 return;
@@ -52,11 +52,15 @@ impl Told {
         }
         let (runtime, node) = cluster.node(leader);
         let outcomes = runtime.block_on(node.outcomes(tickets.len()));
-        self.note(&mut tickets, outcomes);
+        self.record_outcomes(&mut tickets, outcomes);
         assert!(tickets.is_empty(), "without an outcome: {tickets:?}");
     }
 
-    fn note(&mut self, tickets: &mut BTreeMap<u64, String>, outcomes: Vec<(u64, ProposalOutcome)>) {
+    fn record_outcomes(
+        &mut self,
+        tickets: &mut BTreeMap<u64, String>,
+        outcomes: Vec<(u64, ProposalOutcome)>,
+    ) {
         for (ticket, outcome) in outcomes {
             let name = tickets.remove(&ticket).expect("each proposal has one outcome");
             if outcome == ProposalOutcome::Applied {
@@ -68,22 +72,22 @@ impl Told {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_any_node_is_killed() {
-    let mut cluster = Cluster::with(3, with_many_snapshots).start_every();
+    let mut cluster = Cluster::with_settings(3, with_many_snapshots).start_nodes();
     let mut random = SmallRng::seed_from_u64(7);
-    let mut told = Told::default();
+    let mut client = WriteClient::default();
     for round in 0..6 {
         let names = names(&format!("r{round}-"), 60);
         let victim = random.random_range(0..3);
-        told.attempt(&mut cluster, &names, Some(victim));
-        while !names.iter().all(|name| told.applied.contains(name)) {
-            told.attempt(&mut cluster, &names, None);
+        client.attempt(&mut cluster, &names, Some(victim));
+        while !names.iter().all(|name| client.applied.contains(name)) {
+            client.attempt(&mut cluster, &names, None);
         }
         cluster.start(victim);
-        let (leader, _) = cluster.anybody_leading();
+        let (leader, _) = cluster.wait_for_leader();
         let image = cluster.node(leader).1.published.borrow().image.clone();
-        for name in &told.applied {
+        for name in &client.applied {
             assert!(image.topic_by_name(name).is_some(), "{name} was acknowledged and is lost");
         }
-        cluster.agree_on(image.end_offset());
+        cluster.assert_converged(image.end_offset());
     }
 }

@@ -22,23 +22,23 @@ use yakt::image::Image;
 use yakt::quorum::Quorum;
 use yakt::settings::Settings;
 
-use super::node::{Decider, Node, PATIENCE};
+use super::node::{Decider, Node, TIMEOUT};
 use crate::ports;
-use crate::recover::copy;
+use crate::recover::copy_dir;
 
 /// How often something is looked for that comes by itself: as long as [`PATIENCE`], for a `steady` quorum needs
 /// most of a minute to elect another leader.
-const LOOKS_MAX: usize = 12_000;
+const POLLS_MAX: usize = 12_000;
 
 /// Nodes 1, 2, …, their directories and addresses.
 pub(super) struct Cluster {
-    pub(super) seats: Vec<Seat>,
+    pub(super) nodes: Vec<NodeSlot>,
 }
 
-pub(super) struct Seat {
+pub(super) struct NodeSlot {
     pub(super) settings: Settings,
     pub(super) directory: TempDir,
-    pub(super) way: Way,
+    pub(super) link: Link,
     running: Option<(Runtime, Node)>,
 }
 
@@ -50,7 +50,7 @@ pub(super) enum Change {
 
 /// How the others reach a node.
 #[derive(Clone, Default)]
-pub(super) struct Way {
+pub(super) struct Link {
     /// A connection takes one to open, and each answer another one.
     pub(super) round_trip: Option<Duration>,
     /// The node grants votes, but receives no appends.
@@ -67,15 +67,15 @@ pub(super) struct Way {
 
 impl Cluster {
     pub(super) fn new(size: usize) -> Self {
-        Self::with(size, |_| {})
+        Self::with_settings(size, |_| {})
     }
 
-    pub(super) fn with(size: usize, adjust: impl Fn(&mut Settings)) -> Self {
-        let ports: Vec<u16> = (0..size).map(|_| ports::take()).collect();
+    pub(super) fn with_settings(size: usize, adjust: impl Fn(&mut Settings)) -> Self {
+        let ports: Vec<u16> = (0..size).map(|_| ports::allocate()).collect();
         let voters = ports.iter().zip(1..);
         let voters: Vec<_> =
             voters.map(|(port, id)| (BrokerId(id), "127.0.0.1".to_owned(), *port)).collect();
-        let seats = voters.iter().map(|(id, _, port)| {
+        let nodes = voters.iter().map(|(id, _, port)| {
             let directory = tempfile::tempdir().unwrap();
             let mut settings = Settings {
                 node_id: *id,
@@ -89,107 +89,109 @@ impl Cluster {
             // Many nodes share few processors, so a slow node must not be considered dead too soon.
             (settings.raft_election_min_ms, settings.raft_election_max_ms) = (500, 1_000);
             adjust(&mut settings);
-            Seat { settings, directory, way: Way::default(), running: None }
+            NodeSlot { settings, directory, link: Link::default(), running: None }
         });
-        Self { seats: seats.collect() }
+        Self { nodes: nodes.collect() }
     }
 
     /// Starts a node that is not running.
-    pub(super) fn start(&mut self, at: usize) {
-        let seat = &mut self.seats[at];
-        assert!(seat.running.is_none());
+    pub(super) fn start(&mut self, index: usize) {
+        let slot = &mut self.nodes[index];
+        assert!(slot.running.is_none());
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let (settings, port) = (seat.settings.clone(), seat.settings.listeners[0].port);
-        let way = seat.way.clone();
+        let (settings, port) = (slot.settings.clone(), slot.settings.listeners[0].port);
+        let link = slot.link.clone();
         let node = runtime.block_on(async move {
             let node = Node::start(settings).await;
             let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-            tokio::spawn(listen(listener, node.quorum.clone(), way));
+            tokio::spawn(listen(listener, node.quorum.clone(), link));
             node
         });
-        seat.running = Some((runtime, node));
+        slot.running = Some((runtime, node));
     }
 
     pub(super) fn start_all(size: usize) -> Self {
-        Self::new(size).start_every()
+        Self::new(size).start_nodes()
     }
 
-    pub(super) fn start_every(mut self) -> Self {
-        (0..self.seats.len()).for_each(|at| self.start(at));
+    pub(super) fn start_nodes(mut self) -> Self {
+        (0..self.nodes.len()).for_each(|index| self.start(index));
         self
     }
 
     /// Ends a node as `kill -9` does: without notifying peers or handing over leadership.
-    pub(super) fn kill(&mut self, at: usize) {
-        let (runtime, node) = self.seats[at].running.take().unwrap();
+    pub(super) fn kill(&mut self, index: usize) {
+        let (runtime, node) = self.nodes[index].running.take().unwrap();
         runtime.shutdown_timeout(Duration::from_secs(5));
         drop(node);
         // A process that dies gives the store free at once. Threads that end with the last of their handles do
         // so in a moment.
-        let store = self.seats[at].directory.path().join("raft/lock");
+        let store = self.nodes[index].directory.path().join("raft/lock");
         let lock = || File::open(&store).unwrap().try_lock().is_ok();
-        assert!((0..LOOKS_MAX).any(|_| lock() || {
+        assert!((0..POLLS_MAX).any(|_| lock() || {
             pause();
             false
         }));
     }
 
     /// Gives a node that does not run another directory; its id is the answer.
-    pub(super) fn wipe(&mut self, at: usize) -> Uuid {
-        let seat = &mut self.seats[at];
-        seat.directory = tempfile::tempdir().unwrap();
-        seat.settings.metadata_log_dir = seat.directory.path().to_owned();
-        seat.settings.directory_id = Uuid::from_u128(seat.settings.directory_id.as_u128() + 0x1000);
-        seat.settings.directory_id
+    pub(super) fn wipe(&mut self, index: usize) -> Uuid {
+        let slot = &mut self.nodes[index];
+        slot.directory = tempfile::tempdir().unwrap();
+        slot.settings.metadata_log_dir = slot.directory.path().to_owned();
+        slot.settings.directory_id = Uuid::from_u128(slot.settings.directory_id.as_u128() + 0x1000);
+        slot.settings.directory_id
     }
 
     /// The same node with a copy of its directory, as it is now.
-    pub(super) fn copy(&self, at: usize) -> Seat {
+    pub(super) fn copy(&self, index: usize) -> NodeSlot {
         let directory = tempfile::tempdir().unwrap();
-        copy(self.seats[at].directory.path(), directory.path());
+        copy_dir(self.nodes[index].directory.path(), directory.path());
         let metadata_log_dir = directory.path().to_owned();
-        let settings = Settings { metadata_log_dir, ..self.seats[at].settings.clone() };
-        Seat { settings, directory, way: Way::default(), running: None }
+        let settings = Settings { metadata_log_dir, ..self.nodes[index].settings.clone() };
+        NodeSlot { settings, directory, link: Link::default(), running: None }
     }
 
     /// Gives a stopped node another address, without informing the other nodes.
-    pub(super) fn move_away(&mut self, at: usize) -> u16 {
-        let settings = &mut self.seats[at].settings;
-        let port = ports::take();
+    pub(super) fn change_port(&mut self, index: usize) -> u16 {
+        let settings = &mut self.nodes[index].settings;
+        let port = ports::allocate();
         settings.listeners[0].port = port;
-        let own = |(id, ..): &&mut (BrokerId, String, u16)| *id == settings.node_id;
-        if let Some((.., configured)) = settings.controller_quorum_voters.iter_mut().find(own) {
+        let is_this_node = |(id, ..): &&mut (BrokerId, String, u16)| *id == settings.node_id;
+        if let Some((.., configured)) =
+            settings.controller_quorum_voters.iter_mut().find(is_this_node)
+        {
             *configured = port;
         }
         port
     }
 
     /// Ends a node in good order.
-    pub(super) fn stop(&mut self, at: usize) {
-        let (runtime, node) = self.seats[at].running.take().unwrap();
-        let stopped = runtime.block_on(async { timeout(PATIENCE, node.quorum.stop()).await });
+    pub(super) fn stop(&mut self, index: usize) {
+        let (runtime, node) = self.nodes[index].running.take().unwrap();
+        let stopped = runtime.block_on(async { timeout(TIMEOUT, node.quorum.stop()).await });
         stopped.expect("it does not stop").unwrap();
         drop(node);
         runtime.shutdown_timeout(Duration::from_secs(5));
     }
 
-    pub(super) fn node(&mut self, at: usize) -> (&Runtime, &mut Node) {
-        let (runtime, node) = self.seats[at].running.as_mut().unwrap();
+    pub(super) fn node(&mut self, index: usize) -> (&Runtime, &mut Node) {
+        let (runtime, node) = self.nodes[index].running.as_mut().unwrap();
         (runtime, node)
     }
 
     /// Waits for a leader whose term is above `epoch`.
     pub(super) fn leader_after(&mut self, epoch: Epoch) -> (usize, Epoch, Image) {
-        for _ in 0..LOOKS_MAX {
-            for (at, seat) in self.seats.iter_mut().enumerate() {
-                let Some((_, node)) = &mut seat.running else {
+        for _ in 0..POLLS_MAX {
+            for (index, slot) in self.nodes.iter_mut().enumerate() {
+                let Some((_, node)) = &mut slot.running else {
                     continue;
                 };
                 while let Ok(event) = node.events.try_recv() {
-                    if let QuorumEvent::Leading { epoch: led, image } = event
-                        && led > epoch
+                    if let QuorumEvent::Leading { epoch: leader_epoch, image } = event
+                        && leader_epoch > epoch
                     {
-                        return (at, led, image);
+                        return (index, leader_epoch, image);
                     }
                 }
             }
@@ -200,9 +202,9 @@ impl Cluster {
 
     /// Makes this node a voter, or takes it out, by asking its leader until `count` vote: the leader may be
     /// busy with another change, or slower than its answer.
-    pub(super) fn until_voters(&mut self, leader: usize, count: usize, change: &Change) {
+    pub(super) fn change_voters(&mut self, leader: usize, count: usize, change: &Change) {
         let (runtime, node) = self.node(leader);
-        let changing = async {
+        let retry_change = async {
             while node.published.borrow().quorum.voters.len() != count {
                 match change {
                     Change::Add(voter) => node.quorum.add_voter(voter.clone()).await.ok(),
@@ -212,20 +214,20 @@ impl Cluster {
                 };
             }
         };
-        let changed = runtime.block_on(async { timeout(PATIENCE, changing).await });
+        let changed = runtime.block_on(async { timeout(TIMEOUT, retry_change).await });
         changed.expect("the voters do not change");
     }
 
     /// Waits until a node says that it leads.
-    pub(super) fn anybody_leading(&self) -> (usize, Epoch) {
-        for _ in 0..LOOKS_MAX {
-            for (at, seat) in self.seats.iter().enumerate() {
-                let Some((_, node)) = &seat.running else {
+    pub(super) fn wait_for_leader(&self) -> (usize, Epoch) {
+        for _ in 0..POLLS_MAX {
+            for (index, slot) in self.nodes.iter().enumerate() {
+                let Some((_, node)) = &slot.running else {
                     continue;
                 };
                 let published = node.published.borrow();
                 if published.quorum.active {
-                    return (at, published.quorum.epoch);
+                    return (index, published.quorum.epoch);
                 }
             }
             pause();
@@ -234,10 +236,10 @@ impl Cluster {
     }
 
     /// Waits until a leader has its quorum.
-    pub(super) fn until_in_charge(&mut self, leader: usize) {
-        let begun = Instant::now();
+    pub(super) fn wait_for_majority_contact(&mut self, leader: usize) {
+        let start = Instant::now();
         while !self.node(leader).1.leads_with_quorum() {
-            assert!(begun.elapsed() < PATIENCE, "it is not in charge any more");
+            assert!(start.elapsed() < TIMEOUT, "it is not in charge any more");
             pause();
         }
     }
@@ -263,36 +265,36 @@ impl Cluster {
 
     /// Waits until all running nodes have applied as much as the one that has most, and at least this much, and
     /// compares their images.
-    pub(super) fn agree_on(&mut self, mut end: i64) {
+    pub(super) fn assert_converged(&mut self, mut end: i64) {
         loop {
             let images = self.images_at(end);
-            let most = images.iter().map(Image::end_offset).max().unwrap();
-            if images.iter().all(|image| image.end_offset() == most) {
+            let max_offset = images.iter().map(Image::end_offset).max().unwrap();
+            if images.iter().all(|image| image.end_offset() == max_offset) {
                 assert!(
                     images.windows(2).all(|pair| pair[0] == pair[1]),
                     "the nodes' images differ"
                 );
                 return;
             }
-            end = most;
+            end = max_offset;
         }
     }
 
     fn images_at(&mut self, end: i64) -> Vec<Image> {
-        let running = self.seats.iter_mut().filter_map(|seat| seat.running.as_mut());
-        let reached = running.map(|(runtime, node)| {
-            let published = runtime.block_on(node.until(|now| now.image.end_offset() >= end));
+        let running = self.nodes.iter_mut().filter_map(|slot| slot.running.as_mut());
+        let images = running.map(|(runtime, node)| {
+            let published = runtime.block_on(node.wait_until(|now| now.image.end_offset() >= end));
             assert_eq!(published.log.end(), published.image.end_offset());
             published.image.clone()
         });
-        reached.collect()
+        images.collect()
     }
 }
 
-async fn listen(listener: TcpListener, quorum: Quorum, way: Way) {
+async fn listen(listener: TcpListener, quorum: Quorum, link: Link) {
     while let Ok((stream, _)) = listener.accept().await {
         stream.set_nodelay(true).unwrap();
-        tokio::spawn(serve(stream, quorum.clone(), way.clone()));
+        tokio::spawn(serve(stream, quorum.clone(), link.clone()));
     }
 }
 
@@ -337,18 +339,18 @@ async fn add_voter(quorum: &Quorum, mut body: Bytes) -> Bytes {
         endpoints: endpoints.collect(),
     };
     let code = quorum.add_voter(voter).await.map_or_else(|refusal| refusal.code(), |()| 0);
-    let mut answer = BytesMut::from(&[0][..]);
-    AddRaftVoterResponse::default().with_error_code(code).encode(&mut answer, 0).unwrap();
-    answer.freeze()
+    let mut response = BytesMut::from(&[0][..]);
+    AddRaftVoterResponse::default().with_error_code(code).encode(&mut response, 0).unwrap();
+    response.freeze()
 }
 
 /// Serves a peer connection as the `wire` module does.
-pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
-    if let Some(round_trip) = way.round_trip {
+pub(super) async fn serve(stream: TcpStream, quorum: Quorum, link: Link) {
+    if let Some(round_trip) = link.round_trip {
         sleep(round_trip).await;
     }
     let (mut read, mut write) = stream.into_split();
-    let (frames, mut arrived) = tokio::sync::mpsc::channel::<Bytes>(64);
+    let (frames, mut incoming) = tokio::sync::mpsc::channel::<Bytes>(64);
     tokio::spawn(async move {
         while let Ok(length) = read.read_i32().await {
             let mut frame = vec![0; length as usize];
@@ -359,45 +361,45 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, way: Way) {
             }
         }
     });
-    let mut answers = FuturesOrdered::new();
+    let mut responses = FuturesOrdered::new();
     let mut counted = None;
     loop {
         tokio::select! {
-            () = way.close_connections.notified() => return,
-            frame = arrived.recv() => {
+            () = link.close_connections.notified() => return,
+            frame = incoming.recv() => {
                 let Some(frame) = frame else { return };
                 let key = i16::from_be_bytes(frame[..2].try_into().unwrap());
                 let version = i16::from_be_bytes(frame[2..4].try_into().unwrap());
                 let correlation = frame.slice(4..8);
                 let body = frame.slice(10..);
-                let is_cut_off = key == APPEND && way.no_appends.load(Ordering::Relaxed);
+                let is_cut_off = key == APPEND && link.no_appends.load(Ordering::Relaxed);
                 let follows_hello = key == FORMATS && counted.is_some();
-                let stops = follows_hello && way.closes_on_formats.swap(false, Ordering::Relaxed);
-                if is_cut_off || stops || way.is_closed.load(Ordering::Relaxed) {
+                let stops = follows_hello && link.closes_on_formats.swap(false, Ordering::Relaxed);
+                if is_cut_off || stops || link.is_closed.load(Ordering::Relaxed) {
                     return;
                 }
                 let quorum = quorum.clone();
-                let due = way.round_trip.map(|round_trip| Instant::now() + round_trip);
-                answers.push_back(async move {
-                    let answer = match key {
+                let due = link.round_trip.map(|round_trip| Instant::now() + round_trip);
+                responses.push_back(async move {
+                    let response = match key {
                         ADD_RAFT_VOTER => Some(add_voter(&quorum, body).await),
                         _ => quorum.answer_peer(key, version, body).await,
                     };
                     if let Some(due) = due {
                         sleep_until(due).await;
                     }
-                    (key, correlation, answer)
+                    (key, correlation, response)
                 });
             }
-            Some((key, correlation, answer)) = answers.next(), if !answers.is_empty() => {
-                let Some(answer) = answer else { return };
-                let mut out = ((answer.len() + 4) as i32).to_be_bytes().to_vec();
+            Some((key, correlation, response)) = responses.next(), if !responses.is_empty() => {
+                let Some(response) = response else { return };
+                let mut out = ((response.len() + 4) as i32).to_be_bytes().to_vec();
                 out.extend_from_slice(&correlation);
-                out.extend_from_slice(&answer);
+                out.extend_from_slice(&response);
                 if write.write_all(&out).await.is_err() {
                     return;
                 }
-                counted = (key == HELLO).then(|| Counted::new(&way.idle_after_hello));
+                counted = (key == HELLO).then(|| Counted::new(&link.idle_after_hello));
             }
         }
     }
@@ -422,6 +424,6 @@ pub(super) fn with_many_snapshots(settings: &mut Settings) {
 
 /// Keeps leadership on the first leader under any machine load. Otherwise it moves while two or three nodes change
 /// their voters on a few overloaded processors, and the former leader correctly rejects the change.
-pub(super) fn steady(settings: &mut Settings) {
+pub(super) fn with_long_election_timeout(settings: &mut Settings) {
     (settings.raft_election_min_ms, settings.raft_election_max_ms) = (10_000, 20_000);
 }

@@ -10,27 +10,27 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::SystemClock;
 
-use super::cluster::{Cluster, pause, steady};
+use super::cluster::{Cluster, pause, with_long_election_timeout};
 use super::node::Decider;
 
 const OLD: u8 = 2;
 const NEW: u8 = 3;
 /// Writing this many topics takes longer than a leader needs to get a response from every node.
-const MANY: usize = 500;
+const TOPIC_COUNT: usize = 500;
 /// A leader that could not reach every node retries.
 const ROUNDS_MAX: usize = 20;
 
 /// Looks for what comes by itself.
-const LOOKS_MAX: usize = 12_000;
+const POLLS_MAX: usize = 12_000;
 
 /// What nodes of this process said of formats and members.
-static SAID: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+static CAPTURED_LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-struct Ear;
+struct LogCapture;
 
-impl Write for Ear {
+impl Write for LogCapture {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        SAID.lock().unwrap_or_else(PoisonError::into_inner).extend(line);
+        CAPTURED_LOG.lock().unwrap_or_else(PoisonError::into_inner).extend(line);
         Ok(line.len())
     }
 
@@ -39,16 +39,16 @@ impl Write for Ear {
     }
 }
 
-fn listen() {
-    let of_interest = "yakt::quorum::encoding::log_format_version=error,yakt::quorum::membership::add_remove_voters=warn";
-    let ear = tracing_subscriber::fmt().with_env_filter(of_interest).with_ansi(false);
-    ear.with_writer(|| Ear).init();
+fn capture_logs() {
+    let filter = "yakt::quorum::encoding::log_format_version=error,yakt::quorum::membership::add_remove_voters=warn";
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
+    subscriber.with_writer(|| LogCapture).init();
 }
 
-fn said(what: &[&str]) -> bool {
-    let said = SAID.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let said = String::from_utf8(said).unwrap();
-    said.lines().any(|line| what.iter().all(|what| line.contains(what)))
+fn is_logged(fragments: &[&str]) -> bool {
+    let log = CAPTURED_LOG.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let log = String::from_utf8(log).unwrap();
+    log.lines().any(|line| fragments.iter().all(|fragment| line.contains(fragment)))
 }
 
 struct Upgrade {
@@ -59,7 +59,7 @@ struct Upgrade {
 impl Upgrade {
     /// Writes topics, one after another, through any leader.
     fn write(&mut self, count: usize) {
-        let (leader, epoch) = self.cluster.anybody_leading();
+        let (leader, epoch) = self.cluster.wait_for_leader();
         let (runtime, node) = self.cluster.node(leader);
         let image = runtime.block_on(node.barrier(epoch));
         let mut decider = Decider::new(epoch, image);
@@ -70,21 +70,21 @@ impl Upgrade {
             self.cluster.commit(leader, &mut decider, &[name]);
             pause();
         }
-        self.cluster.agree_on(decider.ahead.end_offset());
+        self.cluster.assert_converged(decider.ahead.end_offset());
     }
 
     /// Stops a node in good order and starts it as this release.
-    fn replace(&mut self, at: usize, format: u8) {
-        self.cluster.stop(at);
-        self.cluster.seats[at].settings.log_format = format;
-        self.cluster.start(at);
+    fn replace(&mut self, index: usize, format: u8) {
+        self.cluster.stop(index);
+        self.cluster.nodes[index].settings.log_format = format;
+        self.cluster.start(index);
         self.write(5);
     }
 
     /// Whether a node could go back to the old release; else why not.
-    fn could_go_back(&mut self, at: usize) -> Result<(), String> {
-        self.cluster.stop(at);
-        let settings = Settings { log_format: OLD, ..self.cluster.seats[at].settings.clone() };
+    fn try_downgrade(&mut self, index: usize) -> Result<(), String> {
+        self.cluster.stop(index);
+        let settings = Settings { log_format: OLD, ..self.cluster.nodes[index].settings.clone() };
         let runtime = Runtime::new().unwrap();
         let opened = runtime.block_on(async {
             let clock = Arc::new(SystemClock::new());
@@ -95,64 +95,65 @@ impl Upgrade {
             Ok::<(), String>(())
         });
         drop(runtime);
-        self.cluster.start(at);
+        self.cluster.start(index);
         self.write(5);
         opened
     }
 }
 
 #[test]
-fn a_new_format_is_taken_up_when_the_last_node_reads_it() {
-    listen();
-    let cluster = Cluster::with(3, steady).start_every();
+fn log_format_upgrades_once_all_nodes_support_it() {
+    capture_logs();
+    let cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let mut upgrade = Upgrade { cluster, written: 0 };
     upgrade.write(5);
-    for (at, format) in [(0, NEW), (1, NEW), (0, OLD), (0, NEW)] {
-        upgrade.replace(at, format);
+    for (index, format) in [(0, NEW), (1, NEW), (0, OLD), (0, NEW)] {
+        upgrade.replace(index, format);
     }
-    upgrade.write(MANY);
-    upgrade.could_go_back(0).unwrap();
+    upgrade.write(TOPIC_COUNT);
+    upgrade.try_downgrade(0).unwrap();
 
     upgrade.replace(2, NEW);
-    let mut refused = || {
-        upgrade.write(MANY);
-        upgrade.could_go_back(0).err()
+    let mut downgrade_error = || {
+        upgrade.write(TOPIC_COUNT);
+        upgrade.try_downgrade(0).err()
     };
-    let refusal = (0..ROUNDS_MAX).find_map(|_| refused()).expect("it is never taken up");
+    let refusal = (0..ROUNDS_MAX).find_map(|_| downgrade_error()).expect("it is never taken up");
     assert!(refusal.contains("is of format 3, and this YAKt reads formats up to 2"), "{refusal}");
     assert!(refusal.contains("start the release that wrote it, or a newer one"), "{refusal}");
 
     // A node that closes a new connection once is not taken for one of the first release.
-    let follower = (upgrade.cluster.anybody_leading().0 + 1) % 3;
-    let way = upgrade.cluster.seats[follower].way.clone();
-    way.closes_on_formats.store(true, Ordering::Relaxed);
-    way.close_connections.notify_waiters();
+    let follower = (upgrade.cluster.wait_for_leader().0 + 1) % 3;
+    let link = upgrade.cluster.nodes[follower].link.clone();
+    link.closes_on_formats.store(true, Ordering::Relaxed);
+    link.close_connections.notify_waiters();
     let is_closed = || {
         pause();
-        !way.closes_on_formats.load(Ordering::Relaxed)
+        !link.closes_on_formats.load(Ordering::Relaxed)
     };
-    assert!((0..LOOKS_MAX).any(|_| is_closed()));
+    assert!((0..POLLS_MAX).any(|_| is_closed()));
     upgrade.write(5);
-    assert!(!said(&["cannot read the log"]));
+    assert!(!is_logged(&["cannot read the log"]));
 
     // If a node returns with an empty directory and the old release, both sides report it.
     upgrade.cluster.stop(2);
     let directory_id = upgrade.cluster.wipe(2);
-    upgrade.cluster.seats[2].settings.log_format = OLD;
+    upgrade.cluster.nodes[2].settings.log_format = OLD;
     upgrade.cluster.start(2);
-    let why = "node 3 cannot read the log: it supports log formats 1 to 2";
-    let on_both_sides = || {
+    let reason = "node 3 cannot read the log: it supports log formats 1 to 2";
+    let is_logged_by_both = || {
         pause();
-        said(&["ERROR", why]) && said(&["node 3 has a new directory and cannot rejoin", why])
+        is_logged(&["ERROR", reason])
+            && is_logged(&["node 3 has a new directory and cannot rejoin", reason])
     };
-    assert!((0..LOOKS_MAX).any(|_| on_both_sides()), "nobody says why");
+    assert!((0..POLLS_MAX).any(|_| is_logged_by_both()), "nobody says why");
     upgrade.cluster.stop(2);
-    upgrade.cluster.seats[2].settings.log_format = NEW;
+    upgrade.cluster.nodes[2].settings.log_format = NEW;
     upgrade.cluster.start(2);
-    let (leader, _) = upgrade.cluster.anybody_leading();
+    let (leader, _) = upgrade.cluster.wait_for_leader();
     let (runtime, node) = upgrade.cluster.node(leader);
-    runtime.block_on(
-        node.until(|now| now.quorum.voters.iter().any(|voter| voter.directory_id == directory_id)),
-    );
+    runtime.block_on(node.wait_until(|state| {
+        state.quorum.voters.iter().any(|voter| voter.directory_id == directory_id)
+    }));
     upgrade.write(5);
 }

@@ -7,11 +7,11 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 use yakt::controller::RaftClient;
 
-use super::cluster::{Cluster, HELLO, names, pause, steady};
-use super::node::{Decider, PATIENCE};
+use super::cluster::{Cluster, HELLO, names, pause, with_long_election_timeout};
+use super::node::{Decider, TIMEOUT};
 
 #[test]
-fn a_killed_leader_is_replaced_and_comes_back_as_a_follower() {
+fn killed_leader_is_replaced_and_rejoins() {
     let mut cluster = Cluster::start_all(3);
     let (first, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
@@ -25,69 +25,69 @@ fn a_killed_leader_is_replaced_and_comes_back_as_a_follower() {
     cluster.commit(second, &mut decider, &names("b", 50));
 
     cluster.start(first);
-    cluster.agree_on(100);
+    cluster.assert_converged(100);
 }
 
 #[test]
-fn a_stop_hands_leadership_over_and_loses_nothing() {
-    let mut cluster = Cluster::with(3, steady).start_every();
+fn shutdown_transfers_leadership_without_loss() {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (first, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(first, &mut decider, &names("a", 50));
-    let begun = Instant::now();
+    let start = Instant::now();
     cluster.stop(first);
     let (second, epoch, image) = cluster.leader_after(epoch);
     // Without a hand-over the others wait for at least the shortest election timeout, ten seconds.
-    assert!(begun.elapsed() < Duration::from_secs(9), "{:?}", begun.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(9), "{:?}", start.elapsed());
     assert_eq!(image.end_offset(), 50);
     assert_ne!(second, first);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(second, &mut decider, &names("b", 10));
     cluster.start(first);
-    cluster.agree_on(60);
+    cluster.assert_converged(60);
 }
 
 /// A leader that resigned accepts nothing more in that term. The others must not depend on it, even if the only node
 /// that returns has a shorter log.
 #[test]
-fn a_leader_that_gave_up_is_followed_by_one_that_had_less() {
+fn election_succeeds_after_resignation_with_lagging_voter() {
     let mut cluster = Cluster::start_all(3);
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 5));
-    let [back, away] = [(leader + 1) % 3, (leader + 2) % 3];
-    cluster.kill(back);
-    cluster.kill(away);
+    let [lagging, offline] = [(leader + 1) % 3, (leader + 2) % 3];
+    cluster.kill(lagging);
+    cluster.kill(offline);
     let (runtime, node) = cluster.node(leader);
     for name in names("only-here", 3) {
         node.quorum.propose(decider.topic(&name));
     }
-    let within = runtime.enter();
+    let guard = runtime.enter();
     // Again and again, as the controller does: once is what counts.
     for _ in 0..50 {
         pause();
         node.quorum.resign(epoch);
     }
-    drop(within);
-    cluster.start(back);
-    let (second, later, image) = cluster.leader_after(epoch);
-    let mut decider = Decider::new(later, image);
+    drop(guard);
+    cluster.start(lagging);
+    let (second, new_epoch, image) = cluster.leader_after(epoch);
+    let mut decider = Decider::new(new_epoch, image);
     cluster.commit(second, &mut decider, &names("b", 5));
-    cluster.start(away);
-    cluster.agree_on(10);
+    cluster.start(offline);
+    cluster.assert_converged(10);
 }
 
 /// Else a founder that comes back without its directory would found a second quorum.
 #[test]
-fn a_leader_that_gave_up_in_vain_still_calls_the_others() {
+fn resigned_leader_keeps_contacting_peers() {
     let mut cluster = Cluster::start_all(2);
     let (leader, epoch, image) = cluster.leader_after(0);
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 5));
-    let away = 1 - leader;
-    cluster.kill(away);
-    let port = cluster.seats[away].settings.listeners[0].port;
+    let offline = 1 - leader;
+    cluster.kill(offline);
+    let port = cluster.nodes[offline].settings.listeners[0].port;
     let (runtime, node) = cluster.node(leader);
-    let calls = async {
+    let hello_received = async {
         for _ in 0..50 {
             node.quorum.resign(epoch);
             sleep(Duration::from_millis(10)).await;
@@ -101,12 +101,14 @@ fn a_leader_that_gave_up_in_vain_still_calls_the_others() {
             }
         }
     };
-    runtime.block_on(async { timeout(PATIENCE, calls).await }).expect("it says nothing any more");
+    runtime
+        .block_on(async { timeout(TIMEOUT, hello_received).await })
+        .expect("it says nothing any more");
 }
 
 /// A leader without an up-to-date successor still stops, without a handover.
 #[test]
-fn a_leader_stops_although_no_successor_is_ready() {
+fn leader_stops_without_ready_successor() {
     let mut cluster = Cluster::start_all(3);
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
@@ -121,5 +123,5 @@ fn a_leader_stops_although_no_successor_is_ready() {
     let mut decider = Decider::new(epoch, image);
     cluster.commit(next, &mut decider, &names("b", 5));
     cluster.start(leader);
-    cluster.agree_on(10);
+    cluster.assert_converged(10);
 }

@@ -10,17 +10,17 @@ use yakt::feed::PublishedState;
 use yakt::ids::BrokerId;
 use yakt::settings::Settings;
 
-use super::acknowledged::Told;
-use super::cluster::{Cluster, Seat, names, pause, steady};
+use super::acknowledged::WriteClient;
+use super::cluster::{Cluster, NodeSlot, names, pause, with_long_election_timeout};
 use super::node::Decider;
 
 #[test]
-fn a_leader_without_its_quorum_is_not_in_charge() {
-    let impatient = |settings: &mut Settings| {
-        steady(settings);
+fn leader_without_majority_rejects_writes() {
+    let short_fetch_timeout = |settings: &mut Settings| {
+        with_long_election_timeout(settings);
         settings.controller_quorum_fetch_timeout_ms = 400;
     };
-    let mut cluster = Cluster::with(3, impatient).start_every();
+    let mut cluster = Cluster::with_settings(3, short_fetch_timeout).start_nodes();
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 5));
@@ -29,17 +29,17 @@ fn a_leader_without_its_quorum_is_not_in_charge() {
     for _ in 0..100 {
         pause();
     }
-    cluster.until_in_charge(leader);
+    cluster.wait_for_majority_contact(leader);
 
     // The leader must get an event about the lost contact without writing anything.
-    (0..3).filter(|at| *at != leader).for_each(|at| cluster.kill(at));
-    let begun = Instant::now();
+    (0..3).filter(|index| *index != leader).for_each(|index| cluster.kill(index));
+    let start = Instant::now();
     let (runtime, node) = cluster.node(leader);
-    while !matches!(runtime.block_on(node.event()), QuorumEvent::OutOfContact { epoch: of } if of == epoch)
+    while !matches!(runtime.block_on(node.event()), QuorumEvent::OutOfContact { epoch: lost_epoch } if lost_epoch == epoch)
     {
     }
     while cluster.node(leader).1.leads_with_quorum() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "it believes to be in charge for ever");
+        assert!(start.elapsed() < Duration::from_secs(60), "it believes to be in charge for ever");
         pause();
     }
     let (runtime, node) = cluster.node(leader);
@@ -48,80 +48,86 @@ fn a_leader_without_its_quorum_is_not_in_charge() {
     let outcomes = runtime.block_on(node.outcomes(1));
     assert!(matches!(outcomes[..], [(_, ProposalOutcome::NotAppended)]), "{outcomes:?}");
 
-    (0..3).filter(|at| *at != leader).for_each(|at| cluster.start(at));
-    let (leader, ..) = cluster.anybody_leading();
-    cluster.until_in_charge(leader);
+    (0..3).filter(|index| *index != leader).for_each(|index| cluster.start(index));
+    let (leader, ..) = cluster.wait_for_leader();
+    cluster.wait_for_majority_contact(leader);
 }
 
 /// It shall not look like a follower of a quorum that works.
 #[test]
-fn a_lone_survivor_names_no_leader() {
-    let mut cluster = Cluster::with(3, steady).start_every();
+fn lone_survivor_reports_no_leader() {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (leader, ..) = cluster.leader_after(0);
     let survivor = (leader + 1) % 3;
     let (runtime, node) = cluster.node(survivor);
-    runtime.block_on(node.until(|now| now.quorum.leader.is_some()));
-    (0..3).filter(|at| *at != survivor).for_each(|at| cluster.kill(at));
+    runtime.block_on(node.wait_until(|state| state.quorum.leader.is_some()));
+    (0..3).filter(|index| *index != survivor).for_each(|index| cluster.kill(index));
     let (runtime, node) = cluster.node(survivor);
-    runtime.block_on(node.until(|now| now.quorum.leader.is_none()));
+    runtime.block_on(node.wait_until(|state| state.quorum.leader.is_none()));
 }
 
 #[test]
-fn an_idle_leader_stays_in_contact_with_distant_voters() {
-    let far = |settings: &mut Settings| {
-        steady(settings);
+fn idle_leader_keeps_contact_with_distant_voters() {
+    let wan_settings = |settings: &mut Settings| {
+        with_long_election_timeout(settings);
         settings.raft_heartbeat_ms = 380;
         settings.controller_quorum_fetch_timeout_ms = 3_000;
     };
-    let mut cluster = Cluster::with(3, far);
+    let mut cluster = Cluster::with_settings(3, wan_settings);
     // A heartbeat's time is enough for an answer, but not for a connection as well.
     let round_trip = Some(Duration::from_millis(200));
-    cluster.seats.iter_mut().for_each(|seat| seat.way.round_trip = round_trip);
-    let mut cluster = cluster.start_every();
+    cluster.nodes.iter_mut().for_each(|slot| slot.link.round_trip = round_trip);
+    let mut cluster = cluster.start_nodes();
     let (leader, ..) = cluster.leader_after(0);
     let (runtime, node) = cluster.node(leader);
-    let lost = async { while !matches!(node.event().await, QuorumEvent::OutOfContact { .. }) {} };
-    let lost = runtime.block_on(async { timeout(Duration::from_secs(6), lost).await });
-    assert!(lost.is_err(), "no heartbeat is acknowledged");
+    let contact_lost =
+        async { while !matches!(node.event().await, QuorumEvent::OutOfContact { .. }) {} };
+    let contact_lost =
+        runtime.block_on(async { timeout(Duration::from_secs(6), contact_lost).await });
+    assert!(contact_lost.is_err(), "no heartbeat is acknowledged");
 }
 
 /// One of five voters is down. The next leader reaches only one other voter, so it commits nothing, and no other node
 /// can be elected without that voter.
 #[test]
-fn an_elected_leader_that_commits_nothing_makes_way() {
-    let impatient = |settings: &mut Settings| settings.controller_quorum_fetch_timeout_ms = 1_000;
-    let mut cluster = Cluster::with(5, impatient).start_every();
+fn leader_that_cannot_commit_is_replaced() {
+    let short_fetch_timeout =
+        |settings: &mut Settings| settings.controller_quorum_fetch_timeout_ms = 1_000;
+    let mut cluster = Cluster::with_settings(5, short_fetch_timeout).start_nodes();
     let (dead, epoch, image) = cluster.leader_after(0);
     cluster.commit(dead, &mut Decider::new(epoch, image), &names("a", 5));
-    cluster.agree_on(5);
-    let hears = (dead + 1) % 5;
-    for (at, seat) in cluster.seats.iter().enumerate() {
-        seat.way.no_appends.store(at != hears, Ordering::Relaxed);
+    cluster.assert_converged(5);
+    let reachable = (dead + 1) % 5;
+    for (index, slot) in cluster.nodes.iter().enumerate() {
+        slot.link.no_appends.store(index != reachable, Ordering::Relaxed);
     }
     cluster.kill(dead);
 
-    let (runtime, node) = cluster.node(hears);
-    let own = BrokerId(hears as i32 + 1);
-    let follows = |now: &Arc<PublishedState>| now.quorum.leader.is_some_and(|leader| leader != own);
-    let stuck = runtime.block_on(node.until(|now| now.quorum.epoch > epoch && follows(now)));
-    runtime.block_on(node.until(|now| now.quorum.epoch > stuck.quorum.epoch));
+    let (runtime, node) = cluster.node(reachable);
+    let reachable_id = BrokerId(reachable as i32 + 1);
+    let follows = |state: &Arc<PublishedState>| {
+        state.quorum.leader.is_some_and(|leader| leader != reachable_id)
+    };
+    let stuck =
+        runtime.block_on(node.wait_until(|state| state.quorum.epoch > epoch && follows(state)));
+    runtime.block_on(node.wait_until(|state| state.quorum.epoch > stuck.quorum.epoch));
 
-    let hear = |seat: &Seat| seat.way.no_appends.store(false, Ordering::Relaxed);
-    cluster.seats.iter().for_each(hear);
-    let (names, mut told) = (names("b", 5), Told::default());
-    while told.applied.len() < names.len() {
-        told.attempt(&mut cluster, &names, None);
+    let allow_appends = |slot: &NodeSlot| slot.link.no_appends.store(false, Ordering::Relaxed);
+    cluster.nodes.iter().for_each(allow_appends);
+    let (names, mut client) = (names("b", 5), WriteClient::default());
+    while client.applied.len() < names.len() {
+        client.attempt(&mut cluster, &names, None);
     }
-    cluster.agree_on(10);
+    cluster.assert_converged(10);
 }
 
 /// As one whose certificate is for another host: it reaches the others, and neither they nor brokers reach it.
 #[test]
-fn a_leader_to_which_no_other_voter_can_connect_resigns() {
+fn unreachable_leader_resigns() {
     let mut cluster = Cluster::start_all(3);
     let (leader, epoch, image) = cluster.leader_after(0);
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 5));
-    cluster.seats[leader].way.is_closed.store(true, Ordering::Relaxed);
+    cluster.nodes[leader].link.is_closed.store(true, Ordering::Relaxed);
     let (next, epoch, image) = cluster.leader_after(epoch);
     assert_ne!(next, leader);
     cluster.commit(next, &mut Decider::new(epoch, image), &names("b", 5));
@@ -134,7 +140,7 @@ fn leader_stays_if_the_voters_that_cannot_connect_are_no_majority() {
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 5));
     cluster.kill((leader + 1) % 3);
-    cluster.seats[leader].way.is_closed.store(true, Ordering::Relaxed);
+    cluster.nodes[leader].link.is_closed.store(true, Ordering::Relaxed);
     // The follower reports the third failure, after six seconds, and the leader hears of it within two more.
     for round in 0..24 {
         cluster.commit(leader, &mut decider, &names(&format!("b{round}-"), 1));

@@ -14,8 +14,8 @@ fn voter(id: i32) -> Voter {
 }
 
 /// The last batch, as the leader writes it.
-fn gift(decider: &mut Decider, giver: BrokerId) -> Proposal {
-    let records = [vec![voter(giver.0)], vec![voter(41)]].map(ControlRecord::KRaftVoters);
+fn migration_proposal(decider: &mut Decider, leader: BrokerId) -> Proposal {
+    let records = [vec![voter(leader.0)], vec![voter(41)]].map(ControlRecord::KRaftVoters);
     let ahead = &mut decider.ahead;
     let batch = Batch::control(ahead.end_offset(), decider.epoch, 1_000, &records).unwrap();
     ahead.apply_batch(&batch, &[]).unwrap();
@@ -34,36 +34,36 @@ fn gift(decider: &mut Decider, giver: BrokerId) -> Proposal {
 /// The leader crashes before it can inform any node. The others elect a new leader to commit the record, and all
 /// respond as the old leader would have, also after they have all restarted from a snapshot.
 #[test]
-fn after_a_quorum_transfer_all_nodes_report_the_last_leader_and_epoch() {
+fn migrated_nodes_report_last_leader_and_epoch() {
     let mut cluster = Cluster::start_all(3);
-    let (giver, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(giver, &mut decider, &names("a", 3));
-    let id = cluster.seats[giver].settings.node_id;
-    let gift = gift(&mut decider, id);
-    let (runtime, node) = cluster.node(giver);
-    node.quorum.propose(gift);
+    cluster.commit(leader, &mut decider, &names("a", 3));
+    let id = cluster.nodes[leader].settings.node_id;
+    let proposal = migration_proposal(&mut decider, id);
+    let (runtime, node) = cluster.node(leader);
+    node.quorum.propose(proposal);
     runtime.block_on(node.outcomes(1));
     assert!(node.published.borrow().is_transferred());
-    cluster.kill(giver);
+    cluster.kill(leader);
 
-    let (_, elected, image) = cluster.leader_after(epoch);
-    assert!(elected > epoch && image.features().handed_over_by() == Some(id));
-    cluster.start(giver);
-    for at in 0..3 {
-        let (runtime, node) = cluster.node(at);
-        let now = runtime.block_on(node.until(|now| now.is_transferred()));
-        assert_eq!((now.quorum.epoch, now.quorum.leader), (epoch, Some(id)), "node {at}");
-        assert!(!now.quorum.active && !node.leads_with_quorum());
+    let (_, second_epoch, image) = cluster.leader_after(epoch);
+    assert!(second_epoch > epoch && image.features().handed_over_by() == Some(id));
+    cluster.start(leader);
+    for index in 0..3 {
+        let (runtime, node) = cluster.node(index);
+        let state = runtime.block_on(node.wait_until(|state| state.is_transferred()));
+        assert_eq!((state.quorum.epoch, state.quorum.leader), (epoch, Some(id)), "node {index}");
+        assert!(!state.quorum.active && !node.leads_with_quorum());
         runtime.block_on(node.quorum.take_snapshot()).unwrap();
     }
-    (0..3).for_each(|at| cluster.kill(at));
-    (0..3).for_each(|at| cluster.start(at));
-    let (_, again, _) = cluster.leader_after(elected);
-    assert!(again > elected);
-    for at in 0..3 {
-        let (runtime, node) = cluster.node(at);
-        let now = runtime.block_on(node.until(|now| now.is_transferred()));
-        assert_eq!((now.quorum.epoch, now.quorum.leader), (epoch, Some(id)), "node {at}");
+    (0..3).for_each(|index| cluster.kill(index));
+    (0..3).for_each(|index| cluster.start(index));
+    let (_, third_epoch, _) = cluster.leader_after(second_epoch);
+    assert!(third_epoch > second_epoch);
+    for index in 0..3 {
+        let (runtime, node) = cluster.node(index);
+        let state = runtime.block_on(node.wait_until(|state| state.is_transferred()));
+        assert_eq!((state.quorum.epoch, state.quorum.leader), (epoch, Some(id)), "node {index}");
     }
 }

@@ -16,7 +16,7 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A node and what it reports.
 pub(crate) struct Node {
@@ -48,11 +48,11 @@ impl Node {
     }
 
     pub(crate) async fn event(&mut self) -> QuorumEvent {
-        timeout(PATIENCE, self.events.recv()).await.expect("no event").expect("no more events")
+        timeout(TIMEOUT, self.events.recv()).await.expect("no event").expect("no more events")
     }
 
     /// Waits until it leads.
-    pub(crate) async fn leading(&mut self) -> (Epoch, Image) {
+    pub(crate) async fn wait_for_leadership(&mut self) -> (Epoch, Image) {
         loop {
             if let QuorumEvent::Leading { epoch, image } = self.event().await {
                 return (epoch, image);
@@ -73,14 +73,14 @@ impl Node {
 
     /// Waits for a barrier to be passed.
     pub(crate) async fn barrier(&mut self, epoch: Epoch) -> Image {
-        let passed = async {
+        let retry_barrier = async {
             loop {
                 if let Some(image) = self.try_barrier(epoch).await {
                     return image;
                 }
             }
         };
-        timeout(PATIENCE, passed).await.expect("leadership is lost")
+        timeout(TIMEOUT, retry_barrier).await.expect("leadership is lost")
     }
 
     /// Asks for a barrier; `None` where leadership is lost or no quorum answers.
@@ -98,12 +98,12 @@ impl Node {
     }
 
     /// Waits until something published is so.
-    pub(crate) async fn until(
+    pub(crate) async fn wait_until(
         &mut self,
-        what: impl FnMut(&Arc<PublishedState>) -> bool,
+        condition: impl FnMut(&Arc<PublishedState>) -> bool,
     ) -> Arc<PublishedState> {
-        let found = timeout(PATIENCE, self.published.wait_for(what)).await;
-        Arc::clone(&found.expect("it never came").expect("it stopped"))
+        let result = timeout(TIMEOUT, self.published.wait_for(condition)).await;
+        Arc::clone(&result.expect("it never came").expect("it stopped"))
     }
 }
 

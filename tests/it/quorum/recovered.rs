@@ -20,7 +20,7 @@ fn read_meta(settings: &mut Settings) {
 }
 
 #[test]
-fn the_newest_copy_becomes_a_quorum_that_old_voters_do_not_disturb() {
+fn recovery_uses_newest_copy_and_ignores_old_voters() {
     let mut cluster = Cluster::start_all(3);
     let (lost, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
@@ -29,55 +29,61 @@ fn the_newest_copy_becomes_a_quorum_that_old_voters_do_not_disturb() {
     node.quorum.propose(decider.decide(&[level.into()]));
     runtime.block_on(node.outcomes(1));
     cluster.commit(lost, &mut decider, &names("a", 10));
-    cluster.agree_on(11);
-    let (own, other) = ((lost + 1) % 3, (lost + 2) % 3);
-    cluster.kill(own);
+    cluster.assert_converged(11);
+    let (survivor, other) = ((lost + 1) % 3, (lost + 2) % 3);
+    cluster.kill(survivor);
     cluster.commit(lost, &mut decider, &names("b", 10));
-    [lost, other].into_iter().for_each(|at| cluster.kill(at));
-    for seat in &cluster.seats {
-        let settings = &seat.settings;
+    [lost, other].into_iter().for_each(|index| cluster.kill(index));
+    for slot in &cluster.nodes {
+        let settings = &slot.settings;
         let id = (settings.node_id, settings.directory_id);
         let meta = MetaProperties::new(settings.cluster_id.clone(), id.0, id.1);
         meta.write(&settings.metadata_log_dir, 0).unwrap();
     }
 
     let runtime = Runtime::new().unwrap();
-    let settings = cluster.seats[own].settings.clone();
-    let from = [cluster.seats[lost].settings.metadata_log_dir.clone()];
+    let settings = cluster.nodes[survivor].settings.clone();
+    let from = [cluster.nodes[lost].settings.metadata_log_dir.clone()];
     let plan = |from: &[PathBuf]| {
         runtime.block_on(RecoveryPlan::plan(settings.clone(), from, None)).unwrap()
     };
-    let alone = plan(&[]);
-    assert_eq!((alone.best().image().counts().topics, alone.found_voters().count()), (10, 1));
-    let code = alone.code();
-    drop(alone);
-    let both = plan(&from);
-    assert_eq!((both.best().image().counts().topics, both.found_voters().count()), (20, 2));
-    assert_ne!(both.code(), code);
-    assert!(both.lacks.is_empty());
-    let aside = runtime.block_on(both.execute()).unwrap().expect("it had a log");
-    assert!(aside.join("raft").exists());
-    read_meta(&mut cluster.seats[own].settings);
+    let local_plan = plan(&[]);
+    assert_eq!(
+        (local_plan.best().image().counts().topics, local_plan.found_voters().count()),
+        (10, 1)
+    );
+    let code = local_plan.code();
+    drop(local_plan);
+    let merged_plan = plan(&from);
+    assert_eq!(
+        (merged_plan.best().image().counts().topics, merged_plan.found_voters().count()),
+        (20, 2)
+    );
+    assert_ne!(merged_plan.code(), code);
+    assert!(merged_plan.lacks.is_empty());
+    let old_data = runtime.block_on(merged_plan.execute()).unwrap().expect("it had a log");
+    assert!(old_data.join("raft").exists());
+    read_meta(&mut cluster.nodes[survivor].settings);
 
     // The old ones are a majority of their own.
-    [lost, other].into_iter().for_each(|at| cluster.start(at));
-    let (old, old_epoch, image) = cluster.leader_after(epoch);
-    cluster.start(own);
-    let (new, new_epoch, ahead) = cluster.leader_after(old_epoch + 900);
-    assert_eq!(new, own);
-    cluster.commit(old, &mut Decider::new(old_epoch, image), &names("old", 10));
+    [lost, other].into_iter().for_each(|index| cluster.start(index));
+    let (old_leader, old_epoch, image) = cluster.leader_after(epoch);
+    cluster.start(survivor);
+    let (new_leader, new_epoch, ahead) = cluster.leader_after(old_epoch + 900);
+    assert_eq!(new_leader, survivor);
+    cluster.commit(old_leader, &mut Decider::new(old_epoch, image), &names("old", 10));
     let mut decider = Decider::new(new_epoch, ahead);
-    cluster.commit(own, &mut decider, &names("c", 10));
-    assert_eq!(cluster.node(own).1.published.borrow().quorum.voters.len(), 1);
+    cluster.commit(survivor, &mut decider, &names("c", 10));
+    assert_eq!(cluster.node(survivor).1.published.borrow().quorum.voters.len(), 1);
 
     // On empty directories they join.
-    for at in [lost, other] {
-        cluster.kill(at);
-        cluster.wipe(at);
-        cluster.start(at);
+    for index in [lost, other] {
+        cluster.kill(index);
+        cluster.wipe(index);
+        cluster.start(index);
     }
-    let (runtime, node) = cluster.node(own);
-    let published = runtime.block_on(node.until(|now| now.quorum.voters.len() == 3));
+    let (runtime, node) = cluster.node(survivor);
+    let published = runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
     assert_eq!(published.image.counts().topics, 30);
-    cluster.agree_on(31);
+    cluster.assert_converged(31);
 }

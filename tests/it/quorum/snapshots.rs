@@ -2,19 +2,19 @@
 
 use yakt::settings::Settings;
 
-use super::cluster::{Cluster, names, steady, with_many_snapshots};
+use super::cluster::{Cluster, names, with_long_election_timeout, with_many_snapshots};
 use super::node::Decider;
 
 #[test]
-fn a_node_restarts_from_its_snapshot_and_the_log_above_it() {
-    let mut cluster = Cluster::with(1, with_many_snapshots).start_every();
+fn node_restarts_from_snapshot_and_log() {
+    let mut cluster = Cluster::with_settings(1, with_many_snapshots).start_nodes();
     let (_, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     for round in 0..4 {
         cluster.commit(0, &mut decider, &names(&format!("r{round}-"), 100));
         let (runtime, node) = cluster.node(0);
-        let taken = runtime.block_on(node.quorum.take_snapshot()).unwrap();
-        assert_eq!((taken.end_offset, taken.epoch), (100 * (round + 1), epoch));
+        let snapshot_id = runtime.block_on(node.quorum.take_snapshot()).unwrap();
+        assert_eq!((snapshot_id.end_offset, snapshot_id.epoch), (100 * (round + 1), epoch));
     }
     cluster.commit(0, &mut decider, &names("above", 10));
     let before = {
@@ -36,14 +36,14 @@ fn a_node_restarts_from_its_snapshot_and_the_log_above_it() {
     // What lies before the snapshot comes from disk: raft has given it up, history has not.
     let old = published.log.slice(5, 1).unwrap();
     assert_eq!((old[0].base_offset(), old[0].epoch()), (5, epoch));
-    let all: i64 = published
+    let record_count: i64 = published
         .log
         .slice(0, usize::MAX)
         .unwrap()
         .iter()
         .map(|batch| i64::from(batch.record_count()))
         .sum();
-    assert_eq!(all, 410);
+    assert_eq!(record_count, 410);
     // What was kept of the past, and what it was in the beginning.
     let history = published.log.history().unwrap();
     let ends = [(-1, 399), (-1, 299), (300, 399), (-1, 400)]
@@ -53,32 +53,32 @@ fn a_node_restarts_from_its_snapshot_and_the_log_above_it() {
 
 /// Three nodes, one of which is down and needs a snapshot to catch up: entries 0 to 614, snapshots up to 610. Returns
 /// which node that is.
-fn one_is_left_behind() -> (Cluster, usize) {
+fn cluster_with_lagging_node() -> (Cluster, usize) {
     let adjust = |settings: &mut Settings| {
         with_many_snapshots(settings);
-        steady(settings);
+        with_long_election_timeout(settings);
     };
-    let mut cluster = Cluster::with(3, adjust).start_every();
+    let mut cluster = Cluster::with_settings(3, adjust).start_nodes();
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 10));
-    let behind = (leader + 1) % 3;
-    cluster.kill(behind);
+    let lagging = (leader + 1) % 3;
+    cluster.kill(lagging);
     for round in 0..3 {
         cluster.commit(leader, &mut decider, &names(&format!("r{round}-"), 200));
         let (runtime, node) = cluster.node(leader);
         runtime.block_on(node.quorum.take_snapshot()).unwrap();
     }
     cluster.commit(leader, &mut decider, &names("z", 5));
-    (cluster, behind)
+    (cluster, lagging)
 }
 
 #[test]
-fn a_node_that_fell_behind_is_caught_up_by_a_snapshot() {
-    let (mut cluster, behind) = one_is_left_behind();
-    cluster.start(behind);
-    cluster.agree_on(615);
-    let (runtime, node) = cluster.node(behind);
+fn lagging_node_catches_up_by_snapshot() {
+    let (mut cluster, lagging) = cluster_with_lagging_node();
+    cluster.start(lagging);
+    cluster.assert_converged(615);
+    let (runtime, node) = cluster.node(lagging);
     let published = node.published.borrow().clone();
     assert_eq!(published.snapshots_loaded, 1);
     assert_eq!(published.log_start(), 610, "it began at the snapshot that it was sent");
@@ -90,21 +90,21 @@ fn a_node_that_fell_behind_is_caught_up_by_a_snapshot() {
 
     // What it was sent is its own now. (The log it shows keeps its store open.)
     drop(published);
-    cluster.kill(behind);
-    cluster.start(behind);
-    cluster.agree_on(615);
-    let published = cluster.node(behind).1.published.borrow().clone();
+    cluster.kill(lagging);
+    cluster.start(lagging);
+    cluster.assert_converged(615);
+    let published = cluster.node(lagging).1.published.borrow().clone();
     assert_eq!(published.log_start(), 610);
     assert!(published.log.slice(600, 1).is_err(), "what it had never had is still no history");
 }
 
 #[test]
-fn a_node_whose_disk_takes_no_snapshot_ends() {
-    let (mut cluster, behind) = one_is_left_behind();
-    let taken = cluster.seats[behind].directory.path().join("received-0.yakt.tmp");
-    std::fs::create_dir(&taken).unwrap();
-    cluster.start(behind);
-    let (runtime, node) = cluster.node(behind);
-    let sentence = runtime.block_on(node.quorum.fault().raised());
-    assert!(sentence.contains(taken.to_str().unwrap()), "{sentence}");
+fn node_fails_if_snapshot_cannot_be_written() {
+    let (mut cluster, lagging) = cluster_with_lagging_node();
+    let blocked_path = cluster.nodes[lagging].directory.path().join("received-0.yakt.tmp");
+    std::fs::create_dir(&blocked_path).unwrap();
+    cluster.start(lagging);
+    let (runtime, node) = cluster.node(lagging);
+    let message = runtime.block_on(node.quorum.fault().raised());
+    assert!(message.contains(blocked_path.to_str().unwrap()), "{message}");
 }

@@ -15,163 +15,165 @@ use yakt::records::control::ControlRecord;
 use yakt::refusal::Refusal;
 use yakt::settings::Settings;
 
-use super::cluster::{Change, Cluster, TIMED_OUT, Way, names, serve, steady};
-use super::node::{Decider, Node, PATIENCE};
+use super::cluster::{Change, Cluster, Link, TIMED_OUT, names, serve, with_long_election_timeout};
+use super::node::{Decider, Node, TIMEOUT};
 
 #[test]
 fn voters_are_added_and_removed_one_by_one() {
-    let mut cluster = Cluster::with(3, steady);
-    let all = cluster.seats[0].settings.controller_quorum_voters.clone();
-    cluster.seats[0].settings.controller_quorum_voters.truncate(1);
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout);
+    let configured = cluster.nodes[0].settings.controller_quorum_voters.clone();
+    cluster.nodes[0].settings.controller_quorum_voters.truncate(1);
     // These two know no voters: they wait until they are called.
-    cluster.seats[1].settings.controller_quorum_voters.clear();
-    cluster.seats[2].settings.controller_quorum_voters.clear();
-    (0..3).for_each(|at| cluster.start(at));
+    cluster.nodes[1].settings.controller_quorum_voters.clear();
+    cluster.nodes[2].settings.controller_quorum_voters.clear();
+    (0..3).for_each(|index| cluster.start(index));
     let (leader, epoch, image) = cluster.leader_after(0);
     assert_eq!(leader, 0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(0, &mut decider, &names("a", 50));
-    for (at, (id, host, port)) in all.into_iter().enumerate().skip(1) {
+    for (index, (id, host, port)) in configured.into_iter().enumerate().skip(1) {
         let endpoint = Endpoint { name: "CONTROLLER".to_owned(), host, port };
-        let directory_id = cluster.seats[at].settings.directory_id;
+        let directory_id = cluster.nodes[index].settings.directory_id;
         let voter = Voter { id, directory_id, endpoints: vec![endpoint] };
         let (runtime, node) = cluster.node(0);
         // A change that takes longer than Kafka waits gets `REQUEST_TIMED_OUT`, and continues.
         let added = runtime.block_on(node.quorum.add_voter(voter.clone()));
-        assert!(added.as_ref().map_or_else(|no| no.code() == 7, |()| true), "{added:?}");
-        runtime.block_on(node.until(|now| now.quorum.voters.len() == at + 1));
-        let again = runtime.block_on(node.quorum.add_voter(voter)).unwrap_err();
-        assert_eq!(again.code(), 126);
+        assert!(added.as_ref().map_or_else(|refusal| refusal.code() == 7, |()| true), "{added:?}");
+        runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == index + 1));
+        let duplicate = runtime.block_on(node.quorum.add_voter(voter)).unwrap_err();
+        assert_eq!(duplicate.code(), 126);
     }
     cluster.commit(0, &mut decider, &names("b", 50));
-    cluster.agree_on(100);
+    cluster.assert_converged(100);
 
-    let directory_id = cluster.seats[2].settings.directory_id;
+    let directory_id = cluster.nodes[2].settings.directory_id;
     let (runtime, node) = cluster.node(0);
     let remove = |directory_id| node.quorum.remove_voter(BrokerId(3), directory_id);
     let other = runtime.block_on(remove(Uuid::from_u128(5))).unwrap_err();
     assert_eq!(other.code(), 127, "another directory id is another voter");
     runtime.block_on(remove(directory_id)).unwrap();
-    runtime.block_on(node.until(|now| now.quorum.voters.len() == 2));
+    runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 2));
     cluster.commit(0, &mut decider, &names("c", 10));
 }
 
 /// The follower never receives the entry that removes it.
 #[test]
-fn a_follower_that_is_taken_out_follows_no_longer_and_joins_again_where_it_may() {
-    let mut cluster = Cluster::with(3, steady).start_every();
+fn removed_follower_stops_following_and_auto_joins() {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 10));
-    cluster.agree_on(10);
-    let out = (leader + 1) % 3;
-    let Settings { node_id, directory_id, .. } = cluster.seats[out].settings;
-    cluster.until_voters(leader, 2, &Change::Remove(node_id, directory_id));
-    let (runtime, node) = cluster.node(out);
-    runtime.block_on(node.until(|now| now.quorum.leader.is_none() && !now.quorum.votes()));
+    cluster.assert_converged(10);
+    let removed = (leader + 1) % 3;
+    let Settings { node_id, directory_id, .. } = cluster.nodes[removed].settings;
+    cluster.change_voters(leader, 2, &Change::Remove(node_id, directory_id));
+    let (runtime, node) = cluster.node(removed);
+    runtime
+        .block_on(node.wait_until(|state| state.quorum.leader.is_none() && !state.quorum.votes()));
 
-    cluster.kill(out);
-    cluster.seats[out].settings.controller_quorum_auto_join_enable = true;
-    cluster.start(out);
+    cluster.kill(removed);
+    cluster.nodes[removed].settings.controller_quorum_auto_join_enable = true;
+    cluster.start(removed);
     let (runtime, node) = cluster.node(leader);
-    runtime.block_on(node.until(|now| now.quorum.voters.len() == 3));
+    runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
     cluster.commit(leader, &mut decider, &names("b", 10));
-    cluster.agree_on(20);
+    cluster.assert_converged(20);
 }
 
 #[test]
-fn a_leader_that_took_itself_out_changes_no_voters() {
-    let mut cluster = Cluster::with(3, steady).start_every();
+fn removed_leader_cannot_change_voters() {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (leader, epoch, image) = cluster.leader_after(0);
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 10));
-    let settings = cluster.seats[leader].settings.clone();
+    let settings = cluster.nodes[leader].settings.clone();
     let (id, host, port) = settings.controller_quorum_voters[leader].clone();
-    let own = Voter {
+    let leader_voter = Voter {
         id,
         directory_id: settings.directory_id,
         endpoints: vec![Endpoint { name: "CONTROLLER".to_owned(), host, port }],
     };
     let (runtime, node) = cluster.node(leader);
-    let removing = async {
+    let removal = async {
         // It may be busy with its housekeeping.
-        let is_busy = |refused: Refusal| refused.code() == TIMED_OUT;
+        let is_busy = |refusal: Refusal| refusal.code() == TIMED_OUT;
         while node.quorum.remove_voter(id, settings.directory_id).await.is_err_and(is_busy) {}
     };
-    runtime.block_on(async { timeout(PATIENCE, removing).await }).expect("it stays busy");
+    runtime.block_on(async { timeout(TIMEOUT, removal).await }).expect("it stays busy");
     // It may lead on for a moment.
-    let refused = runtime.block_on(node.quorum.add_voter(own)).unwrap_err();
-    assert_eq!(refused.code(), 6, "{refused}");
+    let refusal = runtime.block_on(node.quorum.add_voter(leader_voter)).unwrap_err();
+    assert_eq!(refusal.code(), 6, "{refusal}");
     let (other, ..) = cluster.leader_after(epoch);
     assert_ne!(other, leader);
     // No node informs it of the next term.
     let (runtime, node) = cluster.node(leader);
-    runtime.block_on(node.until(|now| !now.quorum.leads()));
+    runtime.block_on(node.wait_until(|state| !state.quorum.leads()));
 }
 
 /// This happens when a node is started with another node's id, and keeps asking to join.
 #[test]
-fn a_running_voter_cannot_be_replaced() {
-    const ASKED_FOR: Duration = Duration::from_secs(12);
-    let mut cluster = Cluster::with(3, steady).start_every();
+fn running_voter_cannot_be_replaced() {
+    const RETRY_DURATION: Duration = Duration::from_secs(12);
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (leader, ..) = cluster.leader_after(0);
-    for taken in [leader, (leader + 1) % 3] {
-        let id = cluster.seats[taken].settings.node_id;
+    for target in [leader, (leader + 1) % 3] {
+        let id = cluster.nodes[target].settings.node_id;
         let endpoint =
             Endpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: 1 };
         let voter = Voter { id, directory_id: Uuid::from_u128(9), endpoints: vec![endpoint] };
         let (runtime, node) = cluster.node(leader);
-        let asking = async {
-            let begun = Instant::now();
+        let add_attempts = async {
+            let start = Instant::now();
             loop {
-                let refused = node.quorum.add_voter(voter.clone()).await.unwrap_err();
+                let refusal = node.quorum.add_voter(voter.clone()).await.unwrap_err();
                 // The leader may be busy with its housekeeping.
-                if refused.code() != TIMED_OUT && begun.elapsed() > ASKED_FOR {
-                    return refused.code();
+                if refusal.code() != TIMED_OUT && start.elapsed() > RETRY_DURATION {
+                    return refusal.code();
                 }
                 sleep(Duration::from_millis(500)).await;
             }
         };
-        let code = runtime.block_on(async { timeout(PATIENCE, asking).await });
+        let code = runtime.block_on(async { timeout(TIMEOUT, add_attempts).await });
         assert_eq!(code.expect("it is let in, and cannot be reached"), 126);
     }
 }
 
 #[test]
-fn a_controller_joins_by_itself_where_it_may() {
-    let mut cluster = Cluster::with(2, steady);
-    let (_, host, port) = cluster.seats[0].settings.controller_quorum_voters[0].clone();
-    cluster.seats[0].settings.controller_quorum_voters.truncate(1);
-    let joining = &mut cluster.seats[1].settings;
-    joining.controller_quorum_voters.clear();
-    joining.controller_quorum_bootstrap_servers = vec![(host, port)];
-    joining.controller_quorum_auto_join_enable = true;
-    (0..2).for_each(|at| cluster.start(at));
+fn controller_joins_with_auto_join() {
+    let mut cluster = Cluster::with_settings(2, with_long_election_timeout);
+    let (_, host, port) = cluster.nodes[0].settings.controller_quorum_voters[0].clone();
+    cluster.nodes[0].settings.controller_quorum_voters.truncate(1);
+    let new_settings = &mut cluster.nodes[1].settings;
+    new_settings.controller_quorum_voters.clear();
+    new_settings.controller_quorum_bootstrap_servers = vec![(host, port)];
+    new_settings.controller_quorum_auto_join_enable = true;
+    (0..2).for_each(|index| cluster.start(index));
     let (leader, epoch, image) = cluster.leader_after(0);
     let mut decider = Decider::new(epoch, image);
     cluster.commit(leader, &mut decider, &names("a", 20));
     let (runtime, node) = cluster.node(leader);
-    runtime.block_on(node.until(|now| now.quorum.voters.len() == 2));
-    cluster.agree_on(20);
+    runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 2));
+    cluster.assert_converged(20);
 }
 
 /// The first node leads alone. The second answered once, and was cut off before it had caught up. The third
 /// could be a voter.
-fn with_a_silent_learner() -> (Cluster, Voter) {
-    let mut cluster = Cluster::with(3, steady);
-    let all = cluster.seats[0].settings.controller_quorum_voters.clone();
-    cluster.seats[0].settings.controller_quorum_voters.truncate(1);
-    (1..3).for_each(|at| cluster.seats[at].settings.controller_quorum_voters.clear());
+fn cluster_with_unresponsive_learner() -> (Cluster, Voter) {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout);
+    let configured = cluster.nodes[0].settings.controller_quorum_voters.clone();
+    cluster.nodes[0].settings.controller_quorum_voters.truncate(1);
+    (1..3).for_each(|index| cluster.nodes[index].settings.controller_quorum_voters.clear());
     cluster.start(0);
-    let sound = voter(&cluster, &all, 2);
-    let silent = voter(&cluster, &all, 1);
-    let refused = add_silent(&mut cluster, silent, async |_, _| std::future::pending().await);
-    assert_eq!(refused.code(), TIMED_OUT);
-    (cluster, sound)
+    let healthy = voter(&cluster, &configured, 2);
+    let unresponsive = voter(&cluster, &configured, 1);
+    let refusal =
+        add_unresponsive(&mut cluster, unresponsive, async |_, _| std::future::pending().await);
+    assert_eq!(refusal.code(), TIMED_OUT);
+    (cluster, healthy)
 }
 
-fn voter(cluster: &Cluster, all: &[(BrokerId, String, u16)], at: usize) -> Voter {
-    let (id, host, port) = all[at].clone();
-    let directory_id = cluster.seats[at].settings.directory_id;
+fn voter(cluster: &Cluster, configured: &[(BrokerId, String, u16)], index: usize) -> Voter {
+    let (id, host, port) = configured[index].clone();
+    let directory_id = cluster.nodes[index].settings.directory_id;
     Voter {
         id,
         directory_id,
@@ -180,71 +182,72 @@ fn voter(cluster: &Cluster, all: &[(BrokerId, String, u16)], at: usize) -> Voter
 }
 
 /// Makes the leader add a node that responds once, and stops responding before it has caught up.
-fn add_silent(
+fn add_unresponsive(
     cluster: &mut Cluster,
-    silent: Voter,
-    meanwhile: impl AsyncFnOnce(&Quorum, Epoch),
+    unresponsive: Voter,
+    concurrent_task: impl AsyncFnOnce(&Quorum, Epoch),
 ) -> Refusal {
     let (leader, epoch, image) = cluster.leader_after(0);
     // More than a learner may be behind.
     cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 100));
-    let listener = std::net::TcpListener::bind(("127.0.0.1", silent.endpoints[0].port)).unwrap();
+    let listener =
+        std::net::TcpListener::bind(("127.0.0.1", unresponsive.endpoints[0].port)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let is_silent = |settings: &Settings| settings.node_id == silent.id;
-    let seat = cluster.seats.iter().find(|seat| is_silent(&seat.settings));
-    let settings = seat.unwrap().settings.clone();
+    let is_unresponsive = |settings: &Settings| settings.node_id == unresponsive.id;
+    let slot = cluster.nodes.iter().find(|slot| is_unresponsive(&slot.settings));
+    let settings = slot.unwrap().settings.clone();
     let (runtime, node) = cluster.node(leader);
     runtime.block_on(async {
         let added = Node::start(settings).await;
         let listener = TcpListener::from_std(listener).unwrap();
-        let answers_once = async {
+        let serve_once = async {
             let (stream, _) = listener.accept().await.unwrap();
-            serve(stream, added.quorum.clone(), Way::default()).await;
+            serve(stream, added.quorum.clone(), Link::default()).await;
             drop(listener);
             std::future::pending::<()>().await;
         };
-        let meanwhile = async {
-            meanwhile(&node.quorum, epoch).await;
+        let concurrent_task = async {
+            concurrent_task(&node.quorum, epoch).await;
             std::future::pending::<()>().await;
         };
-        let refused = tokio::select! {
-            refused = node.quorum.add_voter(silent) => refused,
-            () = answers_once => unreachable!(),
-            () = meanwhile => unreachable!(),
+        let refusal = tokio::select! {
+            refusal = node.quorum.add_voter(unresponsive) => refusal,
+            () = serve_once => unreachable!(),
+            () = concurrent_task => unreachable!(),
         };
         added.quorum.stop().await.unwrap();
-        refused.unwrap_err()
+        refusal.unwrap_err()
     })
 }
 
 /// The next leader makes it a voter as soon as it answers.
 #[test]
-fn a_leader_that_is_replaced_amid_a_change_does_not_know_its_end() {
-    let mut cluster = Cluster::with(4, |settings| {
-        steady(settings);
+fn leader_change_makes_voter_change_outcome_unknown() {
+    let mut cluster = Cluster::with_settings(4, |settings| {
+        with_long_election_timeout(settings);
         settings.controller_quorum_request_timeout_ms = 60_000;
     });
-    let all = cluster.seats[0].settings.controller_quorum_voters.clone();
-    (0..3).for_each(|at| cluster.seats[at].settings.controller_quorum_voters.truncate(3));
-    cluster.seats[3].settings.controller_quorum_voters.clear();
-    (0..3).for_each(|at| cluster.start(at));
-    let silent = voter(&cluster, &all, 3);
-    let refused = add_silent(&mut cluster, silent, async |quorum, epoch| {
+    let configured = cluster.nodes[0].settings.controller_quorum_voters.clone();
+    (0..3).for_each(|index| cluster.nodes[index].settings.controller_quorum_voters.truncate(3));
+    cluster.nodes[3].settings.controller_quorum_voters.clear();
+    (0..3).for_each(|index| cluster.start(index));
+    let unresponsive = voter(&cluster, &configured, 3);
+    let refusal = add_unresponsive(&mut cluster, unresponsive, async |quorum, epoch| {
         sleep(Duration::from_secs(1)).await;
         quorum.resign(epoch);
     });
-    assert_eq!(refused.code(), TIMED_OUT);
-    assert!(refused.to_string().contains("It is not known"), "{refused}");
+    assert_eq!(refusal.code(), TIMED_OUT);
+    assert!(refusal.to_string().contains("It is not known"), "{refusal}");
 }
 
 #[test]
-fn a_learner_that_falls_silent_can_be_taken_out() {
-    let (mut cluster, _) = with_a_silent_learner();
-    let settings = cluster.seats[0].settings.clone();
+fn unresponsive_learner_can_be_removed() {
+    let (mut cluster, _) = cluster_with_unresponsive_learner();
+    let settings = cluster.nodes[0].settings.clone();
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(None)
         .with_voter_id(2)
-        .with_voter_directory_id(cluster.seats[1].settings.directory_id);
+        .with_voter_directory_id(cluster.nodes[1].settings.directory_id);
     let (runtime, node) = cluster.node(0);
     let mut published = PublishedState::clone(&node.published.borrow());
     // There is no controller here, so the test writes the voters record.
@@ -255,7 +258,7 @@ fn a_learner_that_falls_silent_can_be_taken_out() {
     let voters =
         VoterRequests { published: &published, settings: &settings, propose: &node.quorum };
     // It is busy for as long as it waits for the unresponsive node.
-    let removing = async {
+    let removal = async {
         loop {
             let code = voters.remove(&request).await.error_code;
             if code != TIMED_OUT {
@@ -263,30 +266,30 @@ fn a_learner_that_falls_silent_can_be_taken_out() {
             }
         }
     };
-    let removed = runtime.block_on(async { timeout(PATIENCE, removing).await });
+    let removed = runtime.block_on(async { timeout(TIMEOUT, removal).await });
     assert_eq!(removed.expect("the leader stays busy"), 0);
     assert_eq!(runtime.block_on(voters.remove(&request)).error_code, 127, "it is gone");
 }
 
 #[test]
-fn a_silent_learner_does_not_block_voter_changes_and_becomes_a_voter_when_it_answers() {
-    let (mut cluster, sound) = with_a_silent_learner();
+fn unresponsive_learner_does_not_block_voter_changes() {
+    let (mut cluster, healthy) = cluster_with_unresponsive_learner();
     cluster.start(2);
-    cluster.until_voters(0, 2, &Change::Add(sound));
+    cluster.change_voters(0, 2, &Change::Add(healthy));
 
     cluster.start(1);
     let (runtime, node) = cluster.node(0);
-    runtime.block_on(node.until(|now| now.quorum.voters.len() == 3));
+    runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
 }
 
 /// The node does not even know that it is a learner, so it cannot report its new address.
 #[test]
-fn a_learner_that_comes_back_at_another_address_can_be_added_again() {
-    let (mut cluster, _) = with_a_silent_learner();
-    let port = cluster.move_away(1);
+fn learner_is_added_again_at_new_address() {
+    let (mut cluster, _) = cluster_with_unresponsive_learner();
+    let port = cluster.change_port(1);
     cluster.start(1);
-    let Settings { node_id: id, directory_id, .. } = cluster.seats[1].settings;
+    let Settings { node_id: id, directory_id, .. } = cluster.nodes[1].settings;
     let host = "127.0.0.1".to_owned();
     let endpoints = vec![Endpoint { name: "CONTROLLER".to_owned(), host, port }];
-    cluster.until_voters(0, 2, &Change::Add(Voter { id, directory_id, endpoints }));
+    cluster.change_voters(0, 2, &Change::Add(Voter { id, directory_id, endpoints }));
 }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     UnregisterBrokerRequest,
 };
 
-use super::{ASKED, AWAY, Node, exported, folder, json, ports, tar};
+use super::{LONG_SESSION_TIMEOUT, Node, STATE_REQUESTS, export_files, folder, json, ports, tar};
 use crate::bad_brokers::registration;
 use crate::requests::{self, ALLOW, READ, TOPIC};
 
@@ -27,82 +27,89 @@ const SECURITY: &str = "delegation.token.secret.key=the-secret-key-of-tokens\n\
 const BROKER: i32 = 9;
 
 #[test]
-fn make() {
+fn generate_release_archives() {
     let Some(program) = std::env::var_os(PROGRAM).map(PathBuf::from) else {
         return;
     };
-    one(&program);
-    three(&program);
+    make_single_node_archive(&program);
+    make_quorum_archive(&program);
 }
 
-fn one(program: &Path) {
+fn make_single_node_archive(program: &Path) {
     let directory = tempfile::tempdir().unwrap();
-    let place = directory.path().join("3000");
-    fs::create_dir(&place).unwrap();
-    let lines = format!("node.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n{SECURITY}\n{AWAY}\n");
-    let node = Node::of(program, &place, "info", &lines);
+    let node_dir = directory.path().join("3000");
+    fs::create_dir(&node_dir).unwrap();
+    let lines = format!(
+        "node.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n{SECURITY}\n{LONG_SESSION_TIMEOUT}\n"
+    );
+    let node = Node::spawn(program, &node_dir, "info", &lines);
     node.wait_until_ready();
-    everything(&node);
-    snapshot(&node);
-    topics(&node, "later", 20);
-    snapshot(&node);
-    topics(&node, "last", 20);
-    pack(program, directory.path(), "one.tar.gz", vec![(place, node)]);
+    write_all_record_types(&node);
+    take_snapshot(&node);
+    create_topics(&node, "later", 20);
+    take_snapshot(&node);
+    create_topics(&node, "last", 20);
+    pack(program, directory.path(), "one.tar.gz", vec![(node_dir, node)]);
 }
 
 /// The third node dies first, so that it is behind when all are killed.
-fn three(program: &Path) {
+fn make_quorum_archive(program: &Path) {
     let directory = tempfile::tempdir().unwrap();
-    let voters = voters(&[ports::take(), ports::take(), ports::take()]);
+    let voters = voters(&[ports::allocate(), ports::allocate(), ports::allocate()]);
     let mut nodes = BTreeMap::new();
     for (id, lines) in &voters {
-        let place = directory.path().join(id.to_string());
-        fs::create_dir(&place).unwrap();
-        nodes.insert(*id, (place.clone(), Node::of(program, &place, "info", lines)));
+        let node_dir = directory.path().join(id.to_string());
+        fs::create_dir(&node_dir).unwrap();
+        nodes.insert(*id, (node_dir.clone(), Node::spawn(program, &node_dir, "info", lines)));
     }
     nodes.values().for_each(|(_, node)| node.wait_until_ready());
     let leader = leader(&nodes[&1].1);
-    everything(&nodes[&leader].1);
-    let behind = if leader == 3 { 2 } else { 3 };
-    let (place, node) = nodes.remove(&behind).unwrap();
+    write_all_record_types(&nodes[&leader].1);
+    let lagging = if leader == 3 { 2 } else { 3 };
+    let (node_dir, node) = nodes.remove(&lagging).unwrap();
     node.kill();
-    topics(&nodes[&leader].1, "later", 20);
-    snapshot(&nodes[&leader].1);
-    topics(&nodes[&leader].1, "last", 20);
-    tell(program, &place);
-    let leading = nodes.remove(&leader).unwrap();
-    let nodes = std::iter::once(leading).chain(nodes.into_values()).collect();
+    create_topics(&nodes[&leader].1, "later", 20);
+    take_snapshot(&nodes[&leader].1);
+    create_topics(&nodes[&leader].1, "last", 20);
+    export_expected_files(program, &node_dir);
+    let leader_entry = nodes.remove(&leader).unwrap();
+    let nodes = std::iter::once(leader_entry).chain(nodes.into_values()).collect();
     pack(program, directory.path(), "three.tar.gz", nodes);
 }
 
 /// The files of three nodes, by their ids.
 pub(super) fn voters(ports: &[u16; 3]) -> [(i32, String); 3] {
-    let [one, two, three] = ports;
+    let [port_1, port_2, port_3] = ports;
     let host = "127.0.0.1";
-    let voters = format!("1@{host}:{one},2@{host}:{two},3@{host}:{three}");
+    let voters = format!("1@{host}:{port_1},2@{host}:{port_2},3@{host}:{port_3}");
     let lines = |id: i32, port| {
-        let own = format!("node.id={id}\nlisteners=CONTROLLER://{host}:{port}\n");
-        (id, format!("{own}controller.quorum.voters={voters}\n{SECURITY}\n{AWAY}\n"))
+        let node_lines = format!("node.id={id}\nlisteners=CONTROLLER://{host}:{port}\n");
+        (
+            id,
+            format!(
+                "{node_lines}controller.quorum.voters={voters}\n{SECURITY}\n{LONG_SESSION_TIMEOUT}\n"
+            ),
+        )
     };
-    [lines(1, one), lines(2, two), lines(3, three)]
+    [lines(1, port_1), lines(2, port_2), lines(3, port_3)]
 }
 
 /// The leader according to this node.
 fn leader(node: &Node) -> i32 {
     // An election may have begun since it was ready.
-    let told = (0..100).find_map(|_| {
+    let leader_id = (0..100).find_map(|_| {
         node.wait_until_ready();
         json(&node.get("/v1/quorum"))["leader"].as_i64()
     });
-    told.expect("somebody leads") as i32
+    leader_id.expect("somebody leads") as i32
 }
 
-fn snapshot(node: &Node) {
+fn take_snapshot(node: &Node) {
     json(&node.http("POST", "/v1/snapshots", ""));
 }
 
 /// Creates topics through any leader.
-pub(super) fn topics(node: &Node, name: &str, count: usize) {
+pub(super) fn create_topics(node: &Node, name: &str, count: usize) {
     for number in 0..count {
         create(node, &format!("{name}-{number}"), &[&[BROKER]]);
     }
@@ -122,14 +129,14 @@ fn create(node: &Node, name: &str, partitions: &[&[i32]]) {
     request.topics[0].assignments = (0..).zip(partitions).map(assignment).collect();
     request.topics[0].configs = vec![retention];
     // Retry while there is no leader, as clients do; the topic may exist by then.
-    let mut again = false;
+    let mut is_retry = false;
     let created = (0..100).any(|_| {
         node.wait_until_ready();
-        match ResponseError::try_from_code(node.ask(&request, 7).topics[0].error_code) {
+        match ResponseError::try_from_code(node.request(&request, 7).topics[0].error_code) {
             None => true,
-            Some(ResponseError::TopicAlreadyExists) if again => true,
+            Some(ResponseError::TopicAlreadyExists) if is_retry => true,
             Some(ResponseError::NotController) => {
-                again = true;
+                is_retry = true;
                 false
             }
             Some(other) => panic!("{name}: {other:?}"),
@@ -139,7 +146,7 @@ fn create(node: &Node, name: &str, partitions: &[&[i32]]) {
 }
 
 /// Gives the leader something of every kind to remember.
-fn everything(node: &Node) {
+fn write_all_record_types(node: &Node) {
     for broker in [7, 8] {
         let fields = format!(r#"{{"brokerId": {broker}, "brokerHost": "b", "brokerPort": 9092}}"#);
         let body = format!(
@@ -147,65 +154,65 @@ fn everything(node: &Node) {
         );
         assert!(node.http("POST", "/register_broker", &body).contains("internalUUID"));
     }
-    let gone = UnregisterBrokerRequest::default().with_broker_id(BrokerId(8));
-    assert_eq!(node.ask(&gone, 0).error_code, 0);
+    let unregister = UnregisterBrokerRequest::default().with_broker_id(BrokerId(8));
+    assert_eq!(node.request(&unregister, 0).error_code, 0);
 
-    let registered = node.ask(&registration(BROKER), 4);
+    let registered = node.request(&registration(BROKER), 4);
     assert_eq!(registered.error_code, 0);
     let epoch = registered.broker_epoch;
     let heartbeat = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(BROKER))
         .with_broker_epoch(epoch)
         .with_current_metadata_offset(i64::MAX / 2);
-    assert!(!node.ask(&heartbeat, 1).is_fenced);
+    assert!(!node.request(&heartbeat, 1).is_fenced);
     let ids = AllocateProducerIdsRequest::default()
         .with_broker_id(BrokerId(BROKER))
         .with_broker_epoch(epoch);
-    assert_eq!(node.ask(&ids, 0).error_code, 0);
+    assert_eq!(node.request(&ids, 0).error_code, 0);
 
     create(node, "orders", &[&[BROKER, 7], &[7, BROKER]]);
     create(node, "deleted", &[&[BROKER]]);
-    assert_eq!(node.ask(&requests::delete_topic("deleted"), 6).responses[0].error_code, 0);
-    access(node);
+    assert_eq!(node.request(&requests::delete_topic("deleted"), 6).responses[0].error_code, 0);
+    write_security_records(node);
 }
 
 /// Writes permissions and quotas.
-fn access(node: &Node) {
+fn write_security_records(node: &Node) {
     let request = requests::set_config(requests::BROKER, "9", "ssl.keystore.password", "changeit");
-    assert_eq!(node.ask(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
     let request = requests::create_acl((TOPIC, "orders"), "User:alice", READ, ALLOW);
-    assert_eq!(node.ask(&request, 3).results[0].error_code, 0);
+    assert_eq!(node.request(&request, 3).results[0].error_code, 0);
     let request = requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0);
-    assert_eq!(node.ask(&request, 1).entries[0].error_code, 0);
+    assert_eq!(node.request(&request, 1).entries[0].error_code, 0);
     let request =
         requests::set_password("alice", b"the-salt-of-alice", b"the-salted-password-of-alice");
-    assert_eq!(node.ask(&request, 0).results[0].error_code, 0);
-    let token = node.pass_on(&CreateDelegationTokenRequest::default(), 3, "carol");
+    assert_eq!(node.request(&request, 0).results[0].error_code, 0);
+    let token = node.forward(&CreateDelegationTokenRequest::default(), 3, "carol");
     assert_eq!(token.error_code, 0);
 }
 
 /// Asks the first node, which leads, what it knows, kills all, and packs what they leave.
 fn pack(program: &Path, directory: &Path, archive: &str, nodes: Vec<(PathBuf, Node)>) {
-    let (place, leader) = &nodes[0];
-    fs::create_dir(place.join("told")).unwrap();
-    for (method, path, body, file) in ASKED {
-        let told = json(&leader.http(method, path, body));
-        fs::write(place.join("told").join(file), told.to_string()).unwrap();
+    let (node_dir, leader) = &nodes[0];
+    fs::create_dir(node_dir.join("told")).unwrap();
+    for (method, path, body, file) in STATE_REQUESTS {
+        let response = json(&leader.http(method, path, body));
+        fs::write(node_dir.join("told").join(file), response.to_string()).unwrap();
     }
-    let (places, nodes): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+    let (node_dirs, nodes): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
     nodes.into_iter().for_each(Node::kill);
-    places.iter().for_each(|place| tell(program, place));
+    node_dirs.iter().for_each(|node_dir| export_expected_files(program, node_dir));
     let archive = folder().join(archive);
     let owner = ["--owner=0", "--group=0", "--numeric-owner"];
     tar(&[&["-czf", archive.to_str().unwrap()], &owner[..], &["."]].concat(), directory);
 }
 
 /// Writes Kafka's own files of a killed node, from a copy of what it left, and leaves nothing else beside them.
-fn tell(program: &Path, node: &Path) {
+fn export_expected_files(program: &Path, node: &Path) {
     let copy = tempfile::tempdir().unwrap();
     let archive = copy.path().join("all.tar");
     tar(&["-cf", archive.to_str().unwrap(), "data", "node.properties"], node);
     tar(&["-xf", "all.tar"], copy.path());
-    exported(program, copy.path(), node.join("told/kafka").to_str().unwrap());
+    export_files(program, copy.path(), node.join("told/kafka").to_str().unwrap());
     fs::remove_file(node.join("log")).unwrap();
 }

@@ -26,7 +26,7 @@ const TOPICS: usize = 12;
 
 /// A request, as its sender remembers it.
 #[derive(Clone, Debug)]
-pub(super) enum Asked {
+pub(super) enum SimRequest {
     Register { broker: usize, incarnation: Uuid },
     Heartbeat { broker: usize, epoch: i64, offset: i64, want_fence: bool, want_shut_down: bool },
     CreateTopic { name: String, partitions: i32, replication: i16 },
@@ -37,7 +37,7 @@ pub(super) enum Asked {
     MoveRound(Box<MoveRound>),
 }
 
-impl Asked {
+impl SimRequest {
     /// The topic that it is about.
     fn topic(&self) -> Option<&str> {
         match self {
@@ -88,13 +88,13 @@ struct Broker {
 
 /// What was asked, what was answered, and what follows from it.
 #[derive(Default)]
-pub(super) struct Deeds {
-    ids: u64,
-    under_way: BTreeMap<u64, Asked>,
+pub(super) struct ClientHistory {
+    last_id: u64,
+    in_flight: BTreeMap<u64, SimRequest>,
     /// The leader that was asked, and when.
-    pub(super) owed: BTreeMap<u64, (usize, Ticks)>,
+    pub(super) pending_at_node: BTreeMap<u64, (usize, Ticks)>,
     /// Those of them that name a topic which another one names, too.
-    contested: BTreeSet<u64>,
+    conflicting: BTreeSet<u64>,
     brokers: [Broker; BROKERS],
     /// Topics whose creation was acknowledged, with no deletion requested since.
     pub(super) created: BTreeSet<String>,
@@ -102,64 +102,64 @@ pub(super) struct Deeds {
     pub(super) deleted: BTreeSet<String>,
     /// Blocks of producer ids that were given out, and one that was given out twice.
     producer_ids: BTreeSet<i64>,
-    pub(super) twice: Option<i64>,
+    pub(super) duplicate_producer_id: Option<i64>,
     /// Epochs that were given to brokers, newest last.
     pub(super) broker_epochs: BTreeMap<usize, Vec<i64>>,
     pub(super) acknowledged: u64,
 }
 
-impl Deeds {
+impl ClientHistory {
     pub(super) fn next_id(&mut self) -> u64 {
-        self.ids += 1;
-        self.ids
+        self.last_id += 1;
+        self.last_id
     }
 
-    pub(super) fn sent(&mut self, id: u64, asked: Asked, place: usize, at: Ticks) {
-        self.owed.insert(id, (place, at));
-        match &asked {
+    pub(super) fn on_sent(&mut self, id: u64, request: SimRequest, node: usize, sent_at: Ticks) {
+        self.pending_at_node.insert(id, (node, sent_at));
+        match &request {
             // The topic's state is unknown from now until a response arrives.
-            Asked::CreateTopic { name, .. } | Asked::DeleteTopic { name } => {
+            SimRequest::CreateTopic { name, .. } | SimRequest::DeleteTopic { name } => {
                 self.created.remove(name);
                 self.deleted.remove(name);
                 let others =
-                    self.under_way.iter().filter(|(_, other)| other.topic() == Some(name.as_str()));
+                    self.in_flight.iter().filter(|(_, other)| other.topic() == Some(name.as_str()));
                 let others: Vec<u64> = others.map(|(id, _)| *id).collect();
                 if !others.is_empty() {
                     // Two concurrent requests may be decided in either order.
-                    self.contested.extend(others);
-                    self.contested.insert(id);
+                    self.conflicting.extend(others);
+                    self.conflicting.insert(id);
                 }
             }
             _ => {}
         }
-        self.under_way.insert(id, asked);
+        self.in_flight.insert(id, request);
     }
 
     /// The response will never arrive.
-    pub(super) fn gave_up(&mut self, id: u64) {
-        self.owed.remove(&id);
-        self.under_way.remove(&id);
-        self.contested.remove(&id);
+    pub(super) fn abandon(&mut self, id: u64) {
+        self.pending_at_node.remove(&id);
+        self.in_flight.remove(&id);
+        self.conflicting.remove(&id);
     }
 
     /// A node crashed: its clients get no response.
-    pub(super) fn crashed(&mut self, place: usize) {
-        let owed = self.owed.iter().filter(|(_, (of, _))| *of == place);
-        let owed: Vec<u64> = owed.map(|(id, _)| *id).collect();
-        owed.into_iter().for_each(|id| self.gave_up(id));
+    pub(super) fn on_node_crash(&mut self, node: usize) {
+        let pending = self.pending_at_node.iter().filter(|(_, (target, _))| *target == node);
+        let pending: Vec<u64> = pending.map(|(id, _)| *id).collect();
+        pending.into_iter().for_each(|id| self.abandon(id));
     }
 
-    pub(super) fn answered(&mut self, id: u64, replied: RequestResult) {
-        self.owed.remove(&id);
-        let Some(asked) = self.under_way.remove(&id) else {
+    pub(super) fn on_response(&mut self, id: u64, completed: RequestResult) {
+        self.pending_at_node.remove(&id);
+        let Some(request) = self.in_flight.remove(&id) else {
             return;
         };
-        let contested = self.contested.remove(&id);
-        let Ok(answer) = replied.result else { return };
-        let answer = answer.into_any();
-        match asked {
-            Asked::Register { broker, incarnation } => {
-                let response = answer.downcast::<BrokerRegistrationResponse>().expect("its own");
+        let conflicting = self.conflicting.remove(&id);
+        let Ok(body) = completed.result else { return };
+        let body = body.into_any();
+        match request {
+            SimRequest::Register { broker, incarnation } => {
+                let response = body.downcast::<BrokerRegistrationResponse>().expect("its own");
                 let process = &mut self.brokers[broker];
                 if response.error_code == 0 && process.incarnation == Some(incarnation) {
                     process.epoch = Some(response.broker_epoch);
@@ -167,99 +167,99 @@ impl Deeds {
                     self.acknowledged += 1;
                 }
             }
-            Asked::Heartbeat { broker, epoch, .. } => {
-                let response = answer.downcast::<BrokerHeartbeatResponse>().expect("its own");
+            SimRequest::Heartbeat { broker, epoch, .. } => {
+                let response = body.downcast::<BrokerHeartbeatResponse>().expect("its own");
                 let process = &mut self.brokers[broker];
                 if response.should_shut_down && process.epoch == Some(epoch) {
                     *process = Broker::default();
                 }
             }
-            Asked::CreateTopic { name, .. } => {
-                let response = answer.downcast::<CreateTopicsResponse>().expect("its own");
+            SimRequest::CreateTopic { name, .. } => {
+                let response = body.downcast::<CreateTopicsResponse>().expect("its own");
                 if response.topics[0].error_code == 0 {
                     self.acknowledged += 1;
-                    if !contested {
+                    if !conflicting {
                         self.created.insert(name);
                     }
                 }
             }
-            Asked::DeleteTopic { name } => {
-                let response = answer.downcast::<DeleteTopicsResponse>().expect("its own");
+            SimRequest::DeleteTopic { name } => {
+                let response = body.downcast::<DeleteTopicsResponse>().expect("its own");
                 if response.responses[0].error_code == 0 {
                     self.acknowledged += 1;
-                    if !contested {
+                    if !conflicting {
                         self.deleted.insert(name);
                     }
                 }
             }
-            Asked::ProducerIds { .. } => {
-                let response = answer.downcast::<AllocateProducerIdsResponse>().expect("its own");
+            SimRequest::ProducerIds { .. } => {
+                let response = body.downcast::<AllocateProducerIdsResponse>().expect("its own");
                 if response.error_code == 0 {
                     self.acknowledged += 1;
                     let first = response.producer_id_start.0;
                     if !self.producer_ids.insert(first) {
-                        self.twice = Some(first);
+                        self.duplicate_producer_id = Some(first);
                     }
                 }
             }
-            Asked::ShrinkIsr { .. } | Asked::Moves(_) | Asked::MoveRound(_) => {}
+            SimRequest::ShrinkIsr { .. } | SimRequest::Moves(_) | SimRequest::MoveRound(_) => {}
         }
     }
 }
 
 impl World {
-    pub(super) fn client_asks(&mut self) {
+    pub(super) fn send_client_request(&mut self) {
         let name = format!("topic-{}", self.random.below(TOPICS));
         let partitions = match 1 + self.random.below(4) as i32 {
             4 if self.is_big => 2_000,
-            few => few,
+            count => count,
         };
-        let asked = match self.random.below(6) {
-            0 => Asked::DeleteTopic { name },
-            1 => match self.some_broker() {
-                Some((broker, epoch)) => Asked::ProducerIds { broker, epoch },
+        let request = match self.random.below(6) {
+            0 => SimRequest::DeleteTopic { name },
+            1 => match self.random_broker() {
+                Some((broker, epoch)) => SimRequest::ProducerIds { broker, epoch },
                 None => return,
             },
-            n => Asked::CreateTopic { name, partitions, replication: 1 + (n % 3) as i16 },
+            n => SimRequest::CreateTopic { name, partitions, replication: 1 + (n % 3) as i16 },
         };
-        let place = self.believed_leader();
-        self.ask(place, asked);
+        let node = self.believed_leader();
+        self.send_request(node, request);
     }
 
     /// A random broker does what it has to do next.
-    pub(super) fn broker_acts(&mut self) {
-        self.act_as(self.random.below(BROKERS));
+    pub(super) fn step_random_broker(&mut self) {
+        self.step_broker(self.random.below(BROKERS));
     }
 
-    pub(super) fn act_as(&mut self, broker: usize) {
-        let process = self.deeds.brokers[broker].clone();
+    pub(super) fn step_broker(&mut self, broker: usize) {
+        let process = self.history.brokers[broker].clone();
         if !process.alive {
             return;
         }
-        let place = self.believed_leader();
+        let node = self.believed_leader();
         let Some(epoch) = process.epoch else {
             let incarnation = process.incarnation.expect("a living broker has one");
-            return self.ask(place, Asked::Register { broker, incarnation });
+            return self.send_request(node, SimRequest::Register { broker, incarnation });
         };
         if self.random.below(6) == 0
             && let Some(request) = self.isr_change(broker, epoch)
         {
-            return self.ask(place, Asked::ShrinkIsr { request });
+            return self.send_request(node, SimRequest::ShrinkIsr { request });
         }
         // It has read what some node has committed.
-        let reads_at = self.random.below(self.nodes.len());
-        let offset = self.nodes[reads_at].applied.image.end_offset() - 1;
+        let source_node = self.random.below(self.nodes.len());
+        let offset = self.nodes[source_node].applied.image.end_offset() - 1;
         let want_shut_down = process.stopping;
         let heartbeat =
-            Asked::Heartbeat { broker, epoch, offset, want_fence: false, want_shut_down };
-        self.ask(place, heartbeat);
+            SimRequest::Heartbeat { broker, epoch, offset, want_fence: false, want_shut_down };
+        self.send_request(node, heartbeat);
     }
 
-    pub(super) fn broker_dies_or_returns(&mut self) {
+    pub(super) fn stop_or_start_broker(&mut self) {
         let broker = self.random.below(BROKERS);
         let incarnation = self.random.uuid();
         let dies = self.random.below(3) == 0;
-        let process = &mut self.deeds.brokers[broker];
+        let process = &mut self.history.brokers[broker];
         match process.alive {
             true if dies => *process = Broker::default(),
             true => process.stopping = true,
@@ -271,12 +271,13 @@ impl World {
     }
 
     /// Kills a broker, or starts it unless it runs and is registered.
-    pub(super) fn set_running(&mut self, broker: usize, runs: bool) {
+    pub(super) fn set_running(&mut self, broker: usize, is_running: bool) {
         let incarnation = Some(self.random.uuid());
-        let registered = self.nodes[0].applied.image.broker(id(broker)).map(|it| it.epoch);
-        let process = &mut self.deeds.brokers[broker];
+        let registered =
+            self.nodes[0].applied.image.broker(id(broker)).map(|registration| registration.epoch);
+        let process = &mut self.history.brokers[broker];
         let is_stale = process.epoch.is_some() && process.epoch != registered;
-        if !runs {
+        if !is_running {
             *process = Broker::default();
         } else if !process.alive || is_stale {
             *process = Broker { alive: true, incarnation, ..Broker::default() };
@@ -285,43 +286,43 @@ impl World {
 
     /// The leaders of all partitions take the replicas of running, active brokers into the ISR.
     pub(super) fn catch_up_followers(&mut self) {
-        let place = self.believed_leader();
-        let image = self.nodes[place].applied.image.clone();
-        for partition in image.partitions().map(|it| it.to_owned()) {
-            let Some(leader) = partition.leader.and_then(|it| image.broker(it)) else { continue };
+        let node = self.believed_leader();
+        let image = self.nodes[node].applied.image.clone();
+        for partition in image.partitions().map(|view| view.to_owned()) {
+            let Some(leader) = partition.leader.and_then(|id| image.broker(id)) else { continue };
             let mut isr = partition.replicas.clone();
             isr.retain(|it| image.broker(*it).is_some_and(|it| it.is_active()));
-            isr.retain(|it| self.deeds.brokers[it.0 as usize - 1].alive);
+            isr.retain(|id| self.history.brokers[id.0 as usize - 1].alive);
             if isr.len() > partition.isr.len() {
                 let request = alter_isr(&image, &partition, isr, leader.id, leader.epoch);
-                self.ask(place, Asked::ShrinkIsr { request });
+                self.send_request(node, SimRequest::ShrinkIsr { request });
             }
         }
     }
 
-    fn some_broker(&self) -> Option<(usize, i64)> {
+    fn random_broker(&self) -> Option<(usize, i64)> {
         let broker = self.random.below(BROKERS);
-        Some((broker, self.deeds.brokers[broker].epoch?))
+        Some((broker, self.history.brokers[broker].epoch?))
     }
 
     /// The leader of a partition drops a follower from the ISR, or takes one in.
     fn isr_change(&self, broker: usize, epoch: i64) -> Option<AlterPartitionRequest> {
         let image = &self.nodes[self.random.below(self.nodes.len())].applied.image;
-        let led: Vec<_> = image
+        let led_partitions: Vec<_> = image
             .partitions()
             .filter(|partition| partition.leader() == Some(id(broker)))
             .map(|partition| partition.to_owned())
             .collect();
-        let led_by_it = led.get(self.random.below(led.len()))?;
+        let led_partition = led_partitions.get(self.random.below(led_partitions.len()))?;
         let full = self.random.below(2) == 0;
-        let isr = if full { led_by_it.replicas.clone() } else { vec![id(broker)] };
-        Some(alter_isr(image, led_by_it, isr, id(broker), epoch))
+        let isr = if full { led_partition.replicas.clone() } else { vec![id(broker)] };
+        Some(alter_isr(image, led_partition, isr, id(broker), epoch))
     }
 }
 
 pub(super) fn alter_isr(
     image: &Image,
-    led_by_it: &Partition,
+    led_partition: &Partition,
     isr: Vec<BrokerId>,
     leader: BrokerId,
     epoch: i64,
@@ -331,12 +332,12 @@ pub(super) fn alter_isr(
         BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
     });
     let partition = PartitionData::default()
-        .with_partition_index(led_by_it.index)
-        .with_leader_epoch(led_by_it.leader_epoch)
-        .with_partition_epoch(led_by_it.partition_epoch)
+        .with_partition_index(led_partition.index)
+        .with_leader_epoch(led_partition.leader_epoch)
+        .with_partition_epoch(led_partition.partition_epoch)
         .with_new_isr_with_epochs(isr.collect());
     let topic =
-        TopicData::default().with_topic_id(led_by_it.topic_id).with_partitions(vec![partition]);
+        TopicData::default().with_topic_id(led_partition.topic_id).with_partitions(vec![partition]);
     AlterPartitionRequest::default()
         .with_broker_id(leader)
         .with_broker_epoch(epoch)

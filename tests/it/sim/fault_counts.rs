@@ -5,32 +5,32 @@ use std::fmt;
 
 /// Counters by what they count.
 #[derive(Default)]
-pub(super) struct Tally(BTreeMap<&'static str, u64>);
+pub(super) struct EventCounts(BTreeMap<&'static str, u64>);
 
-impl Tally {
-    pub(super) fn count(&mut self, what: &'static str) {
-        self.add(what, 1);
+impl EventCounts {
+    pub(super) fn count(&mut self, event: &'static str) {
+        self.add(event, 1);
     }
 
-    pub(super) fn add(&mut self, what: &'static str, times: u64) {
-        *self.0.entry(what).or_default() += times;
+    pub(super) fn add(&mut self, event: &'static str, times: u64) {
+        *self.0.entry(event).or_default() += times;
     }
 
-    pub(super) fn of(&self, what: &'static str) -> u64 {
-        self.0.get(what).copied().unwrap_or(0)
+    pub(super) fn count_of(&self, event: &'static str) -> u64 {
+        self.0.get(event).copied().unwrap_or(0)
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        for (what, times) in &other.0 {
-            self.add(what, *times);
+        for (event, times) in &other.0 {
+            self.add(event, *times);
         }
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for EventCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (what, times) in &self.0 {
-            writeln!(f, "{times:>12} {what}")?;
+        for (event, times) in &self.0 {
+            writeln!(f, "{times:>12} {event}")?;
         }
         Ok(())
     }

@@ -23,22 +23,22 @@ const JUMP_MS_MAX: usize = 20_000;
 
 /// A leader that is isolated from the other voters. Only clients, brokers and observers reach it.
 pub(super) struct Isolated {
-    pub(super) place: usize,
+    pub(super) index: usize,
     pub(super) since: Ticks,
     until: Ticks,
     /// Entries that had reached others before; what was appended later is lost.
-    reached: usize,
+    replicated: usize,
     /// Whether the others have not elected a leader yet.
-    alone: bool,
-    told: bool,
+    is_sole_leader: bool,
+    is_notified: bool,
     /// Its proposals that will never be replicated.
-    in_vain: Vec<u64>,
+    lost_tickets: Vec<u64>,
 }
 
 impl Isolated {
     /// Nothing is committed while the only leader is cut off.
-    pub(super) fn leads_alone(&self) -> bool {
-        self.alone
+    pub(super) fn is_sole_leader(&self) -> bool {
+        self.is_sole_leader
     }
 }
 
@@ -47,33 +47,35 @@ impl World {
         if self.unmounted.is_some() {
             return;
         }
-        let cut_off = self.isolated.as_ref().map(|isolated| isolated.place);
+        let isolated_node = self.isolated.as_ref().map(|isolated| isolated.index);
         let node = self.random.below(NODES);
-        if cut_off == Some(node) || self.nodes[node].stopped_until.is_some() {
+        if isolated_node == Some(node) || self.nodes[node].stopped_until.is_some() {
             return;
         }
-        let reached = match &mut self.isolated {
-            Some(isolated) if isolated.alone => {
-                isolated.alone = false;
-                isolated.reached
+        let replicated = match &mut self.isolated {
+            Some(isolated) if isolated.is_sole_leader => {
+                isolated.is_sole_leader = false;
+                isolated.replicated
             }
             _ => self.log.entries.len(),
         };
-        let kept = self.random.below(reached - self.log.committed + 1);
-        let lost = self.log.elect(node, kept);
-        self.tally.count("elections");
-        self.tally.add("entries that an election cut off", lost.len() as u64);
+        let retained = self.random.below(replicated - self.log.committed + 1);
+        let lost = self.log.elect(node, retained);
+        self.counts.count("elections");
+        self.counts.add("entries that an election cut off", lost.len() as u64);
         let term = self.log.term;
-        self.note(format!("node {node} elected in term {term}, {} entries lost", lost.len()));
-        for place in (0..NODES).filter(|place| cut_off != Some(*place)) {
-            self.nodes[place].unaware = true;
+        self.log_event(format!("node {node} elected in term {term}, {} entries lost", lost.len()));
+        for index in (0..NODES).filter(|index| isolated_node != Some(*index)) {
+            self.nodes[index].has_stale_term = true;
         }
-        self.learn(node);
-        for (by, ticket) in lost {
+        self.learn_term(node);
+        for (proposer, ticket) in lost {
             match &mut self.isolated {
-                Some(isolated) if isolated.place == by.place => isolated.in_vain.push(ticket),
-                _ if self.nodes[by.place].process == by => {
-                    self.tell_outcome(by.place, ticket, ProposalOutcome::Unknown);
+                Some(isolated) if isolated.index == proposer.node => {
+                    isolated.lost_tickets.push(ticket)
+                }
+                _ if self.nodes[proposer.node].process == proposer => {
+                    self.queue_outcome(proposer.node, ticket, ProposalOutcome::Unknown);
                 }
                 _ => {}
             }
@@ -81,151 +83,154 @@ impl World {
     }
 
     /// A node learns the newest term (`Leadership::changed`).
-    pub(super) fn learn(&mut self, place: usize) {
+    pub(super) fn learn_term(&mut self, index: usize) {
         let (term, leader) = (self.log.term, self.log.leader);
-        let node = &mut self.nodes[place];
-        if !std::mem::take(&mut node.unaware) {
+        let node = &mut self.nodes[index];
+        if !std::mem::take(&mut node.has_stale_term) {
             return;
         }
-        (node.view, node.leads) = (View { term, leader }, None);
+        (node.view, node.leader_term) = (View { term, leader }, None);
         let leader = leader.map(|leader| voter(leader).id);
         let epoch = term as Epoch;
-        self.tell(place, QuorumEvent::Following { epoch, leader });
+        self.queue_event(index, QuorumEvent::Following { epoch, leader });
     }
 
     /// Notifies a controller that a broker has closed its connections, and usually that its process has ended. The
     /// notification may be wrong, or concern an earlier process.
     pub(super) fn broker_disconnects(&mut self) {
-        let (broker, place) = (self.random.below(BROKERS), self.believed_leader());
-        let epochs = self.deeds.broker_epochs.get(&broker);
+        let (broker, index) = (self.random.below(BROKERS), self.believed_leader());
+        let epochs = self.history.broker_epochs.get(&broker);
         let Some(epochs) = epochs.filter(|epochs| !epochs.is_empty()) else { return };
         let age = if self.random.below(4) == 0 { self.random.below(epochs.len()) } else { 0 };
         let epoch = epochs[epochs.len() - 1 - age];
-        if self.nodes[place].stopped_until.is_some() {
+        if self.nodes[index].stopped_until.is_some() {
             return;
         }
         let refuses = self.random.below(3) != 0;
-        let gone = DisconnectedBroker { broker: id(broker), epoch, at: self.now.ticks, refuses };
-        self.note(format!("node {place} is told that broker {broker} has disconnected"));
-        self.hear_heartbeats(place);
-        self.hear(place, ControllerEvent::Disconnected(gone));
+        let disconnect =
+            DisconnectedBroker { broker: id(broker), epoch, at: self.now.ticks, refuses };
+        self.log_event(format!("node {index} is told that broker {broker} has disconnected"));
+        self.deliver_heartbeats(index);
+        self.step_node(index, ControllerEvent::Disconnected(disconnect));
     }
 
     /// The wall clock of a node jumps.
     pub(super) fn jump_clock(&mut self) {
-        let place = self.random.below(NODES);
+        let index = self.random.below(NODES);
         let jump_ms = self.random.below(2 * JUMP_MS_MAX) as i64 - JUMP_MS_MAX as i64;
-        self.tally.count("clock jumps");
-        self.note(format!("the wall clock of node {place} jumps by {jump_ms} ms"));
-        self.nodes[place].clock_off_ms += jump_ms;
+        self.counts.count("clock jumps");
+        self.log_event(format!("the wall clock of node {index} jumps by {jump_ms} ms"));
+        self.nodes[index].clock_skew_ms += jump_ms;
     }
 
     /// Cuts the leader off.
     pub(super) fn isolate(&mut self) {
-        let Some(place) = self.log.leader else { return };
-        if self.isolated.is_some() || self.nodes[place].leads != Some(self.log.term) {
+        let Some(index) = self.log.leader else { return };
+        if self.isolated.is_some() || self.nodes[index].leader_term != Some(self.log.term) {
             return;
         }
-        self.tally.count("leaders cut off");
-        self.note(format!("node {place} is cut off"));
-        let lasts_ms = self.random.below(ISOLATED_MS_MAX) as i64;
+        self.counts.count("leaders cut off");
+        self.log_event(format!("node {index} is cut off"));
+        let duration_ms = self.random.below(ISOLATED_MS_MAX) as i64;
         self.isolated = Some(Isolated {
-            place,
+            index,
             since: self.now.ticks,
-            until: self.now.ticks.plus_ms(lasts_ms),
-            reached: self.log.entries.len(),
-            alone: true,
-            told: false,
-            in_vain: Vec::new(),
+            until: self.now.ticks.plus_ms(duration_ms),
+            replicated: self.log.entries.len(),
+            is_sole_leader: true,
+            is_notified: false,
+            lost_tickets: Vec::new(),
         });
     }
 
-    pub(super) fn is_cut_off(&self, place: usize) -> bool {
-        self.isolated.as_ref().is_some_and(|it| it.place == place)
+    pub(super) fn is_isolated(&self, index: usize) -> bool {
+        self.isolated.as_ref().is_some_and(|isolated| isolated.index == index)
     }
 
     /// The isolated leader proposes. It appends while its lease lasts, and learns the outcome when it reconnects.
-    pub(super) fn propose_in_vain(&mut self, ticket: u64) {
+    pub(super) fn propose_while_isolated(&mut self, ticket: u64) {
         let Some(isolated) = &mut self.isolated else {
             return;
         };
-        let place = isolated.place;
+        let index = isolated.index;
         if self.now.ticks.ms_since(isolated.since) <= LEASE_MS {
-            isolated.in_vain.push(ticket);
+            isolated.lost_tickets.push(ticket);
         } else {
-            self.tell_outcome(place, ticket, ProposalOutcome::NotAppended);
+            self.queue_outcome(index, ticket, ProposalOutcome::NotAppended);
         }
     }
 
     /// Pauses a process for a while, as SIGSTOP does: its clocks have jumped when it resumes.
-    pub(super) fn stop(&mut self) {
-        let place = self.random.below(NODES);
-        if self.nodes[place].stopped_until.is_some() || self.unmounted.is_some() {
+    pub(super) fn pause_random_node(&mut self) {
+        let index = self.random.below(NODES);
+        if self.nodes[index].stopped_until.is_some() || self.unmounted.is_some() {
             return;
         }
-        self.tally.count("processes stopped");
-        if self.nodes[place].leads == Some(self.log.term) {
-            self.tally.count("processes stopped while leading");
+        self.counts.count("processes stopped");
+        if self.nodes[index].leader_term == Some(self.log.term) {
+            self.counts.count("processes stopped while leading");
         }
-        let lasts_ms = self.random.below(STOPPED_MS_MAX) as i64;
-        self.note(format!("node {place} is stopped for {lasts_ms} ms"));
-        self.nodes[place].stopped_until = Some(self.now.ticks.plus_ms(lasts_ms));
+        let duration_ms = self.random.below(STOPPED_MS_MAX) as i64;
+        self.log_event(format!("node {index} is stopped for {duration_ms} ms"));
+        self.nodes[index].stopped_until = Some(self.now.ticks.plus_ms(duration_ms));
     }
 
-    pub(super) fn resume(&mut self, place: usize) {
-        if self.nodes[place].stopped_until.take().is_some() {
-            self.nodes[place].runs_since = self.now.ticks;
-            self.note(format!("node {place} goes on"));
+    pub(super) fn resume(&mut self, index: usize) {
+        if self.nodes[index].stopped_until.take().is_some() {
+            self.nodes[index].runs_since = self.now.ticks;
+            self.log_event(format!("node {index} goes on"));
         }
     }
 
     /// A process crashes and is restarted. Its pending requests get no response.
     pub(super) fn crash(&mut self) {
-        let place = self.random.below(NODES);
-        if !self.is_cut_off(place) && self.unmounted.is_none() {
-            self.crash_at(place);
+        let index = self.random.below(NODES);
+        if !self.is_isolated(index) && self.unmounted.is_none() {
+            self.crash_at(index);
         }
     }
 
-    pub(super) fn crash_at(&mut self, place: usize) {
-        self.tally.count("processes that crashed");
-        self.note(format!("node {place} crashes and starts again"));
+    pub(super) fn crash_at(&mut self, index: usize) {
+        self.counts.count("processes that crashed");
+        self.log_event(format!("node {index} crashes and starts again"));
         let random = RandomSource::seeded(self.random.below(usize::MAX) as u64);
-        self.nodes[place] = self.nodes[place].crashed(random);
-        self.nodes[place].unaware = self.nodes[place].view.term < self.log.term;
-        self.deeds.crashed(place);
-        if self.log.leader == Some(place) {
+        self.nodes[index] = self.nodes[index].restarted(random);
+        self.nodes[index].has_stale_term = self.nodes[index].view.term < self.log.term;
+        self.history.on_node_crash(index);
+        if self.log.leader == Some(index) {
             self.log.leader = None;
         }
     }
 
     /// Applies timeouts: an isolated leader detects its isolation, and every fault eventually ends.
-    pub(super) fn time_heals(&mut self) {
-        for place in 0..NODES {
-            let until = self.nodes[place].stopped_until;
+    pub(super) fn expire_faults(&mut self) {
+        for index in 0..NODES {
+            let until = self.nodes[index].stopped_until;
             if until.is_some_and(|until| until <= self.now.ticks) {
-                self.resume(place);
+                self.resume(index);
             }
-            let hears = self.nodes[place].stopped_until.is_none() && !self.is_cut_off(place);
-            if hears && self.random.below(5) == 0 {
-                self.learn(place);
+            let is_reachable =
+                self.nodes[index].stopped_until.is_none() && !self.is_isolated(index);
+            if is_reachable && self.random.below(5) == 0 {
+                self.learn_term(index);
             }
         }
         let Some(isolated) = &mut self.isolated else {
             return;
         };
-        let (place, until, alone) = (isolated.place, isolated.until, isolated.alone);
+        let (index, until, is_sole_leader) =
+            (isolated.index, isolated.until, isolated.is_sole_leader);
         let lost_contact = self.now.ticks.ms_since(isolated.since) > CONTACT_MS;
-        if lost_contact && !isolated.told {
-            isolated.told = true;
-            if let Some(epoch) = self.nodes[place].leads {
+        if lost_contact && !isolated.is_notified {
+            isolated.is_notified = true;
+            if let Some(epoch) = self.nodes[index].leader_term {
                 let epoch = epoch as Epoch;
-                self.tell(place, QuorumEvent::OutOfContact { epoch });
+                self.queue_event(index, QuorumEvent::OutOfContact { epoch });
             }
         }
         if until <= self.now.ticks {
             self.heal();
-        } else if alone && self.random.below(8) == 0 {
+        } else if is_sole_leader && self.random.below(8) == 0 {
             // The others often elect a leader soon; if they do not, there is no effective leader.
             self.elect();
         }
@@ -236,16 +241,16 @@ impl World {
         let Some(isolated) = self.isolated.take() else {
             return;
         };
-        let place = isolated.place;
-        self.note(format!("node {place} is back"));
-        self.nodes[place].unaware = true;
-        if isolated.alone {
+        let index = isolated.index;
+        self.log_event(format!("node {index} is back"));
+        self.nodes[index].has_stale_term = true;
+        if isolated.is_sole_leader {
             // Its log has the same length as before; the entries that it could not replicate are still dropped.
             self.log.leader = None;
         }
-        self.learn(place);
-        for ticket in isolated.in_vain {
-            self.tell_outcome(place, ticket, ProposalOutcome::Unknown);
+        self.learn_term(index);
+        for ticket in isolated.lost_tickets {
+            self.queue_outcome(index, ticket, ProposalOutcome::Unknown);
         }
     }
 }

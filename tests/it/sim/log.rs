@@ -20,7 +20,7 @@ pub(super) enum Content {
     Blank,
     /// A proposal, with the process and the ticket that wait for its outcome.
     Batch {
-        by: Process,
+        proposer: Process,
         ticket: u64,
         run: u32,
         batch: Batch,
@@ -32,8 +32,8 @@ pub(super) enum Content {
 /// A node's process, from one crash to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
-    pub(super) place: usize,
-    pub(super) life: u32,
+    pub(super) node: usize,
+    pub(super) restarts: u32,
 }
 
 /// The log of the quorum, and how much of it is committed.
@@ -48,22 +48,22 @@ pub(super) struct Log {
 
 impl Log {
     /// Appends what a leader proposes. `false`: it does not lead that term any more.
-    pub(super) fn append(&mut self, by: Process, proposal: Proposal) -> bool {
-        if self.leader != Some(by.place) || proposal.epoch as u64 != self.term {
+    pub(super) fn append(&mut self, proposer: Process, proposal: Proposal) -> bool {
+        if self.leader != Some(proposer.node) || proposal.epoch as u64 != self.term {
             return false;
         }
         let Proposal { ticket, epoch, run, batch, sessionless, after, .. } = proposal;
-        let content = Content::Batch { by, ticket, run, batch, sessionless, after };
+        let content = Content::Batch { proposer, ticket, run, batch, sessionless, after };
         self.entries.push(Entry { term: epoch as u64, content });
         true
     }
 
-    /// A new leader in a new term: of the entries that were not committed, it has the first `kept`;
+    /// A new leader in a new term: of the entries that were not committed, it has the first `retained`;
     /// the rest is lost. Gives back whose proposals those were.
-    pub(super) fn elect(&mut self, node: usize, kept: usize) -> Vec<(Process, u64)> {
-        let end = (self.committed + kept).min(self.entries.len());
+    pub(super) fn elect(&mut self, node: usize, retained: usize) -> Vec<(Process, u64)> {
+        let end = (self.committed + retained).min(self.entries.len());
         let lost = self.entries.drain(end..).filter_map(|entry| match entry.content {
-            Content::Batch { by, ticket, .. } => Some((by, ticket)),
+            Content::Batch { proposer, ticket, .. } => Some((proposer, ticket)),
             Content::Blank => None,
         });
         let lost = lost.collect();
@@ -97,9 +97,9 @@ pub(super) enum Effect {
     /// The first entry of a term.
     Term,
     /// A batch that passed the guard.
-    Passed { by: Process, ticket: u64 },
+    Passed { proposer: Process, ticket: u64 },
     /// A batch that changed nothing.
-    Void { by: Process, ticket: u64 },
+    Void { proposer: Process, ticket: u64 },
 }
 
 impl Applied {
@@ -107,14 +107,15 @@ impl Applied {
     /// came with it; it is compared with an independent apply all the same.
     pub(super) fn apply(&mut self, entry: &Entry) -> Result<Effect, String> {
         self.index += 1;
-        let Content::Batch { by, ticket, run, batch, sessionless, after } = &entry.content else {
+        let Content::Batch { proposer, ticket, run, batch, sessionless, after } = &entry.content
+        else {
             return Ok(Effect::Term);
         };
-        let (by, ticket) = (*by, *ticket);
-        let claim =
+        let (proposer, ticket) = (*proposer, *ticket);
+        let base =
             BatchBase { term: batch.epoch() as u64, run: *run, base_offset: batch.base_offset() };
-        if !self.fence.pass(claim, entry.term, self.image.end_offset()) {
-            return Ok(Effect::Void { by, ticket });
+        if !self.fence.pass(base, entry.term, self.image.end_offset()) {
+            return Ok(Effect::Void { proposer, ticket });
         }
         self.image.apply_batch(batch, sessionless).map_err(|error| {
             format!("a committed batch does not apply at {}: {error}", batch.base_offset())
@@ -128,6 +129,6 @@ impl Applied {
             ));
         }
         self.tail.push(batch.clone());
-        Ok(Effect::Passed { by, ticket })
+        Ok(Effect::Passed { proposer, ticket })
     }
 }

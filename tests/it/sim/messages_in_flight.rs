@@ -9,12 +9,12 @@ use yakt::refusal;
 use yakt::rules::Caller;
 use yakt::time_and_random::Ticks;
 
-use super::brokers::Asked;
+use super::brokers::SimRequest;
 use super::node::NODES;
 use super::world::World;
 
 /// The longest delay of proposals or events.
-const HELD_UP_MS_MAX: usize = 250;
+const DELAY_MS_MAX: usize = 250;
 /// One message in so many is lost: a request, an answer, a proposal.
 const LOST_ONE_IN: usize = 40;
 /// One proposal in so many is refused by a leader that takes the next (a lease that ran out).
@@ -22,23 +22,23 @@ const REFUSED_ONE_IN: usize = 30;
 
 impl World {
     /// Sends a request to a node, as a client or broker that considers it the leader.
-    pub(super) fn ask(&mut self, place: usize, asked: Asked) {
+    pub(super) fn send_request(&mut self, index: usize, sim_request: SimRequest) {
         if self.is_lost("requests lost on their way") {
             return;
         }
-        let id = self.deeds.next_id();
-        let (request, version) = asked.request();
+        let id = self.history.next_id();
+        let (request, version) = sim_request.request();
         let arrived = self.now.ticks;
         if let Some((broker, epoch)) = request.heartbeat() {
-            self.nodes[place].touches.push(SeenHeartbeat { broker, epoch, at: arrived });
+            self.nodes[index].heartbeats.push(SeenHeartbeat { broker, epoch, at: arrived });
         }
-        self.deeds.sent(id, asked, place, arrived);
-        let answers = Arc::clone(&self.answers);
-        let reply = Box::new(move |replied| {
-            let mut answers = answers.lock().expect("no answer panics");
-            answers.push((id, replied));
+        self.history.on_sent(id, sim_request, index, arrived);
+        let responses = Arc::clone(&self.responses);
+        let reply = Box::new(move |completed| {
+            let mut responses = responses.lock().expect("no answer panics");
+            responses.push((id, completed));
         });
-        self.nodes[place].mailbox.push(QueuedRequest {
+        self.nodes[index].mailbox.push(QueuedRequest {
             request,
             caller: Caller::internal().into(),
             source: ChangeSource::Http,
@@ -50,106 +50,106 @@ impl World {
 
     /// Every node that is able to handles its queued requests. Requests that arrived while it was busy or paused are
     /// handled together.
-    pub(super) fn look_into_mailboxes(&mut self, surely: bool) {
-        for place in 0..NODES {
-            let node = &mut self.nodes[place];
-            let may = node.stopped_until.is_none() && node.core.takes_requests();
-            if !may || node.mailbox.is_empty() || !(surely || self.random.below(2) == 0) {
+    pub(super) fn process_mailboxes(&mut self, force: bool) {
+        for index in 0..NODES {
+            let node = &mut self.nodes[index];
+            let is_ready = node.stopped_until.is_none() && node.controller.takes_requests();
+            if !is_ready || node.mailbox.is_empty() || !(force || self.random.below(2) == 0) {
                 continue;
             }
-            let asks = std::mem::take(&mut node.mailbox);
-            if asks.len() > 1 {
-                self.tally.add("requests taken together with others", asks.len() as u64);
+            let requests = std::mem::take(&mut node.mailbox);
+            if requests.len() > 1 {
+                self.counts.add("requests taken together with others", requests.len() as u64);
             }
-            self.hear_heartbeats(place);
-            self.hear(place, ControllerEvent::Requests(asks));
+            self.deliver_heartbeats(index);
+            self.step_node(index, ControllerEvent::Requests(requests));
         }
     }
 
-    pub(super) fn hear_heartbeats(&mut self, place: usize) {
-        let touches = std::mem::take(&mut self.nodes[place].touches);
-        if !touches.is_empty() {
-            self.hear(place, ControllerEvent::Heartbeats(touches));
+    pub(super) fn deliver_heartbeats(&mut self, index: usize) {
+        let heartbeats = std::mem::take(&mut self.nodes[index].heartbeats);
+        if !heartbeats.is_empty() {
+            self.step_node(index, ControllerEvent::Heartbeats(heartbeats));
         }
     }
 
     /// Delivers the responses.
-    pub(super) fn collect_answers(&mut self) {
-        let answers = std::mem::take(&mut *self.answers.lock().expect("no answer panics"));
-        for (id, replied) in answers {
-            let unknown = match &replied.result {
+    pub(super) fn deliver_responses(&mut self) {
+        let responses = std::mem::take(&mut *self.responses.lock().expect("no answer panics"));
+        for (id, completed) in responses {
+            let unknown = match &completed.result {
                 Ok(_) => false,
                 Err((refusal, _)) => refusal.text == refusal::outcome_unknown().text,
             };
-            let place = self.deeds.owed.get(&id).map(|(place, _)| *place);
-            if unknown && place.is_some_and(|place| self.is_cut_off(place)) {
-                self.tally.count("answers: outcome unknown, of a leader that was cut off");
+            let index = self.history.pending_at_node.get(&id).map(|(index, _)| *index);
+            if unknown && index.is_some_and(|index| self.is_isolated(index)) {
+                self.counts.count("answers: outcome unknown, of a leader that was cut off");
             }
-            self.tally.count(match (&replied.result, unknown) {
+            self.counts.count(match (&completed.result, unknown) {
                 (Ok(_), _) => "answers: done",
                 (Err(_), true) => "answers: outcome unknown",
                 (Err(_), false) => "answers: refused",
             });
             if self.is_lost("answers that were lost on their way") {
-                self.deeds.gave_up(id);
+                self.history.abandon(id);
             } else {
-                self.deeds.answered(id, replied);
+                self.history.on_response(id, completed);
             }
         }
     }
 
     /// Queues a quorum event for a node. Events arrive in order.
-    pub(super) fn tell(&mut self, place: usize, event: QuorumEvent) {
-        self.nodes[place].news.push_back(event);
+    pub(super) fn queue_event(&mut self, index: usize, event: QuorumEvent) {
+        self.nodes[index].events.push_back(event);
     }
 
-    pub(super) fn tell_outcome(&mut self, place: usize, ticket: u64, outcome: ProposalOutcome) {
-        self.tell(place, QuorumEvent::Outcome { ticket, outcome });
+    pub(super) fn queue_outcome(&mut self, index: usize, ticket: u64, outcome: ProposalOutcome) {
+        self.queue_event(index, QuorumEvent::Outcome { ticket, outcome });
     }
 
     /// Delivers events to the nodes, unless they are delayed.
-    pub(super) fn pass_news(&mut self, surely: bool) {
-        for place in 0..NODES {
-            let node = &self.nodes[place];
-            if node.stopped_until.is_some() || node.news.is_empty() {
+    pub(super) fn deliver_events(&mut self, force: bool) {
+        for index in 0..NODES {
+            let node = &self.nodes[index];
+            if node.stopped_until.is_some() || node.events.is_empty() {
                 continue;
             }
-            let until = self.nodes[place].news_wait_until;
-            if !surely && self.is_held_up(until, "news that came late") {
-                let until = until.unwrap_or_else(|| self.held_up_until());
-                self.nodes[place].news_wait_until = Some(until);
+            let until = self.nodes[index].events_wait_until;
+            if !force && self.is_delayed(until, "news that came late") {
+                let until = until.unwrap_or_else(|| self.delay_deadline());
+                self.nodes[index].events_wait_until = Some(until);
                 continue;
             }
-            self.nodes[place].news_wait_until = None;
-            while let Some(event) = self.nodes[place].news.pop_front() {
-                self.hear(place, ControllerEvent::Quorum(event));
+            self.nodes[index].events_wait_until = None;
+            while let Some(event) = self.nodes[index].events.pop_front() {
+                self.step_node(index, ControllerEvent::Quorum(event));
             }
         }
     }
 
     /// Proposals reach the log, unless they are held up.
-    pub(super) fn pass_proposals(&mut self, surely: bool) {
-        for place in 0..NODES {
-            let node = &self.nodes[place];
+    pub(super) fn deliver_proposals(&mut self, force: bool) {
+        for index in 0..NODES {
+            let node = &self.nodes[index];
             if node.stopped_until.is_some() || node.proposals.is_empty() {
                 continue;
             }
-            let until = self.nodes[place].proposals_wait_until;
-            if !surely && self.is_held_up(until, "proposals that came late") {
-                let until = until.unwrap_or_else(|| self.held_up_until());
-                self.nodes[place].proposals_wait_until = Some(until);
+            let until = self.nodes[index].proposals_wait_until;
+            if !force && self.is_delayed(until, "proposals that came late") {
+                let until = until.unwrap_or_else(|| self.delay_deadline());
+                self.nodes[index].proposals_wait_until = Some(until);
                 continue;
             }
-            self.nodes[place].proposals_wait_until = None;
-            while let Some(proposal) = self.nodes[place].proposals.pop_front() {
-                let (ticket, by) = (proposal.ticket, self.nodes[place].process);
-                if self.is_cut_off(place) {
-                    self.tally.count("leaders cut off that went on deciding");
-                    self.propose_in_vain(ticket);
+            self.nodes[index].proposals_wait_until = None;
+            while let Some(proposal) = self.nodes[index].proposals.pop_front() {
+                let (ticket, proposer) = (proposal.ticket, self.nodes[index].process);
+                if self.is_isolated(index) {
+                    self.counts.count("leaders cut off that went on deciding");
+                    self.propose_while_isolated(ticket);
                 } else if self.is_lost("proposals lost") {
-                    self.tell_outcome(place, ticket, ProposalOutcome::Unknown);
-                } else if self.is_refused() || !self.log.append(by, proposal) {
-                    self.tell_outcome(place, ticket, ProposalOutcome::NotAppended);
+                    self.queue_outcome(index, ticket, ProposalOutcome::Unknown);
+                } else if self.is_refused() || !self.log.append(proposer, proposal) {
+                    self.queue_outcome(index, ticket, ProposalOutcome::NotAppended);
                 }
             }
         }
@@ -158,35 +158,35 @@ impl World {
     /// A leader whose lease ran out refuses a single proposal now and then and takes the next: that is what
     /// the guard is for.
     fn is_refused(&mut self) -> bool {
-        let refused = self.trouble && self.random.below(REFUSED_ONE_IN) == 0;
+        let refused = self.faults_enabled && self.random.below(REFUSED_ONE_IN) == 0;
         if refused {
-            self.tally.count("proposals refused");
+            self.counts.count("proposals refused");
         }
         refused
     }
 
-    fn is_lost(&mut self, what: &'static str) -> bool {
-        let lost = self.trouble && self.random.below(LOST_ONE_IN) == 0;
+    fn is_lost(&mut self, event: &'static str) -> bool {
+        let lost = self.faults_enabled && self.random.below(LOST_ONE_IN) == 0;
         if lost {
-            self.tally.count(what);
+            self.counts.count(event);
         }
         lost
     }
 
-    fn is_held_up(&mut self, until: Option<Ticks>, what: &'static str) -> bool {
+    fn is_delayed(&mut self, until: Option<Ticks>, event: &'static str) -> bool {
         match until {
             Some(until) => until > self.now.ticks,
             None => {
-                let held_up = self.trouble && self.random.below(4) == 0;
-                if held_up {
-                    self.tally.count(what);
+                let delayed = self.faults_enabled && self.random.below(4) == 0;
+                if delayed {
+                    self.counts.count(event);
                 }
-                held_up
+                delayed
             }
         }
     }
 
-    fn held_up_until(&self) -> Ticks {
-        self.now.ticks.plus_ms(1 + self.random.below(HELD_UP_MS_MAX) as i64)
+    fn delay_deadline(&self) -> Ticks {
+        self.now.ticks.plus_ms(1 + self.random.below(DELAY_MS_MAX) as i64)
     }
 }

@@ -36,8 +36,8 @@ mod world;
 
 use yakt::quorum::bootstrap_rule::{BootstrapObstacle, may_begin};
 
-use fault_counts::{EXPECTED, Tally};
-use unmounted::Rule;
+use fault_counts::{EXPECTED, EventCounts};
+use unmounted::BootstrapRule;
 use world::World;
 
 /// Steps of each seed in the ordinary tests.
@@ -48,28 +48,28 @@ const SEEDS: std::ops::Range<u64> = 0..8;
 /// One run. Panics with the invariant that broke and the line that replays it.
 fn run(seed: u64, steps: usize) -> World {
     let mut world = World::new(seed);
-    if let Err(broken) = go_through(&mut world, seed, steps) {
-        panic!("{broken}");
+    if let Err(violation) = run_steps(&mut world, seed, steps) {
+        panic!("{violation}");
     }
     world
 }
 
-fn go_through(world: &mut World, seed: u64, steps: usize) -> Result<(), String> {
+fn run_steps(world: &mut World, seed: u64, steps: usize) -> Result<(), String> {
     for step in 0..steps {
         world.step();
-        invariants::check(world).map_err(|broken| {
+        invariants::check(world).map_err(|violation| {
             format!(
-                "{broken}\n  after step {step} of seed {seed}; the last events:\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {}",
-                world.story(),
+                "{violation}\n  after step {step} of seed {seed}; the last events:\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {}",
+                world.trace(),
                 step + 1
             )
         })?;
     }
-    world.calm_down();
-    invariants::check_calm(world).map_err(|broken| {
+    world.quiesce();
+    invariants::check_quiescent(world).map_err(|violation| {
         format!(
-            "{broken}\n  when calm again, after {steps} steps\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {steps}",
-            world.story()
+            "{violation}\n  when calm again, after {steps} steps\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {steps}",
+            world.trace()
         )
     })
 }
@@ -84,40 +84,40 @@ fn seeds() {
         (Some(seed), count) => seed..seed + count.unwrap_or(1),
         (None, _) => SEEDS,
     };
-    let ordinary = seeds == SEEDS && steps == STEPS;
-    let mut tally = Tally::default();
+    let is_default_run = seeds == SEEDS && steps == STEPS;
+    let mut counts = EventCounts::default();
     for seed in seeds {
         let world = run(seed, steps);
-        tally.merge(&world.tally);
-        tally.add("acknowledged writes", world.deeds.acknowledged);
+        counts.merge(&world.counts);
+        counts.add("acknowledged writes", world.history.acknowledged);
     }
-    println!("{tally}");
+    println!("{counts}");
     // A simulation in which nothing happens proves nothing. Other seeds may miss something rare.
-    let missing: Vec<_> = EXPECTED.iter().filter(|what| tally.of(what) == 0).collect();
-    assert!(!ordinary || missing.is_empty(), "never happened: {missing:?}");
+    let missing: Vec<_> = EXPECTED.iter().filter(|event| counts.count_of(event) == 0).collect();
+    assert!(!is_default_run || missing.is_empty(), "never happened: {missing:?}");
 }
 
 #[test]
-fn the_same_seed_gives_the_same_history() {
+fn same_seed_gives_same_history() {
     let (a, b) = (run(7, 400), run(7, 400));
     assert_eq!(a.log.digest(), b.log.digest());
 }
 
 /// Without either half of the rule for a first start two nodes without their disks begin a second log, and that shows.
 #[test]
-fn a_majority_that_forgets_is_noticed() {
-    let forgets: [Rule; 2] = [
+fn second_bootstrap_violates_an_invariant() {
+    let defective_rules: [BootstrapRule; 2] = [
         |voters| matches!(may_begin(voters), Ok(()) | Err(BootstrapObstacle::Missing)),
         |voters| matches!(may_begin(voters), Ok(()) | Err(BootstrapObstacle::HasLog)),
     ];
-    for may_begin in forgets {
+    for rule in defective_rules {
         let mut seeds = SEEDS;
-        let broken = seeds.find_map(|seed| {
+        let violation = seeds.find_map(|seed| {
             let mut world = World::new(seed);
-            world.may_begin = may_begin;
-            go_through(&mut world, seed, STEPS).err()
+            world.bootstrap_rule = rule;
+            run_steps(&mut world, seed, STEPS).err()
         });
-        let broken = broken.expect("nobody notices");
-        assert!(broken.contains("two nodes without their disks begin a log"), "{broken}");
+        let violation = violation.expect("nobody notices");
+        assert!(violation.contains("two nodes without their disks begin a log"), "{violation}");
     }
 }

@@ -12,12 +12,12 @@ use yakt::rules::moves::scheduler::MoveScheduler;
 use yakt::rules::moves::{MoveContext, throttles};
 use yakt::settings::Settings;
 
-use super::brokers::{Asked, BROKERS, id};
+use super::brokers::{BROKERS, SimRequest, id};
 use super::invariants;
 use super::world::World;
 
 /// The broker that is decommissioned. Another one shares its rack.
-const LEAVING: usize = 0;
+const DECOMMISSIONED: usize = 0;
 const STEPS: usize = 1_500;
 /// The default run takes further seeds until each of the [`EVENTS`] has happened.
 const SEEDS_MIN: u64 = 6;
@@ -29,7 +29,7 @@ const EVENTS: [&str; 4] = [
     "elections",
 ];
 /// The maximum number of fault-free rounds until the decommission ends.
-const CALM_ROUNDS_MAX: usize = 400;
+const FAULT_FREE_ROUNDS_MAX: usize = 400;
 
 /// The move task of every node.
 struct MoveTasks {
@@ -41,40 +41,42 @@ struct MoveTasks {
 impl MoveTasks {
     /// Every node that considers itself the leader submits a round.
     fn run(&mut self, world: &mut World) {
-        for place in 0..world.nodes.len() {
-            let node = &world.nodes[place];
-            let Some(term) = node.leads.filter(|_| node.stopped_until.is_none()) else { continue };
+        for index in 0..world.nodes.len() {
+            let node = &world.nodes[index];
+            let Some(term) = node.leader_term.filter(|_| node.stopped_until.is_none()) else {
+                continue;
+            };
             let (published, caller, now) =
                 (node.published(), Caller::internal(), node.now(world.now).millis);
             let (view, intent) =
                 (view(&published, &self.settings, &caller, 0), MoveIntent::of(&published.image));
             let ctx = MoveContext { view, intent: &intent, sizes: &Default::default(), now };
-            let (round, _) = self.schedulers.entry((place, term)).or_default().next_round(&ctx);
-            world.tally.add("moves that were submitted", round.start.len() as u64);
-            world.tally.add(
+            let (round, _) = self.schedulers.entry((index, term)).or_default().next_round(&ctx);
+            world.counts.add("moves that were submitted", round.start.len() as u64);
+            world.counts.add(
                 "moves that were abandoned",
-                round.running.iter().map(|it| it.abandoned.len() as u64).sum(),
+                round.running.iter().map(|running| running.abandoned.len() as u64).sum(),
             );
-            world.ask(place, Asked::MoveRound(Box::new(round)));
+            world.send_request(index, SimRequest::MoveRound(Box::new(round)));
         }
     }
 }
 
 /// The operator repeats the command until it is stored, also if the broker has come back after its removal.
 fn decommission(world: &mut World) {
-    let place = world.believed_leader();
-    let image = &world.nodes[place].applied.image;
-    if image.broker(id(LEAVING)).is_some() && MoveIntent::of(image).is_idle() {
-        let brokers = vec![id(LEAVING).0];
+    let index = world.believed_leader();
+    let image = &world.nodes[index].applied.image;
+    if image.broker(id(DECOMMISSIONED)).is_some() && MoveIntent::of(image).is_idle() {
+        let brokers = vec![id(DECOMMISSIONED).0];
         let action = MovesAction::Decommission {
             brokers,
             to: None,
             allows_fewer_racks: false,
             is_forced: true,
         };
-        world.ask(
-            place,
-            Asked::Moves(MovesRequest {
+        world.send_request(
+            index,
+            SimRequest::Moves(MovesRequest {
                 action,
                 throttle: None,
                 is_dry_run: false,
@@ -101,24 +103,24 @@ fn check_moves(image: &Image, settings: &Settings) {
     );
 }
 
-/// Lets all brokers run, except the empty one if `stops`, until the leader's image satisfies `is_done`.
-fn run_calmly(
+/// Lets all brokers run, except the empty one if `stop_empty_broker`, until the leader's image satisfies `is_done`.
+fn run_without_faults(
     world: &mut World,
     tasks: &mut MoveTasks,
-    stops: bool,
+    stop_empty_broker: bool,
     is_done: fn(&Image) -> bool,
 ) -> Result<(), String> {
-    for _ in 0..CALM_ROUNDS_MAX {
+    for _ in 0..FAULT_FREE_ROUNDS_MAX {
         for broker in 0..BROKERS {
-            world.set_running(broker, !stops || broker != LEAVING);
-            world.act_as(broker);
+            world.set_running(broker, !stop_empty_broker || broker != DECOMMISSIONED);
+            world.step_broker(broker);
         }
         world.catch_up_followers();
         decommission(world);
         tasks.run(world);
         for _ in 0..4 {
             world.deliver_everything();
-            world.pass_time(100);
+            world.advance_time(100);
         }
         let image = &world.nodes[world.log.leader.expect("a node leads")].applied.image;
         check_moves(image, &tasks.settings);
@@ -126,20 +128,22 @@ fn run_calmly(
             return Ok(());
         }
     }
-    let left = world.nodes[0].applied.image.partitions_on_broker(id(LEAVING), Default::default());
-    Err(format!("it does not end; the broker has {:?}", left.collect::<Vec<_>>()))
+    let remaining =
+        world.nodes[0].applied.image.partitions_on_broker(id(DECOMMISSIONED), Default::default());
+    Err(format!("it does not end; the broker has {:?}", remaining.collect::<Vec<_>>()))
 }
 
 #[test]
-fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
+fn decommission_ends_with_empty_broker_and_no_throttle() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let seeds = number("YAKT_SIM_SEED")
         .map_or(0..SEEDS_MAX, |seed| seed..seed + number("YAKT_SIM_SEEDS").unwrap_or(1));
-    let mut tally = super::Tally::default();
-    let missing = |tally: &super::Tally| EVENTS.into_iter().find(|what| tally.of(what) == 0);
+    let mut counts = super::EventCounts::default();
+    let missing =
+        |counts: &super::EventCounts| EVENTS.into_iter().find(|event| counts.count_of(event) == 0);
     let is_default_run = number("YAKT_SIM_SEED").is_none();
     for seed in seeds {
-        if is_default_run && seed >= SEEDS_MIN && missing(&tally).is_none() {
+        if is_default_run && seed >= SEEDS_MIN && missing(&counts).is_none() {
             break;
         }
         let settings = Settings { yakt_moves_broker_timeout_ms: 1_000, ..Settings::default() };
@@ -150,14 +154,14 @@ fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
         for step in 0..STEPS {
             world.step();
             // The first destination of a move crashes, and stays down until the faults end.
-            let moving = || {
+            let destination = || {
                 world.nodes[0]
                     .applied
                     .image
                     .reassigning()
-                    .find_map(|it| it.adding().first().copied())
+                    .find_map(|partition| partition.adding().first().copied())
             };
-            victim = victim.or_else(|| moving().map(|broker| broker.0 as usize - 1));
+            victim = victim.or_else(|| destination().map(|broker| broker.0 as usize - 1));
             if let Some(broker) = victim {
                 world.set_running(broker, false);
             }
@@ -169,30 +173,30 @@ fn a_decommission_ends_with_an_empty_broker_and_no_throttle() {
                 world.catch_up_followers();
             }
             invariants::check(&mut world)
-                .unwrap_or_else(|broken| panic!("seed {seed}, step {step}: {broken}"));
+                .unwrap_or_else(|violation| panic!("seed {seed}, step {step}: {violation}"));
             world.nodes.iter().for_each(|node| check_moves(&node.applied.image, &tasks.settings));
         }
-        world.calm_down();
+        world.quiesce();
         let is_empty = |image: &Image| {
-            !MoveIntent::of(image).is_idle() && image.replica_count(id(LEAVING)) == 0
+            !MoveIntent::of(image).is_idle() && image.replica_count(id(DECOMMISSIONED)) == 0
         };
-        let is_gone = |image: &Image| {
-            image.broker(id(LEAVING)).is_none()
+        let is_unregistered = |image: &Image| {
+            image.broker(id(DECOMMISSIONED)).is_none()
                 && MoveIntent::of(image) == MoveIntent::default()
                 && !throttles::has_rates(image)
         };
-        run_calmly(&mut world, &mut tasks, false, is_empty)
-            .and_then(|()| run_calmly(&mut world, &mut tasks, true, is_gone))
-            .unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
-        world.calm_down();
+        run_without_faults(&mut world, &mut tasks, false, is_empty)
+            .and_then(|()| run_without_faults(&mut world, &mut tasks, true, is_unregistered))
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        world.quiesce();
         let image = &world.nodes[0].applied.image;
         let keys = image.configs().flat_map(|(_, config)| config.iter()).map(|(key, _)| key);
-        let left: Vec<_> =
+        let remaining: Vec<_> =
             keys.filter(|key| !["min.insync.replicas", "yakt.moves.last"].contains(key)).collect();
-        assert!(left.is_empty(), "seed {seed}: {left:?}");
-        assert_eq!(image.replica_count(id(LEAVING)), 0, "seed {seed}");
-        tally.merge(&world.tally);
+        assert!(remaining.is_empty(), "seed {seed}: {remaining:?}");
+        assert_eq!(image.replica_count(id(DECOMMISSIONED)), 0, "seed {seed}");
+        counts.merge(&world.counts);
     }
-    println!("{tally}");
-    assert_eq!(missing(&tally).filter(|_| is_default_run), None, "this never happened");
+    println!("{counts}");
+    assert_eq!(missing(&counts).filter(|_| is_default_run), None, "this never happened");
 }

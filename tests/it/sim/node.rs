@@ -27,75 +27,75 @@ pub(super) struct View {
 pub(super) struct Node {
     pub(super) process: Process,
     settings: Arc<Settings>,
-    pub(super) core: QuorumController,
+    pub(super) controller: QuorumController,
     pub(super) applied: Applied,
     /// What it begins with when it crashes.
     pub(super) snapshot: Applied,
     pub(super) view: View,
     /// A newer leader was elected, and this node does not know it yet.
-    pub(super) unaware: bool,
+    pub(super) has_stale_term: bool,
     /// The term in which it was notified that it leads.
-    pub(super) leads: Option<u64>,
+    pub(super) leader_term: Option<u64>,
     /// When a majority last acknowledged it.
     pub(super) contact: QuorumContact,
     /// A barrier that it waits for.
     pub(super) barrier: Option<Epoch>,
     /// Requests that it has not handled yet, and heartbeats seen by its listener.
     pub(super) mailbox: Vec<QueuedRequest>,
-    pub(super) touches: Vec<SeenHeartbeat>,
+    pub(super) heartbeats: Vec<SeenHeartbeat>,
     /// On their way into the log, in order, and until when they are held up.
     pub(super) proposals: VecDeque<Proposal>,
     pub(super) proposals_wait_until: Option<Ticks>,
     /// Its queued quorum events, in order, and until when they are delayed.
-    pub(super) news: VecDeque<QuorumEvent>,
-    pub(super) news_wait_until: Option<Ticks>,
+    pub(super) events: VecDeque<QuorumEvent>,
+    pub(super) events_wait_until: Option<Ticks>,
     /// Until when its process is stopped.
     pub(super) stopped_until: Option<Ticks>,
     /// Since when it runs without a stop.
     pub(super) runs_since: Ticks,
     /// How far its wall clock is off.
-    pub(super) clock_off_ms: i64,
+    pub(super) clock_skew_ms: i64,
 }
 
 impl Node {
-    pub(super) fn new(place: usize, settings: &Settings, seed: u64) -> Self {
-        let settings = Arc::new(Settings { node_id: voter(place).id, ..settings.clone() });
-        let random = RandomSource::seeded(seed.wrapping_mul(31).wrapping_add(place as u64));
+    pub(super) fn new(index: usize, settings: &Settings, seed: u64) -> Self {
+        let settings = Arc::new(Settings { node_id: voter(index).id, ..settings.clone() });
+        let random = RandomSource::seeded(seed.wrapping_mul(31).wrapping_add(index as u64));
         Self {
-            process: Process { place, life: 0 },
-            core: core(&settings, random),
+            process: Process { node: index, restarts: 0 },
+            controller: new_controller(&settings, random),
             settings,
             applied: Applied::default(),
             snapshot: Applied::default(),
             view: View::default(),
-            unaware: false,
-            leads: None,
+            has_stale_term: false,
+            leader_term: None,
             contact: QuorumContact::default(),
             barrier: None,
             mailbox: Vec::new(),
-            touches: Vec::new(),
+            heartbeats: Vec::new(),
             proposals: VecDeque::new(),
             proposals_wait_until: None,
-            news: VecDeque::new(),
-            news_wait_until: None,
+            events: VecDeque::new(),
+            events_wait_until: None,
             stopped_until: None,
             runs_since: Ticks(0),
-            clock_off_ms: 0,
+            clock_skew_ms: 0,
         }
     }
 
     /// The process as it is after kill -9 and a restart: only its log, its vote and its snapshot are left.
-    pub(super) fn crashed(&self, random: RandomSource) -> Self {
-        let Process { place, life } = self.process;
+    pub(super) fn restarted(&self, random: RandomSource) -> Self {
+        let Process { node: index, restarts } = self.process;
         Self {
-            process: Process { place, life: life + 1 },
+            process: Process { node: index, restarts: restarts + 1 },
             settings: Arc::clone(&self.settings),
-            core: core(&self.settings, random),
+            controller: new_controller(&self.settings, random),
             applied: self.snapshot.clone(),
             snapshot: self.snapshot.clone(),
             view: View { leader: None, ..self.view },
-            clock_off_ms: self.clock_off_ms,
-            ..Self::new(place, &self.settings, 0)
+            clock_skew_ms: self.clock_skew_ms,
+            ..Self::new(index, &self.settings, 0)
         }
     }
 
@@ -105,7 +105,7 @@ impl Node {
             node_id: self.settings.node_id.0,
             epoch: self.view.term as Epoch,
             leader: self.view.leader.map(|leader| voter(leader).id),
-            active: self.leads == Some(self.view.term),
+            active: self.leader_term == Some(self.view.term),
             voters: Arc::new(voters()),
             ..QuorumView::default()
         };
@@ -120,15 +120,16 @@ impl Node {
 
     /// What its process reads on its clocks.
     pub(super) fn now(&self, now: StepTime) -> StepTime {
-        StepTime { millis: now.millis + self.clock_off_ms, ..now }
+        StepTime { millis: now.millis + self.clock_skew_ms, ..now }
     }
 }
 
-fn core(settings: &Arc<Settings>, random: RandomSource) -> QuorumController {
-    let mut core = QuorumController::new(Arc::clone(settings), crate::seeds(), random);
+fn new_controller(settings: &Arc<Settings>, random: RandomSource) -> QuorumController {
+    let mut controller =
+        QuorumController::new(Arc::clone(settings), crate::bootstrap_records(), random);
     let now = StepTime { millis: 0, ticks: Ticks(0) };
-    core.step(ControllerEvent::Quorum(QuorumEvent::Voters(voters())), now);
-    core
+    controller.step(ControllerEvent::Quorum(QuorumEvent::Voters(voters())), now);
+    controller
 }
 
 fn voters() -> Vec<Voter> {
@@ -136,16 +137,16 @@ fn voters() -> Vec<Voter> {
 }
 
 /// A controller's identity.
-pub(super) fn voter(place: usize) -> Voter {
-    let id = BrokerId(FIRST_ID + place as i32);
+pub(super) fn voter(index: usize) -> Voter {
+    let id = BrokerId(FIRST_ID + index as i32);
     let endpoint =
         Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
-    Voter { id, directory_id: Uuid::from_u128(1000 + place as u128), endpoints: vec![endpoint] }
+    Voter { id, directory_id: Uuid::from_u128(1000 + index as u128), endpoints: vec![endpoint] }
 }
 
 /// Whose identity this is.
-pub(super) fn place_of(id: BrokerId) -> Option<usize> {
-    usize::try_from(id.0 - FIRST_ID).ok().filter(|place| *place < NODES)
+pub(super) fn index_of(id: BrokerId) -> Option<usize> {
+    usize::try_from(id.0 - FIRST_ID).ok().filter(|index| *index < NODES)
 }
 
 const FIRST_ID: i32 = 3000;

@@ -8,7 +8,7 @@ use yakt::feed::fetch::{self, DivergenceStatus, FetchContext, FetchDecision};
 use yakt::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset};
 use yakt::records::batch::Batch;
 
-use super::node::{NODES, place_of};
+use super::node::{NODES, index_of};
 use super::world::World;
 
 const OBSERVERS: usize = 3;
@@ -22,13 +22,13 @@ const FETCH_TIMEOUT_MS: i64 = 2_000;
 pub(super) struct Observer {
     id: usize,
     epoch: Epoch,
-    asks: usize,
+    target: usize,
     pub(super) log: Vec<Batch>,
     pub(super) high_watermark: Offset,
     /// Where it last fetched with success, and in which epoch.
     fetched: Option<(usize, Epoch)>,
     /// What would have ended a broker's process.
-    pub(super) dead: Option<String>,
+    pub(super) fatal_error: Option<String>,
 }
 
 impl Observer {
@@ -68,8 +68,8 @@ impl Observer {
     }
 
     /// An answer has come.
-    fn take(&mut self, of: usize, response: &FetchResponse, batches: Vec<Batch>) {
-        let Some(partition) = response.responses.first().and_then(|it| it.partitions.first())
+    fn handle_response(&mut self, node: usize, response: &FetchResponse, batches: Vec<Batch>) {
+        let Some(partition) = response.responses.first().and_then(|topic| topic.partitions.first())
         else {
             return;
         };
@@ -78,11 +78,11 @@ impl Observer {
             return;
         }
         self.epoch = leader.leader_epoch;
-        self.asks = place_of(leader.leader_id).unwrap_or(self.asks);
+        self.target = index_of(leader.leader_id).unwrap_or(self.target);
         if partition.error_code == 0
-            && let Err(dead) = self.append(partition, batches)
+            && let Err(error) = self.append(partition, batches)
         {
-            self.dead = Some(format!("observer {} of node {of}: {dead}", self.id));
+            self.fatal_error = Some(format!("observer {} of node {node}: {error}", self.id));
         }
     }
 
@@ -123,44 +123,44 @@ impl Observer {
 impl World {
     /// An observer fetches: mostly from the leader it knows, sometimes from any node.
     pub(super) fn observe(&mut self) {
-        let at = self.random.below(OBSERVERS);
+        let index = self.random.below(OBSERVERS);
         if self.random.below(4) == 0 {
-            self.observers[at].asks = self.random.below(NODES);
+            self.observers[index].target = self.random.below(NODES);
         }
-        let observer = &self.observers[at];
-        let of = observer.asks;
-        if self.nodes[of].stopped_until.is_some() {
+        let observer = &self.observers[index];
+        let node = observer.target;
+        if self.nodes[node].stopped_until.is_some() {
             return;
         }
-        let published = self.nodes[of].published();
-        let asked = FetchContext {
+        let published = self.nodes[node].published();
+        let context = FetchContext {
             version: observer.version(),
             listener: "CONTROLLER",
             cluster_id: "sim",
             now: self.now.ticks,
             fetch_timeout_ms: FETCH_TIMEOUT_MS,
-            fetched_before: observer.fetched == Some((of, published.quorum.epoch)),
+            fetched_before: observer.fetched == Some((node, published.quorum.epoch)),
             trust: DivergenceStatus::NotDiverged,
             awaited_snapshot_end: None,
         };
-        let verdict = fetch::decide(&observer.request(), &published, &asked);
+        let decision = fetch::decide(&observer.request(), &published, &context);
         let barrier = published.quorum.leads() && !published.quorum.active;
-        let observer = &mut self.observers[at];
-        match verdict {
+        let observer = &mut self.observers[index];
+        match decision {
             FetchDecision::Close | FetchDecision::AwaitNewLeader(_) => {
-                self.tally.count("fetches: closed by a leader out of contact");
-                observer.asks = self.random.below(NODES);
+                self.counts.count("fetches: closed by a leader out of contact");
+                observer.target = self.random.below(NODES);
             }
             FetchDecision::Ahead(_, _, end) => {
-                let dead =
-                    format!("observer {at} is ahead of node {of}, whose log ends at {end:?}");
-                observer.dead = Some(dead);
+                let error =
+                    format!("observer {index} is ahead of node {node}, whose log ends at {end:?}");
+                observer.fatal_error = Some(error);
             }
             FetchDecision::Records { response, offset, bytes_max, .. } => {
-                self.tally.count("fetches: records");
+                self.counts.count("fetches: records");
                 let batches = published.log.slice(offset, bytes_max);
-                observer.take(of, &response, batches.expect("all of it is in memory"));
-                observer.fetched = Some((of, published.quorum.epoch));
+                observer.handle_response(node, &response, batches.expect("all of it is in memory"));
+                observer.fetched = Some((node, published.quorum.epoch));
             }
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
@@ -168,11 +168,11 @@ impl World {
             | FetchDecision::Hold(response, _) => {
                 let fenced = published.quorum.epoch > observer.epoch;
                 if barrier {
-                    self.tally.count("fetches: held back at the barrier");
+                    self.counts.count("fetches: held back at the barrier");
                 } else if fenced {
-                    self.tally.count("fetches: fenced");
+                    self.counts.count("fetches: fenced");
                 }
-                observer.take(of, &response, Vec::new());
+                observer.handle_response(node, &response, Vec::new());
             }
         }
     }

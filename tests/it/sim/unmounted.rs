@@ -13,16 +13,16 @@ const UNMOUNTED_MS_MAX: usize = 6_000;
 
 pub(super) struct Unmounted {
     /// It has the log.
-    third: usize,
-    third_returns: Ticks,
+    log_holder: usize,
+    holder_returns_at: Ticks,
     until: Ticks,
 }
 
 /// Whether voters in these states begin a log.
-pub(super) type Rule = fn(&[VoterState]) -> bool;
+pub(super) type BootstrapRule = fn(&[VoterState]) -> bool;
 
 /// The real one.
-pub(super) fn rule(voters: &[VoterState]) -> bool {
+pub(super) fn may_bootstrap(voters: &[VoterState]) -> bool {
     may_begin(voters).is_ok()
 }
 
@@ -31,35 +31,35 @@ impl World {
         if self.isolated.is_some() || self.unmounted.is_some() {
             return;
         }
-        self.tally.count("majorities without their disks");
-        let third = self.random.below(NODES);
+        self.counts.count("majorities without their disks");
+        let log_holder = self.random.below(NODES);
         let until = self.now.ticks.plus_ms(self.random.below(UNMOUNTED_MS_MAX) as i64);
-        let third_returns = self.now.ticks.plus_ms(self.random.below(UNMOUNTED_MS_MAX) as i64);
-        (0..NODES).for_each(|place| self.crash_at(place));
-        self.note(format!("all stop, and only node {third} finds its disk again"));
-        for place in 0..NODES {
-            let returns = if place == third { third_returns } else { until };
-            self.nodes[place].stopped_until = Some(returns.max(self.now.ticks.plus_ms(1)));
+        let holder_returns_at = self.now.ticks.plus_ms(self.random.below(UNMOUNTED_MS_MAX) as i64);
+        (0..NODES).for_each(|index| self.crash_at(index));
+        self.log_event(format!("all stop, and only node {log_holder} finds its disk again"));
+        for index in 0..NODES {
+            let returns_at = if index == log_holder { holder_returns_at } else { until };
+            self.nodes[index].stopped_until = Some(returns_at.max(self.now.ticks.plus_ms(1)));
         }
         self.log.leader = None;
-        self.unmounted = Some(Unmounted { third, third_returns, until });
+        self.unmounted = Some(Unmounted { log_holder, holder_returns_at, until });
     }
 
     /// The two look whether they may begin a log, until their disks are there.
-    pub(super) fn begin_or_wait(&mut self) {
-        let Some(Unmounted { third, third_returns, until }) = self.unmounted else {
+    pub(super) fn try_bootstrap(&mut self) {
+        let Some(Unmounted { log_holder, holder_returns_at, until }) = self.unmounted else {
             return;
         };
         let mut states = [VoterState::Empty { is_formatted: false }; NODES];
-        let is_there = third_returns <= self.now.ticks;
-        states[third] = if is_there { VoterState::HasLog } else { VoterState::Missing };
-        if (self.may_begin)(&states) {
-            self.note("two nodes without their disks begin a log".to_owned());
+        let is_holder_up = holder_returns_at <= self.now.ticks;
+        states[log_holder] = if is_holder_up { VoterState::HasLog } else { VoterState::Missing };
+        if (self.bootstrap_rule)(&states) {
+            self.log_event("two nodes without their disks begin a log".to_owned());
             self.log = Log { term: self.log.term + 1, ..Log::default() };
-            for place in (0..NODES).filter(|place| *place != third) {
-                self.nodes[place].applied = Default::default();
-                self.nodes[place].snapshot = Default::default();
-                self.resume(place);
+            for index in (0..NODES).filter(|index| *index != log_holder) {
+                self.nodes[index].applied = Default::default();
+                self.nodes[index].snapshot = Default::default();
+                self.resume(index);
             }
             self.unmounted = None;
         } else if until <= self.now.ticks {
@@ -70,7 +70,7 @@ impl World {
     /// The disks are there again.
     pub(super) fn mount(&mut self) {
         if self.unmounted.take().is_some() {
-            (0..NODES).for_each(|place| self.resume(place));
+            (0..NODES).for_each(|index| self.resume(index));
         }
     }
 }

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 pub(super) struct Mount {
     /// A shell that lives in the namespace, and keeps it alive.
     shell: Child,
-    answers: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
     directory: TempDir,
 }
 
@@ -21,53 +21,53 @@ impl Mount {
         // A user other than root can be root in its own user namespace.
         let mounted = ["-m", "-Urm"].iter().find_map(|namespaces| {
             let mut mount = Self::shell(namespaces)?;
-            mount.tell(line).then_some(mount)
+            mount.run(line).then_some(mount)
         });
         if mounted.is_none() {
-            skipped(&format!("a disk of its own, for this cannot be done here: {line}"));
+            report_skipped(&format!("a disk of its own, for this cannot be done here: {line}"));
         }
         mounted
     }
 
     fn shell(namespaces: &str) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
-        let at = directory.path().join("at");
-        std::fs::create_dir(&at).unwrap();
+        let mount_point = directory.path().join("at");
+        std::fs::create_dir(&mount_point).unwrap();
         let mut shell = Command::new("unshare")
             .args([namespaces, "sh"])
-            .env("AT", at)
+            .env("AT", mount_point)
             .env("DISK", directory.path().join("disk"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
-        let answers = BufReader::new(shell.stdout.take()?);
-        Some(Self { shell, answers, directory })
+        let stdout = BufReader::new(shell.stdout.take()?);
+        Some(Self { shell, stdout, directory })
     }
 
     /// Runs a line of shell where the file system is mounted; whether it went well.
-    pub(super) fn tell(&mut self, line: &str) -> bool {
-        let told = self.shell.stdin.as_mut().unwrap();
+    pub(super) fn run(&mut self, line: &str) -> bool {
+        let stdin = self.shell.stdin.as_mut().unwrap();
         // A shell that failed to start reads no input and prints no answer.
-        writeln!(told, "{{ {line}; }} >/dev/null && echo yes || echo no").ok();
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer).unwrap();
-        answer == "yes\n"
+        writeln!(stdin, "{{ {line}; }} >/dev/null && echo yes || echo no").ok();
+        let mut result = String::new();
+        self.stdout.read_line(&mut result).unwrap();
+        result == "yes\n"
     }
 
     /// Where every process finds the file system.
     pub(super) fn path(&self) -> PathBuf {
         let root = Path::new("/proc").join(self.shell.id().to_string()).join("root");
-        let at = self.directory.path().join("at");
-        root.join(at.strip_prefix("/").unwrap())
+        let mount_point = self.directory.path().join("at");
+        root.join(mount_point.strip_prefix("/").unwrap())
     }
 }
 
 /// Reports a test that passes without having tested anything. The message bypasses the harness, which shows only what
 /// failing tests print; `scripts/test` repeats it at its end.
-pub(super) fn skipped(what: &str) {
-    writeln!(std::io::stderr(), "skipped: {what}").ok();
+pub(super) fn report_skipped(reason: &str) {
+    writeln!(std::io::stderr(), "skipped: {reason}").ok();
 }
 
 impl Drop for Mount {

@@ -75,9 +75,9 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
                 ("elr", &change.eligible_leader_replicas),
                 ("last-known-elr", &change.last_known_elr),
             ];
-            for (what, list) in lists {
+            for (label, list) in lists {
                 if let Some(list) = list {
-                    write!(out, " {what}={}", ids(list)).expect("memory");
+                    write!(out, " {label}={}", ids(list)).expect("memory");
                 }
             }
             match change.leader {
@@ -107,20 +107,30 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
             write!(out, " {} {}={}", parts.join(","), quota.key, quota.value)
         }
         Record::FeatureLevel(level) => write!(out, " {}={}", level.name, level.feature_level),
-        Record::AccessControlEntry(it) => {
-            let how = if it.permission_type == 2 { "denied" } else { "allowed" };
-            let operation = it.operation;
-            write!(out, " {:?} operation {operation} {how} {}", it.resource_name, it.principal)
+        Record::AccessControlEntry(acl) => {
+            let permission = if acl.permission_type == 2 { "denied" } else { "allowed" };
+            let operation = acl.operation;
+            write!(
+                out,
+                " {:?} operation {operation} {permission} {}",
+                acl.resource_name, acl.principal
+            )
         }
         Record::RemoveAccessControlEntry(_) => Ok(()),
-        Record::UserScramCredential(it) => {
-            write!(out, " {}/{} iterations={}", it.name, it.mechanism, it.iterations)
+        Record::UserScramCredential(credential) => {
+            write!(
+                out,
+                " {}/{} iterations={}",
+                credential.name, credential.mechanism, credential.iterations
+            )
         }
-        Record::RemoveUserScramCredential(it) => write!(out, " {}/{}", it.name, it.mechanism),
-        Record::DelegationToken(it) => {
-            let hours = |until: i64| (until - it.issue_timestamp) as f64 / 3_600_000.0;
-            let (until, at_most) = (hours(it.expiration_timestamp), hours(it.max_timestamp));
-            write!(out, " {} until {until:.1} h, at most {at_most:.1} h", it.owner)
+        Record::RemoveUserScramCredential(credential) => {
+            write!(out, " {}/{}", credential.name, credential.mechanism)
+        }
+        Record::DelegationToken(token) => {
+            let hours = |until: i64| (until - token.issue_timestamp) as f64 / 3_600_000.0;
+            let (until, at_most) = (hours(token.expiration_timestamp), hours(token.max_timestamp));
+            write!(out, " {} until {until:.1} h, at most {at_most:.1} h", token.owner)
         }
         Record::RemoveDelegationToken(_) => Ok(()),
         other => write!(out, " {other:?}"),
@@ -130,73 +140,73 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
 }
 
 /// What an answer says beyond "done": errors, and what a broker must know.
-pub(super) fn answer(replied: RequestResult) -> Vec<String> {
-    let answer = match replied.result {
-        Ok(answer) => answer.into_any(),
+pub(super) fn response_lines(completed: RequestResult) -> Vec<String> {
+    let body = match completed.result {
+        Ok(body) => body.into_any(),
         Err((refusal, _)) => return vec![format!("! {:?}: {refusal}", refusal.code)],
     };
     let mut lines = Vec::new();
-    let mut refused = |what: &str, code: i16, text: Option<&str>| {
+    let mut push_error = |label: &str, code: i16, text: Option<&str>| {
         if let Some(error) = code.err() {
-            lines.push(told(what, error, text));
+            lines.push(error_line(label, error, text));
         }
     };
-    if let Some(response) = answer.downcast_ref::<CreateTopicsResponse>() {
+    if let Some(response) = body.downcast_ref::<CreateTopicsResponse>() {
         for topic in &response.topics {
-            refused(topic.name.as_str(), topic.error_code, topic.error_message.as_deref());
+            push_error(topic.name.as_str(), topic.error_code, topic.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<DeleteTopicsResponse>() {
+    } else if let Some(response) = body.downcast_ref::<DeleteTopicsResponse>() {
         for topic in &response.responses {
             let name = topic.name.as_ref().map_or("?", |name| name.as_str());
-            refused(name, topic.error_code, topic.error_message.as_deref());
+            push_error(name, topic.error_code, topic.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<CreatePartitionsResponse>() {
+    } else if let Some(response) = body.downcast_ref::<CreatePartitionsResponse>() {
         for topic in &response.results {
-            refused(topic.name.as_str(), topic.error_code, topic.error_message.as_deref());
+            push_error(topic.name.as_str(), topic.error_code, topic.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<IncrementalAlterConfigsResponse>() {
+    } else if let Some(response) = body.downcast_ref::<IncrementalAlterConfigsResponse>() {
         for resource in &response.responses {
-            refused(
+            push_error(
                 &resource.resource_name,
                 resource.error_code,
                 resource.error_message.as_deref(),
             );
         }
-    } else if let Some(response) = answer.downcast_ref::<CreateAclsResponse>() {
-        for it in &response.results {
-            refused("acl", it.error_code, it.error_message.as_deref());
+    } else if let Some(response) = body.downcast_ref::<CreateAclsResponse>() {
+        for result in &response.results {
+            push_error("acl", result.error_code, result.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<AlterUserScramCredentialsResponse>() {
-        for it in &response.results {
-            refused(&it.user, it.error_code, it.error_message.as_deref());
+    } else if let Some(response) = body.downcast_ref::<AlterUserScramCredentialsResponse>() {
+        for result in &response.results {
+            push_error(&result.user, result.error_code, result.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<CreateDelegationTokenResponse>() {
-        refused("token", response.error_code, None);
-    } else if let Some(response) = answer.downcast_ref::<RenewDelegationTokenResponse>() {
-        refused("token", response.error_code, None);
-    } else if let Some(response) = answer.downcast_ref::<ExpireDelegationTokenResponse>() {
-        refused("token", response.error_code, None);
-    } else if let Some(response) = answer.downcast_ref::<AlterPartitionResponse>() {
+    } else if let Some(response) = body.downcast_ref::<CreateDelegationTokenResponse>() {
+        push_error("token", response.error_code, None);
+    } else if let Some(response) = body.downcast_ref::<RenewDelegationTokenResponse>() {
+        push_error("token", response.error_code, None);
+    } else if let Some(response) = body.downcast_ref::<ExpireDelegationTokenResponse>() {
+        push_error("token", response.error_code, None);
+    } else if let Some(response) = body.downcast_ref::<AlterPartitionResponse>() {
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            refused(&partition.partition_index.to_string(), partition.error_code, None);
+            push_error(&partition.partition_index.to_string(), partition.error_code, None);
         }
-    } else if let Some(response) = answer.downcast_ref::<AlterPartitionReassignmentsResponse>() {
-        for partition in response.responses.iter().flat_map(|it| &it.partitions) {
-            refused(
+    } else if let Some(response) = body.downcast_ref::<AlterPartitionReassignmentsResponse>() {
+        for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            push_error(
                 &partition.partition_index.to_string(),
                 partition.error_code,
                 partition.error_message.as_deref(),
             );
         }
-    } else if let Some(response) = answer.downcast_ref::<UpdateFeaturesResponse>() {
-        refused("features", response.error_code, response.error_message.as_deref());
-    } else if let Some(response) = answer.downcast_ref::<AlterClientQuotasResponse>() {
+    } else if let Some(response) = body.downcast_ref::<UpdateFeaturesResponse>() {
+        push_error("features", response.error_code, response.error_message.as_deref());
+    } else if let Some(response) = body.downcast_ref::<AlterClientQuotasResponse>() {
         for entry in &response.entries {
-            refused("quota", entry.error_code, entry.error_message.as_deref());
+            push_error("quota", entry.error_code, entry.error_message.as_deref());
         }
-    } else if let Some(response) = answer.downcast_ref::<AllocateProducerIdsResponse>() {
+    } else if let Some(response) = body.downcast_ref::<AllocateProducerIdsResponse>() {
         lines.push(format!("> ids from {}", response.producer_id_start.0));
-    } else if let Some(response) = answer.downcast_ref::<BrokerHeartbeatResponse>()
+    } else if let Some(response) = body.downcast_ref::<BrokerHeartbeatResponse>()
         && response.should_shut_down
     {
         lines.push("> may stop".to_owned());
@@ -208,25 +218,25 @@ pub(super) fn answer(replied: RequestResult) -> Vec<String> {
 pub(super) fn partition(image: &Image, partition: &str) -> String {
     let (name, index) = partition.rsplit_once('-').expect("topic-index");
     let index = index.parse().expect("an index");
-    let found = image.topic_by_name(name).and_then(|topic| topic.partition(index));
-    let Some(now) = found else {
+    let view = image.topic_by_name(name).and_then(|topic| topic.partition(index));
+    let Some(current) = view else {
         return format!("{partition} does not exist");
     };
     format!(
         "{partition} replicas={} isr={} leader={} elr={} epoch={}/{}",
-        ids(&now.replicas()),
-        ids(&now.isr()),
-        now.leader().map_or(-1, |leader| leader.0),
-        ids(&now.elr()),
-        now.leader_epoch(),
-        now.partition_epoch()
+        ids(&current.replicas()),
+        ids(&current.isr()),
+        current.leader().map_or(-1, |leader| leader.0),
+        ids(&current.elr()),
+        current.leader_epoch(),
+        current.partition_epoch()
     )
 }
 
-fn told(what: &str, error: ResponseError, text: Option<&str>) -> String {
+fn error_line(label: &str, error: ResponseError, text: Option<&str>) -> String {
     match text {
-        Some(text) => format!("! {what}: {error:?}: {text}"),
-        None => format!("! {what}: {error:?}"),
+        Some(text) => format!("! {label}: {error:?}: {text}"),
+        None => format!("! {label}: {error:?}"),
     }
 }
 

@@ -12,17 +12,17 @@ mod format_text;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use single_leader::Stage;
+use single_leader::LeaderFixture;
 
 /// The line between a command and what came of it.
 const DASHES: &str = "----";
 
 #[test]
-fn stories() {
+fn story_files_match_actual_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stories");
     let rewrite = std::env::var_os("STORIES_REWRITE").is_some();
-    let mut told = 0;
-    let mut wrong = Vec::new();
+    let mut count = 0;
+    let mut mismatches = Vec::new();
     let mut files: Vec<_> = std::fs::read_dir(&folder)
         .expect("the folder of the stories")
         .map(|entry| entry.expect("an entry").path())
@@ -30,45 +30,49 @@ fn stories() {
         .collect();
     files.sort();
     for path in files {
-        told += 1;
-        let written = std::fs::read_to_string(&path).expect("a readable story");
-        let actual = tell_again(&written);
-        if actual == written {
+        count += 1;
+        let expected = std::fs::read_to_string(&path).expect("a readable story");
+        let actual = run_story(&expected);
+        if actual == expected {
             continue;
         }
         if rewrite {
             std::fs::write(&path, actual).expect("a writable story");
         } else {
-            wrong.push(difference(&path, &written, &actual));
+            mismatches.push(difference(&path, &expected, &actual));
         }
     }
-    assert!(told > 0, "there are no stories in {}", folder.display());
-    assert!(wrong.is_empty(), "{}\nscripts/suites/stories --rewrite accepts it", wrong.join("\n"));
+    assert!(count > 0, "there are no stories in {}", folder.display());
+    assert!(
+        mismatches.is_empty(),
+        "{}\nscripts/suites/stories --rewrite accepts it",
+        mismatches.join("\n")
+    );
 }
 
 /// The story with everything below its dashes as it comes out now.
-fn tell_again(written: &str) -> String {
-    let mut stage = Stage::new();
+fn run_story(expected: &str) -> String {
+    let mut fixture = LeaderFixture::new();
     let mut out = String::new();
-    let mut lines = written.lines().peekable();
+    let mut lines = expected.lines().peekable();
     while let Some(line) = lines.next() {
         if line.is_empty() || line.starts_with('#') {
             writeln!(out, "{line}").expect("memory");
             continue;
         }
         // Commands up to the dashes are one scene.
-        let mut scene = vec![line];
+        let mut commands = vec![line];
         while let Some(line) = lines.next_if(|line| *line != DASHES) {
-            scene.push(line);
+            commands.push(line);
         }
         lines.next();
         while lines.next_if(|line| !line.is_empty()).is_some() {}
-        for command in &scene {
+        for command in &commands {
             writeln!(out, "{command}").expect("memory");
         }
         writeln!(out, "{DASHES}").expect("memory");
-        for command in scene {
-            for line in stage.play(command) {
+        for command in commands {
+            for line in fixture.run_command(command) {
                 writeln!(out, "{line}").expect("memory");
             }
         }
@@ -77,11 +81,11 @@ fn tell_again(written: &str) -> String {
 }
 
 /// The first line that differs, with its place.
-fn difference(path: &Path, written: &str, actual: &str) -> String {
-    let mut pairs = written.lines().zip(actual.lines()).enumerate();
+fn difference(path: &Path, expected: &str, actual: &str) -> String {
+    let mut pairs = expected.lines().zip(actual.lines()).enumerate();
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     match pairs.find(|(_, (a, b))| a != b) {
-        Some((place, (a, b))) => format!("{name}:{}: written {a:?}, came out {b:?}", place + 1),
+        Some((index, (a, b))) => format!("{name}:{}: written {a:?}, came out {b:?}", index + 1),
         None => format!("{name}: one is longer"),
     }
 }

@@ -10,7 +10,7 @@ use yakt::ids::Secret;
 use yakt::rules::{Caller, delegation_tokens};
 use yakt::settings::Settings;
 
-use super::single_leader::Stage;
+use super::single_leader::LeaderFixture;
 use crate::requests::{self, ALLOW, DENY, READ, TOPIC, text};
 
 const SECRET_KEY: &[u8] = b"story";
@@ -29,17 +29,17 @@ fn secret_key() -> Secret {
     SECRET_KEY.to_vec().into()
 }
 
-impl Stage {
+impl LeaderFixture {
     /// Plays a command of this file; `None` if it is none.
-    pub(super) fn play_security(&mut self, words: &[&str]) -> Option<Vec<String>> {
+    pub(super) fn run_security_command(&mut self, args: &[&str]) -> Option<Vec<String>> {
         let option = |name: &str| {
-            let mut all = words.iter().filter_map(|word| word.split_once('='));
-            all.find(|(found, _)| *found == name).map(|(_, value)| value)
+            let mut options = args.iter().filter_map(|arg| arg.split_once('='));
+            options.find(|(key, _)| *key == name).map(|(_, value)| value)
         };
         let ms = |name: &str| {
             option(name).map_or(-1, |hours| hours.parse::<i64>().expect("hours") * 3_600_000)
         };
-        Some(match words {
+        Some(match args {
             ["allow", principal, "to-read", topic] => self.create_acl(principal, topic, ALLOW),
             ["deny", principal, "to-read", topic] => self.create_acl(principal, topic, DENY),
             ["remove-acls", "topic", topic] => self.remove_acls(topic),
@@ -48,14 +48,14 @@ impl Stage {
                 if let Some(iterations) = option("iterations") {
                     request.upsertions[0].iterations = iterations.parse().expect("a number");
                 }
-                self.ask(erase(request), 0)
+                self.send(erase(request), 0)
             }
             ["forget-password", user] => {
                 let deletion =
                     ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(1);
                 let request =
                     AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-                self.ask(erase(request), 0)
+                self.send(erase(request), 0)
             }
             ["create-token", user, ..] => {
                 let renewer = |name| {
@@ -66,19 +66,19 @@ impl Stage {
                 let request = CreateDelegationTokenRequest::default()
                     .with_renewers(option("renewer").map(renewer).into_iter().collect())
                     .with_max_lifetime_ms(ms("hours"));
-                self.ask_as(passed_on(user), erase(request), 3)
+                self.send_as(forwarded_caller(user), erase(request), 3)
             }
             ["renew-token", user, ..] => {
                 let request = RenewDelegationTokenRequest::default()
                     .with_hmac(self.hmac())
                     .with_renew_period_ms(ms("hours"));
-                self.ask_as(passed_on(user), erase(request), 2)
+                self.send_as(forwarded_caller(user), erase(request), 2)
             }
             ["expire-token", user, ..] => {
                 let request = ExpireDelegationTokenRequest::default()
                     .with_hmac(self.hmac())
                     .with_expiry_time_period_ms(ms("hours"));
-                self.ask_as(passed_on(user), erase(request), 2)
+                self.send_as(forwarded_caller(user), erase(request), 2)
             }
             _ => return None,
         })
@@ -86,7 +86,7 @@ impl Stage {
 
     fn create_acl(&mut self, principal: &str, topic: &str, permission_type: i8) -> Vec<String> {
         let request = requests::create_acl((TOPIC, topic), principal, READ, permission_type);
-        self.ask(erase(request), 3)
+        self.send(erase(request), 3)
     }
 
     fn remove_acls(&mut self, topic: &str) -> Vec<String> {
@@ -99,18 +99,18 @@ impl Stage {
             .with_operation(ANY)
             .with_permission_type(ANY);
         let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-        self.ask(erase(request), 3)
+        self.send(erase(request), 3)
     }
 
     /// What proves the newest token; of none what proves nothing.
     fn hmac(&self) -> Bytes {
-        let newest = self.committed.delegation_tokens().max_by_key(|it| it.stamp.offset);
+        let newest = self.committed.delegation_tokens().max_by_key(|token| token.stamp.offset);
         let id = newest.map_or("", |token| token.token_id.as_str());
         delegation_tokens::hmac(&secret_key(), id).into()
     }
 }
 
 /// A user that a broker has authenticated.
-fn passed_on(user: &str) -> Caller {
+fn forwarded_caller(user: &str) -> Caller {
     Caller { principal: format!("User:{user}").into(), forwarded: true, ..Caller::internal() }
 }

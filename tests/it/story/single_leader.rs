@@ -35,18 +35,18 @@ use crate::requests::{self, text};
 /// How often a living broker sends a heartbeat, in milliseconds.
 const HEARTBEAT_MS: i64 = 2_000;
 
-pub(super) struct Stage {
-    core: QuorumController,
+pub(super) struct LeaderFixture {
+    controller: QuorumController,
     pub(super) committed: Image,
     now: StepTime,
     /// Brokers that send heartbeats.
     alive: BTreeSet<i32>,
     /// How often each broker came.
-    lives: BTreeMap<i32, u32>,
-    answers: Arc<Mutex<Vec<RequestResult>>>,
+    incarnations: BTreeMap<i32, u32>,
+    responses: Arc<Mutex<Vec<RequestResult>>>,
 }
 
-impl Stage {
+impl LeaderFixture {
     pub(super) fn new() -> Self {
         let settings = Settings {
             cluster_id: "story".to_owned(),
@@ -54,15 +54,18 @@ impl Stage {
             ..security::settings()
         };
         let now = StepTime { millis: 1_000_000, ticks: Ticks(0) };
-        let core =
-            QuorumController::new(Arc::new(settings), crate::seeds(), RandomSource::seeded(1));
-        let mut stage = Self {
-            core,
+        let controller = QuorumController::new(
+            Arc::new(settings),
+            crate::bootstrap_records(),
+            RandomSource::seeded(1),
+        );
+        let mut fixture = Self {
+            controller,
             committed: Image::default(),
             now,
             alive: BTreeSet::new(),
-            lives: BTreeMap::new(),
-            answers: Arc::default(),
+            incarnations: BTreeMap::new(),
+            responses: Arc::default(),
         };
         let endpoint =
             Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
@@ -71,25 +74,25 @@ impl Stage {
             directory_id: Uuid::from_u128(1000),
             endpoints: vec![endpoint],
         };
-        stage.event(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter])));
-        let image = stage.committed.clone();
-        stage.event(ControllerEvent::Quorum(QuorumEvent::Leading { epoch: 1, image }));
-        stage
+        fixture.handle_event(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter])));
+        let image = fixture.committed.clone();
+        fixture.handle_event(ControllerEvent::Quorum(QuorumEvent::Leading { epoch: 1, image }));
+        fixture
     }
 
     /// Plays one command; gives the records and answers it led to, a line each.
-    pub(super) fn play(&mut self, command: &str) -> Vec<String> {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let named: BTreeMap<&str, &str> =
-            words.iter().filter_map(|word| word.split_once('=')).collect();
+    pub(super) fn run_command(&mut self, command: &str) -> Vec<String> {
+        let args: Vec<&str> = command.split_whitespace().collect();
+        let options: BTreeMap<&str, &str> =
+            args.iter().filter_map(|arg| arg.split_once('=')).collect();
         let number = |name: &str, default: i32| {
-            named.get(name).map_or(default, |text| text.parse().expect("a number"))
+            options.get(name).map_or(default, |text| text.parse().expect("a number"))
         };
-        match words.as_slice() {
+        match args.as_slice() {
             ["register-broker", id, ..] => {
                 let id = id.parse().expect("a broker id");
-                let mut lines = self.register(id, named.get("rack").copied());
-                if !words.contains(&"only") {
+                let mut lines = self.register(id, options.get("rack").copied());
+                if !args.contains(&"only") {
                     lines.extend(self.heartbeat(id, false));
                 }
                 lines
@@ -102,19 +105,19 @@ impl Stage {
                 let id = id.parse().expect("a broker id");
                 self.alive.remove(&id);
                 let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
-                self.ask(erase(request), 0)
+                self.send(erase(request), 0)
             }
             ["silence", id, ..] => {
-                let silent = id.parse().expect("a broker id");
-                let seconds = named["for"].trim_end_matches('s').parse::<i64>();
-                self.alive.remove(&silent);
-                self.pass(seconds.expect("seconds") * 1000)
+                let broker_id = id.parse().expect("a broker id");
+                let seconds = options["for"].trim_end_matches('s').parse::<i64>();
+                self.alive.remove(&broker_id);
+                self.advance_time(seconds.expect("seconds") * 1000)
             }
             ["create-topic", name, ..] => {
                 let (partitions, replicas) = (number("partitions", 1), number("rf", 1));
-                self.ask(erase(requests::create_topic(name, partitions, replicas as i16)), 7)
+                self.send(erase(requests::create_topic(name, partitions, replicas as i16)), 7)
             }
-            ["delete-topic", name] => self.ask(erase(requests::delete_topic(name)), 6),
+            ["delete-topic", name] => self.send(erase(requests::delete_topic(name)), 6),
             ["add-partitions", name, ..] => {
                 let topic = CreatePartitionsTopic::default()
                     .with_name(TopicName(text(name)))
@@ -123,11 +126,11 @@ impl Stage {
                 let request = CreatePartitionsRequest::default()
                     .with_topics(vec![topic])
                     .with_timeout_ms(10_000);
-                self.ask(erase(request), 3)
+                self.send(erase(request), 3)
             }
-            ["set-config", "topic", name, ..] => self.set_config(2, name, &words[3..]),
-            ["set-config", "broker", name, ..] => self.set_config(4, name, &words[3..]),
-            ["set-config", "cluster", ..] => self.set_config(4, "", &words[2..]),
+            ["set-config", "topic", name, ..] => self.set_config(2, name, &args[3..]),
+            ["set-config", "broker", name, ..] => self.set_config(4, name, &args[3..]),
+            ["set-config", "cluster", ..] => self.set_config(4, "", &args[2..]),
             ["alter-isr", partition, isr] => self.alter_isr(partition, isr),
             ["reassign", partition, replicas] => self.reassign(partition, Some(replicas)),
             ["cancel-reassignment", partition] => self.reassign(partition, None),
@@ -139,14 +142,14 @@ impl Stage {
                 let request = AllocateProducerIdsRequest::default()
                     .with_broker_id(BrokerId(id))
                     .with_broker_epoch(self.epoch(id));
-                self.ask(erase(request), 0)
+                self.send(erase(request), 0)
             }
             ["pass", hours] => {
                 let hours = hours.trim_end_matches('h').parse::<i64>();
-                self.pass(hours.expect("hours") * 3_600_000)
+                self.advance_time(hours.expect("hours") * 3_600_000)
             }
             ["show", partition] => vec![format_text::partition(&self.committed, partition)],
-            words => match self.play_security(words) {
+            args => match self.run_security_command(args) {
                 Some(lines) => lines,
                 None => panic!("no such command: {command:?}"),
             },
@@ -155,11 +158,12 @@ impl Stage {
 
     fn register(&mut self, id: i32, rack: Option<&str>) -> Vec<String> {
         self.alive.insert(id);
-        let lives = self.lives.entry(id).or_default();
-        *lives += 1;
-        let incarnation = Uuid::from_u128((id as u128) << 64 | u128::from(*lives) << 8 | 0xff);
+        let incarnations = self.incarnations.entry(id).or_default();
+        *incarnations += 1;
+        let incarnation =
+            Uuid::from_u128((id as u128) << 64 | u128::from(*incarnations) << 8 | 0xff);
         let request = requests::registration(id, "story", incarnation).with_rack(rack.map(text));
-        self.ask(erase(request), 4)
+        self.send(erase(request), 4)
     }
 
     fn heartbeat(&mut self, id: i32, want_shut_down: bool) -> Vec<String> {
@@ -169,23 +173,23 @@ impl Stage {
             .with_broker_epoch(epoch)
             .with_current_metadata_offset(self.committed.end_offset() - 1)
             .with_want_shut_down(want_shut_down);
-        let touch = SeenHeartbeat { broker: BrokerId(id), epoch, at: self.now.ticks };
-        self.event(ControllerEvent::Heartbeats(vec![touch]));
-        self.ask(erase(request), 1)
+        let seen_heartbeat = SeenHeartbeat { broker: BrokerId(id), epoch, at: self.now.ticks };
+        self.handle_event(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
+        self.send(erase(request), 1)
     }
 
     /// A broker closes its connections. `refuses`: its process has ended. Running brokers then fetch the log.
     fn disconnect(&mut self, id: i32, refuses: bool) -> Vec<String> {
         self.alive.remove(&id);
-        let (broker, epoch, at) = (BrokerId(id), self.epoch(id), self.now.ticks);
-        let gone = DisconnectedBroker { broker, epoch, at, refuses };
-        let mut lines = self.event(ControllerEvent::Disconnected(gone));
+        let (broker, epoch, now) = (BrokerId(id), self.epoch(id), self.now.ticks);
+        let disconnect = DisconnectedBroker { broker, epoch, at: now, refuses };
+        let mut lines = self.handle_event(ControllerEvent::Disconnected(disconnect));
         let offset = self.committed.end_offset();
         let fetch =
             |id: &i32| BrokerFetch { broker: BrokerId(*id), epoch: self.epoch(*id), offset };
         let fetches = self.alive.iter().map(fetch).collect();
-        lines.extend(self.event(ControllerEvent::Fetches(fetches)));
-        lines.extend(self.event(ControllerEvent::Tick));
+        lines.extend(self.handle_event(ControllerEvent::Fetches(fetches)));
+        lines.extend(self.handle_event(ControllerEvent::Tick));
         lines
     }
 
@@ -203,7 +207,7 @@ impl Stage {
             .with_resource_name(text(name))
             .with_configs(configs.collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.ask(erase(request), 1)
+        self.send(erase(request), 1)
     }
 
     /// The leader of a partition reports its ISR: `alter-isr orders-0 [1,2]`.
@@ -211,22 +215,22 @@ impl Stage {
         let (name, index) = partition.rsplit_once('-').expect("topic-index");
         let index = index.parse().expect("an index");
         let topic = self.committed.topic_by_name(name).expect("a topic of the story");
-        let now = topic.partition(index).expect("a partition of the story");
+        let current = topic.partition(index).expect("a partition of the story");
         let members = broker_ids(isr).into_iter().map(|id| {
             BrokerState::default().with_broker_id(id).with_broker_epoch(self.epoch(id.0))
         });
         let data = PartitionData::default()
             .with_partition_index(index)
-            .with_leader_epoch(now.leader_epoch())
-            .with_partition_epoch(now.partition_epoch())
+            .with_leader_epoch(current.leader_epoch())
+            .with_partition_epoch(current.partition_epoch())
             .with_new_isr_with_epochs(members.collect());
-        let leader = now.leader().expect("a leader reports");
+        let leader = current.leader().expect("a leader reports");
         let topic = TopicData::default().with_topic_id(topic.id()).with_partitions(vec![data]);
         let request = AlterPartitionRequest::default()
             .with_broker_id(leader)
             .with_broker_epoch(self.epoch(leader.0))
             .with_topics(vec![topic]);
-        self.ask(erase(request), 3)
+        self.send(erase(request), 3)
     }
 
     /// An operator wants a partition elsewhere, or calls that off: `reassign orders-0 [3,4]`.
@@ -241,7 +245,7 @@ impl Stage {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(10_000);
-        self.ask(erase(request), 1)
+        self.send(erase(request), 1)
     }
 
     /// An operator changes the level of a feature: `set-feature group.version=0 downgrade`.
@@ -252,23 +256,23 @@ impl Stage {
             .with_max_version_level(level.parse().expect("a level"))
             .with_upgrade_type(upgrade_type);
         let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-        self.ask(erase(request), 2)
+        self.send(erase(request), 2)
     }
 
     /// An operator gives every user a quota: `set-quota controller_mutation_rate=2`.
     fn set_quota(&mut self, quota: &str) -> Vec<String> {
         let (key, value) = quota.split_once('=').expect("key=value");
         let value = value.parse().expect("a number");
-        self.ask(erase(requests::set_quota(None, key, value)), 1)
+        self.send(erase(requests::set_quota(None, key, value)), 1)
     }
 
     /// Advances time; running brokers send heartbeats.
-    pub(super) fn pass(&mut self, ms: i64) -> Vec<String> {
+    pub(super) fn advance_time(&mut self, ms: i64) -> Vec<String> {
         let mut lines = Vec::new();
         let end = self.now.ticks.plus_ms(ms);
         let mut next_heartbeat = self.now.ticks.plus_ms(HEARTBEAT_MS);
         while self.now.ticks < end {
-            let wake = self.core.wake_at().unwrap_or(end).max(self.now.ticks);
+            let wake = self.controller.wake_at().unwrap_or(end).max(self.now.ticks);
             let until = wake.min(next_heartbeat).min(end);
             self.now.millis += until.ms_since(self.now.ticks);
             self.now.ticks = until;
@@ -278,28 +282,28 @@ impl Stage {
                     lines.extend(self.heartbeat(id, false));
                 }
             }
-            lines.extend(self.event(ControllerEvent::Tick));
+            lines.extend(self.handle_event(ControllerEvent::Tick));
             // A timer that asks to be woken at once must not stop the clock.
             self.now.ticks = Ticks(self.now.ticks.0 + 1);
         }
         lines
     }
 
-    pub(super) fn ask(&mut self, request: Box<dyn AnyWriteRequest>, version: i16) -> Vec<String> {
-        self.ask_as(Caller::internal(), request, version)
+    pub(super) fn send(&mut self, request: Box<dyn AnyWriteRequest>, version: i16) -> Vec<String> {
+        self.send_as(Caller::internal(), request, version)
     }
 
-    pub(super) fn ask_as(
+    pub(super) fn send_as(
         &mut self,
         caller: Caller,
         request: Box<dyn AnyWriteRequest>,
         version: i16,
     ) -> Vec<String> {
-        let answers = Arc::clone(&self.answers);
+        let responses = Arc::clone(&self.responses);
         let reply =
-            Box::new(move |replied| answers.lock().expect("no answer panics").push(replied));
+            Box::new(move |completed| responses.lock().expect("no answer panics").push(completed));
         let arrived = self.now.ticks;
-        let mut lines = self.event(ControllerEvent::Requests(vec![QueuedRequest {
+        let mut lines = self.handle_event(ControllerEvent::Requests(vec![QueuedRequest {
             request,
             caller: caller.into(),
             source: ChangeSource::Http,
@@ -307,20 +311,20 @@ impl Stage {
             arrived,
             reply,
         }]));
-        for replied in std::mem::take(&mut *self.answers.lock().expect("no answer panics")) {
-            lines.extend(format_text::answer(replied));
+        for completed in std::mem::take(&mut *self.responses.lock().expect("no answer panics")) {
+            lines.extend(format_text::response_lines(completed));
         }
         lines
     }
 
     /// One event and all that follows from it: proposals commit at once.
-    fn event(&mut self, event: ControllerEvent) -> Vec<String> {
+    fn handle_event(&mut self, event: ControllerEvent) -> Vec<String> {
         let mut lines = Vec::new();
         let mut events = vec![event];
         while let Some(event) = events.pop() {
-            let StepEffects { proposals, replies, .. } = self.core.step(event, self.now);
-            for (reply, replied) in replies {
-                reply(replied);
+            let StepEffects { proposals, replies, .. } = self.controller.step(event, self.now);
+            for (reply, completed) in replies {
+                reply(completed);
             }
             for proposal in proposals.into_iter().rev() {
                 lines.extend(format_text::batch(&self.committed, &proposal.batch));
@@ -328,7 +332,7 @@ impl Stage {
                 let (ticket, outcome) = (proposal.ticket, ProposalOutcome::Applied);
                 events.push(ControllerEvent::Quorum(QuorumEvent::Outcome { ticket, outcome }));
             }
-            if events.is_empty() && self.core.busy() {
+            if events.is_empty() && self.controller.busy() {
                 events.push(ControllerEvent::Tick);
             }
         }

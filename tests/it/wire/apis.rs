@@ -13,7 +13,7 @@ pub(super) struct Api {
     /// Decodes a request and encodes it again.
     pub(super) recode: fn(Bytes, i16) -> anyhow::Result<Bytes>,
     /// Reads an answer to its last byte; the text shows it.
-    pub(super) read_answer: fn(Bytes, i16) -> anyhow::Result<String>,
+    pub(super) read_response: fn(Bytes, i16) -> anyhow::Result<String>,
 }
 
 fn encode<M: Message + Encodable>(message: &M, version: i16) -> anyhow::Result<Bytes> {
@@ -35,7 +35,7 @@ where
     Api {
         sample: |version| encode(&R::default(), version),
         recode: |body, version| encode(&decode::<R>(body, version)?, version),
-        read_answer: |body, version| Ok(format!("{:?}", decode::<R::Response>(body, version)?)),
+        read_response: |body, version| Ok(format!("{:?}", decode::<R::Response>(body, version)?)),
     }
 }
 

@@ -16,12 +16,12 @@ use super::server::{PEER_KEY, Server, leader};
 const ALTER: i8 = 7;
 const CLUSTER_ACTION: i8 = 9;
 
-fn judged() -> Settings {
+fn with_authorizer() -> Settings {
     Settings { authorizer_is_set: true, ..Settings::default() }
 }
 
 /// A state in which these users may do that with the cluster.
-fn with_rights(leads: i32, rights: &[(&str, i8)]) -> PublishedState {
+fn with_acls(leader_id: i32, acls: &[(&str, i8)]) -> PublishedState {
     let entry = |(id, (user, operation)): (u128, &(&str, i8))| {
         Record::from(AccessControlEntryRecord {
             id: Uuid::from_u128(id),
@@ -34,40 +34,39 @@ fn with_rights(leads: i32, rights: &[(&str, i8)]) -> PublishedState {
             permission_type: 3,
         })
     };
-    let entries: Vec<Record> = (1..).zip(rights).map(entry).collect();
-    let mut published = leader(leads);
+    let entries: Vec<Record> = (1..).zip(acls).map(entry).collect();
+    let mut published = leader(leader_id);
     let next = published.image.end_offset();
     published.image.apply_records(next, 1, 1, &entries, &[]).unwrap();
     published
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_who_may_act_as_a_broker_speaks_for_others_and_they_are_evaluated_by_their_own_names()
-{
+async fn envelope_authorizes_broker_and_inner_principal() {
     let broker = ("ANONYMOUS", CLUSTER_ACTION);
-    for (rights, outer, inner) in [
+    for (acls, outer, inner) in [
         (&[("alice", ALTER)][..], 31, None),
         (&[broker], 0, Some("error_code: 31")),
         // No broker has this id.
         (&[broker, ("alice", ALTER)], 0, Some("error_code: 102")),
     ] {
-        let server = Server::with(judged(), with_rights(3000, rights)).await;
+        let server = Server::with_state(with_authorizer(), with_acls(3000, acls)).await;
         let mut client = server.connect().await;
-        let answer = envelope(&mut client, unregister(9), Some(ALICE), V4).await;
-        assert_eq!(answer.error_code, outer, "{rights:?}");
-        let told = answer
-            .response_data
-            .map(|inner| (api(ApiKey::UnregisterBroker).read_answer)(inner.slice(5..), 0).unwrap());
-        assert_eq!(told.is_some(), inner.is_some());
-        assert!(told.unwrap_or_default().contains(inner.unwrap_or_default()), "{rights:?}");
+        let response = envelope(&mut client, unregister(9), Some(ALICE), V4).await;
+        assert_eq!(response.error_code, outer, "{acls:?}");
+        let inner_text = response.response_data.map(|inner| {
+            (api(ApiKey::UnregisterBroker).read_response)(inner.slice(5..), 0).unwrap()
+        });
+        assert_eq!(inner_text.is_some(), inner.is_some());
+        assert!(inner_text.unwrap_or_default().contains(inner.unwrap_or_default()), "{acls:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unauthorized_request_is_refused_before_it_is_forwarded() {
-    for leads in [3000, 3001] {
-        let nothing = with_rights(leads, &[("somebody", ALTER)]);
-        let server = Server::with(judged(), nothing).await;
+async fn unauthorized_request_is_refused_before_forwarding() {
+    for leader_id in [3000, 3001] {
+        let published = with_acls(leader_id, &[("somebody", ALTER)]);
+        let server = Server::with_state(with_authorizer(), published).await;
         let mut client = server.connect().await;
         for (key, version) in [
             (ApiKey::AllocateProducerIds, 0),
@@ -76,45 +75,46 @@ async fn an_unauthorized_request_is_refused_before_it_is_forwarded() {
             (ApiKey::DescribeClientQuotas, 1),
         ] {
             let body = (api(key).sample)(version).unwrap();
-            let answer = client.ask(key, version, &body).await.expect("a refusal is an answer");
-            let text = (api(key).read_answer)(answer, version).unwrap();
-            assert!(text.contains("error_code: 31"), "{key:?} where {leads} leads: {text}");
+            let response =
+                client.request(key, version, &body).await.expect("a refusal is an answer");
+            let text = (api(key).read_response)(response, version).unwrap();
+            assert!(text.contains("error_code: 31"), "{key:?} where {leader_id} leads: {text}");
         }
         assert!(server.fakes.forwarded.lock().unwrap().is_empty());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_metadata_serves_only_super_users() {
+async fn node_without_metadata_serves_only_super_users() {
     for (is_super, closed) in [(false, true), (true, false)] {
-        let mut settings = judged();
+        let mut settings = with_authorizer();
         settings.allow_everyone_if_no_acl_found = true;
         if is_super {
             settings.super_users.insert("User:ANONYMOUS".to_owned());
         }
-        let nothing = PublishedState { image: Image::default(), ..leader(3000) };
-        let server = Server::with(settings, nothing).await;
+        let published = PublishedState { image: Image::default(), ..leader(3000) };
+        let server = Server::with_state(settings, published).await;
         let mut client = server.connect().await;
-        assert!(client.works().await);
+        assert!(client.is_served().await);
         let body = (api(ApiKey::DescribeQuorum).sample)(0).unwrap();
-        let answer = client.ask(ApiKey::DescribeQuorum, 0, &body).await;
-        assert_eq!(answer.is_none(), closed);
-        server.closed(CloseReason::NotNow, u64::from(closed)).await;
+        let response = client.request(ApiKey::DescribeQuorum, 0, &body).await;
+        assert_eq!(response.is_none(), closed);
+        server.wait_for_closed(CloseReason::NotNow, u64::from(closed)).await;
     }
 }
 
 /// If controllers cannot authenticate, the other voters are recognized by host. The first attempt resolves the hosts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_authentication_only_voters_hosts_speak_as_controllers() {
-    let speaks = async |settings: Settings| {
-        let server = Server::with(settings, with_rights(3000, &[])).await;
+async fn unauthenticated_peer_requests_need_voter_host() {
+    let accepts_peer = async |settings: Settings| {
+        let server = Server::with_state(settings, with_acls(3000, &[])).await;
         for attempt in 1.. {
             let mut client = server.connect().await;
             client.send(PEER_KEY, 0, 1, b"x").await;
             if client.receive().await.is_some() {
                 return true;
             }
-            let closed = |why| server.metrics.connections_closed(why);
+            let closed = |reason| server.metrics.connections_closed(reason);
             while closed(CloseReason::Peer) == 0 && closed(CloseReason::NotNow) < attempt {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
@@ -124,27 +124,31 @@ async fn without_authentication_only_voters_hosts_speak_as_controllers() {
         }
         unreachable!("it tries for ever")
     };
-    let at = |id: i32, host: &str| {
+    let with_voter = |id: i32, host: &str| {
         let voters = vec![(BrokerId(id), host.to_owned(), 9093)];
-        Settings { node_id: BrokerId(3000), controller_quorum_voters: voters, ..judged() }
+        Settings { node_id: BrokerId(3000), controller_quorum_voters: voters, ..with_authorizer() }
     };
-    assert!(speaks(at(3001, "localhost")).await);
-    assert!(!speaks(at(3001, "192.0.2.1")).await, "it comes from elsewhere");
-    assert!(!speaks(at(3000, "localhost")).await, "a node does not connect to itself");
-    let mut balanced = judged();
-    balanced.controller_quorum_bootstrap_servers = vec![("localhost".to_owned(), 9093)];
-    assert!(!speaks(balanced).await, "anybody may come by a load balancer");
+    assert!(accepts_peer(with_voter(3001, "localhost")).await);
+    assert!(!accepts_peer(with_voter(3001, "192.0.2.1")).await, "it comes from elsewhere");
+    assert!(
+        !accepts_peer(with_voter(3000, "localhost")).await,
+        "a node does not connect to itself"
+    );
+    let mut with_bootstrap_servers = with_authorizer();
+    with_bootstrap_servers.controller_quorum_bootstrap_servers =
+        vec![("localhost".to_owned(), 9093)];
+    assert!(!accepts_peer(with_bootstrap_servers).await, "anybody may come by a load balancer");
 }
 
 /// An Apache broker ends its process at such a refusal, and one line may be missing in one controller's file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clusters_brokers_are_not_shut_down_where_no_one_authenticates() {
-    let mut published = with_rights(3000, &[]);
+async fn unauthorized_broker_fetch_is_closed_without_error() {
+    let mut published = with_acls(3000, &[]);
     let broker = RegisterBrokerRecord { broker_id: BrokerId(1), ..RegisterBrokerRecord::default() };
     let next = published.image.end_offset();
     published.image.apply_records(next, 1, 1, &[broker.into()], &[]).unwrap();
-    let server = Server::with(judged(), published).await;
+    let server = Server::with_state(with_authorizer(), published).await;
     let mut client = server.connect().await;
     let body = (api(ApiKey::Fetch).sample)(17).unwrap();
-    assert_eq!(client.ask(ApiKey::Fetch, 17, &body).await, None);
+    assert_eq!(client.request(ApiKey::Fetch, 17, &body).await, None);
 }

@@ -67,73 +67,73 @@ fn bad_frames() -> Vec<(&'static str, Vec<u8>, CloseReason)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_frames_end_their_own_connection_and_are_counted() {
-    let server = Server::leading().await;
-    let mut bystander = server.connect().await;
-    for (what, bytes, why) in bad_frames() {
-        let before = server.metrics.connections_closed(why);
+async fn bad_frames_close_connection_and_are_counted() {
+    let server = Server::start_leader().await;
+    let mut other_client = server.connect().await;
+    for (name, bytes, reason) in bad_frames() {
+        let before = server.metrics.connections_closed(reason);
         let mut client = server.connect().await;
-        client.raw(&bytes).await;
-        assert_eq!(client.receive().await, None, "{what} was answered");
-        server.closed(why, before + 1).await;
-        assert!(bystander.works().await, "after {what}");
+        client.send_raw(&bytes).await;
+        assert_eq!(client.receive().await, None, "{name} was answered");
+        server.wait_for_closed(reason, before + 1).await;
+        assert!(other_client.is_served().await, "after {name}");
     }
     assert_eq!(server.metrics.connections.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_longest_frame_is_a_setting() {
+async fn max_frame_size_is_configurable() {
     const LONGEST: usize = 17 * 1024 * 1024;
     let settings = Settings { socket_request_max_bytes: LONGEST as i32, ..Settings::default() };
-    let server = Server::with(settings, leader(3000)).await;
+    let server = Server::with_state(settings, leader(3000)).await;
     // Bytes behind the last field are ignored, so a request may have any length.
     let head = frame(ApiKey::ApiVersions as i16, 0, 1, &[]).len() - 4;
     let longest = vec![0; LONGEST - head];
     let mut client = server.connect().await;
-    assert!(client.ask(ApiKey::ApiVersions, 0, &longest).await.is_some());
-    client.raw(&(LONGEST as i32 + 1).to_be_bytes()).await;
+    assert!(client.request(ApiKey::ApiVersions, 0, &longest).await.is_some());
+    client.send_raw(&(LONGEST as i32 + 1).to_be_bytes()).await;
     assert_eq!(client.receive().await, None);
-    server.closed(CloseReason::FrameLength, 1).await;
+    server.wait_for_closed(CloseReason::FrameLength, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_came_before_a_bad_frame_is_answered_first() {
-    let server = Server::leading().await;
-    for (what, bytes, _) in bad_frames() {
+async fn requests_before_bad_frame_get_responses() {
+    let server = Server::start_leader().await;
+    for (name, bytes, _) in bad_frames() {
         let mut client = server.connect().await;
-        let good = frame(ApiKey::ApiVersions as i16, 0, 5, &[]);
-        client.raw(&[good, bytes].concat()).await;
-        assert_eq!(client.correlation().await, Some(5), "before {what}");
-        assert_eq!(client.receive().await, None, "{what} was answered");
+        let valid = frame(ApiKey::ApiVersions as i16, 0, 5, &[]);
+        client.send_raw(&[valid, bytes].concat()).await;
+        assert_eq!(client.correlation().await, Some(5), "before {name}");
+        assert_eq!(client.receive().await, None, "{name} was answered");
     }
 }
 
 /// librdkafka sends such, and Kafka does not look behind the last field.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bytes_after_the_last_field_are_ignored() {
-    let server = Server::leading().await;
+    let server = Server::start_leader().await;
     let mut client = server.connect().await;
     let all_topics = [0xff, 0xff, 0xff, 0xff];
-    let plain = client.ask(ApiKey::Metadata, 1, &all_topics).await.unwrap();
+    let plain = client.request(ApiKey::Metadata, 1, &all_topics).await.unwrap();
     let longer = [&all_topics[..], &[7; 100]].concat();
-    let again = client.ask(ApiKey::Metadata, 1, &longer).await;
-    assert_eq!(again, Some(plain));
+    let response = client.request(ApiKey::Metadata, 1, &longer).await;
+    assert_eq!(response, Some(plain));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_senders_are_waited_for() {
-    let server = Server::leading().await;
+    let server = Server::start_leader().await;
     let mut slow = server.connect().await;
     for byte in frame(ApiKey::ApiVersions as i16, 0, 9, &[]) {
-        slow.raw(&[byte]).await;
+        slow.send_raw(&[byte]).await;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     assert_eq!(slow.correlation().await, Some(9));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_bytes_never_end_the_server() {
-    let server = Server::leading().await;
+async fn random_bytes_never_crash_the_server() {
+    let server = Server::start_leader().await;
     let mut state = 7_u32;
     let mut random = move || {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -145,10 +145,10 @@ async fn random_bytes_never_end_the_server() {
         let garbage: Vec<u8> = (0..random()).map(|_| random() & random()).collect();
         let row = &yakt::api::TABLE[usize::from(round) % yakt::api::TABLE.len()];
         match round % 4 {
-            0 => client.raw(&garbage).await,
+            0 => client.send_raw(&garbage).await,
             _ => client.send(row.key as i16, *row.versions.end(), 1, &garbage).await,
         }
     }
-    assert!(server.connect().await.works().await);
+    assert!(server.connect().await.is_served().await);
     assert_eq!(server.metrics.connections_closed(CloseReason::Failed), 0);
 }

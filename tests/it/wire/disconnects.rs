@@ -14,11 +14,11 @@ use yakt::records::{BrokerEndpoint, RegisterBrokerRecord};
 use yakt::rules::BrokerFetch;
 use yakt::settings::Settings;
 
-use super::server::{Client, PATIENCE, Server, leader};
+use super::server::{Client, Server, TIMEOUT, leader};
 
 const EPOCH: i64 = 7;
 /// After this time nothing more is reported, and what the controller has seen is noted.
-const SETTLED: Duration = Duration::from_millis(800);
+const SETTLE_DELAY: Duration = Duration::from_millis(800);
 
 /// A broker whose listener accepts connections.
 struct Broker {
@@ -30,7 +30,7 @@ struct Broker {
 }
 
 impl Broker {
-    async fn listening(id: i32) -> Self {
+    async fn bind(id: i32) -> Self {
         Self {
             id,
             host: "127.0.0.1",
@@ -42,9 +42,9 @@ impl Broker {
     /// Sends a heartbeat, and returns when the controller has connected to the listener.
     async fn connect(&mut self, server: &Server) -> Client {
         let client = heartbeat(server, self.id, EPOCH).await;
-        let probed = tokio::time::timeout(PATIENCE, self.listener.accept()).await;
+        let probed = tokio::time::timeout(TIMEOUT, self.listener.accept()).await;
         self.idle = Some(probed.expect("the controller connects in time").unwrap().0);
-        tokio::time::sleep(SETTLED).await;
+        tokio::time::sleep(SETTLE_DELAY).await;
         client
     }
 }
@@ -55,7 +55,7 @@ async fn heartbeat(server: &Server, id: i32, epoch: i64) -> Client {
         BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(epoch);
     let mut body = BytesMut::new();
     request.encode(&mut body, 1).unwrap();
-    assert!(client.ask(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
+    assert!(client.request(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
     client
 }
 
@@ -79,56 +79,56 @@ async fn controller(settings: Settings, brokers: &[&Broker]) -> Server {
         };
         published.image.apply(&record.into(), Stamp { offset: 1, time: 0 }).unwrap();
     }
-    Server::with(settings, published).await
+    Server::with_state(settings, published).await
 }
 
 async fn await_reports(server: &Server, count: usize) {
-    let all_there = async {
+    let enough_reports = async {
         while server.fakes.disconnected.lock().unwrap().len() < count {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, all_there).await.expect("the controller is told in time");
+    tokio::time::timeout(TIMEOUT, enough_reports).await.expect("the controller is told in time");
 }
 
 /// Waits for at least `count` reports to the controller: the broker, and whether its listener refused connections.
-async fn told(server: &Server, count: usize) -> Vec<(i32, bool)> {
+async fn reports(server: &Server, count: usize) -> Vec<(i32, bool)> {
     await_reports(server, count).await;
-    tokio::time::sleep(SETTLED).await;
+    tokio::time::sleep(SETTLE_DELAY).await;
     let disconnected = server.fakes.disconnected.lock().unwrap();
-    disconnected.iter().map(|gone| (gone.broker.0, gone.refuses)).collect()
+    disconnected.iter().map(|report| (report.broker.0, report.refuses)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_ends_is_reported() {
-    let mut broker = Broker::listening(1).await;
+async fn process_exit_is_reported() {
+    let mut broker = Broker::bind(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker));
-    assert_eq!(told(&server, 2).await, [(1, false), (1, true)]);
+    assert_eq!(reports(&server, 2).await, [(1, false), (1, true)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_living_broker_is_not_reported_as_ended() {
-    let (mut reset, mut moved) = (Broker::listening(1).await, Broker::listening(2).await);
+async fn running_broker_is_not_reported_as_exited() {
+    let (mut reset, mut moved) = (Broker::bind(1).await, Broker::bind(2).await);
     let server = controller(Settings::default(), &[&reset, &moved]).await;
     let client = reset.connect(&server).await;
     drop(client);
-    assert_eq!(told(&server, 1).await, [(1, false)], "its listener accepts connections");
+    assert_eq!(reports(&server, 1).await, [(1, false)], "its listener accepts connections");
     let first = moved.connect(&server).await;
     let second = heartbeat(&server, 2, EPOCH).await;
     drop(first);
-    assert_eq!(told(&server, 1).await.len(), 1, "it has another connection");
+    assert_eq!(reports(&server, 1).await.len(), 1, "it has another connection");
     drop((second, moved));
-    assert_eq!(told(&server, 3).await[1..], [(2, false), (2, true)]);
+    assert_eq!(reports(&server, 3).await[1..], [(2, false), (2, true)]);
 }
 
 /// A firewall that rejects resets established connections and refuses new ones. A process that ends with an unread
 /// response resets only its heartbeat connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_fin_on_the_idle_connection_shows_the_end_of_a_process() {
+async fn only_fin_on_idle_connection_proves_exit() {
     for is_firewall in [true, false] {
-        let mut broker = Broker::listening(1).await;
+        let mut broker = Broker::bind(1).await;
         let server = controller(Settings::default(), &[&broker]).await;
         let client = broker.connect(&server).await;
         client.stream.set_zero_linger().unwrap();
@@ -137,29 +137,29 @@ async fn only_fin_on_the_idle_connection_shows_the_end_of_a_process() {
         }
         drop((client, broker));
         let expected: &[_] = if is_firewall { &[(1, false)] } else { &[(1, false), (1, true)] };
-        assert_eq!(told(&server, expected.len()).await, expected);
+        assert_eq!(reports(&server, expected.len()).await, expected);
     }
 }
 
 /// A rule that is added later refuses new connections, and leaves the idle one open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_does_not_count_while_the_idle_connection_is_open() {
-    let mut broker = Broker::listening(1).await;
+async fn refusal_is_ignored_while_idle_connection_is_open() {
+    let mut broker = Broker::bind(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker.listener));
-    assert_eq!(told(&server, 1).await, [(1, false)]);
+    assert_eq!(reports(&server, 1).await, [(1, false)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetches_of_registered_processes_are_reported_after_a_crash() {
-    let mut crashing = Broker::listening(1).await;
-    let mut living = Broker::listening(2).await;
-    let server = controller(Settings::default(), &[&crashing, &living]).await;
-    server.fakes.news.send_replace(true);
+    let mut crashing = Broker::bind(1).await;
+    let mut survivor = Broker::bind(2).await;
+    let server = controller(Settings::default(), &[&crashing, &survivor]).await;
+    server.fakes.fetch_ready.send_replace(true);
     let mut fetcher = server.connect().await;
     fetch(&mut fetcher, 2, 10).await;
-    let _heartbeats = living.connect(&server).await;
+    let _heartbeats = survivor.connect(&server).await;
     let client = crashing.connect(&server).await;
     fetch(&mut fetcher, 2, 11).await;
     let mut new_process = server.connect().await;
@@ -177,55 +177,55 @@ async fn fetch(client: &mut Client, id: i32, offset: i64) {
     let request = FetchRequest::default().with_replica_id(BrokerId(id)).with_topics(vec![topic]);
     let mut body = BytesMut::new();
     request.encode(&mut body, 13).unwrap();
-    assert!(client.ask(ApiKey::Fetch, 13, &body).await.is_some());
+    assert!(client.request(ApiKey::Fetch, 13, &body).await.is_some());
 }
 
 /// A proxy between broker and controller may end, too, and refuse connections to a port that it passes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proxy_is_not_taken_for_the_broker() {
-    let broker = Broker { host: "127.0.0.2", ..Broker::listening(1).await };
+async fn proxy_exit_is_not_a_broker_crash() {
+    let broker = Broker { host: "127.0.0.2", ..Broker::bind(1).await };
     let server = controller(Settings::default(), &[&broker]).await;
     let client = heartbeat(&server, 1, EPOCH).await;
-    tokio::time::sleep(SETTLED).await;
+    tokio::time::sleep(SETTLE_DELAY).await;
     drop((client, broker));
-    assert_eq!(told(&server, 1).await, [(1, false)]);
+    assert_eq!(reports(&server, 1).await, [(1, false)]);
 }
 
 /// The connection of an unregistered process says nothing about the registered one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_registered_process_counts() {
-    let broker = Broker::listening(1).await;
+    let broker = Broker::bind(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     drop((heartbeat(&server, 1, EPOCH - 1).await, heartbeat(&server, 9, EPOCH).await));
     drop(broker);
-    assert_eq!(told(&server, 0).await, []);
+    assert_eq!(reports(&server, 0).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_the_controller_closes_or_need_not_watch_are_not_reported() {
-    let mut broker = Broker::listening(1).await;
+async fn idle_timeout_and_disabled_detection_report_nothing() {
+    let mut broker = Broker::bind(1).await;
     let settings = Settings { connections_max_idle_ms: 10, ..Settings::default() };
     let server = controller(settings, &[&broker]).await;
     let mut client = broker.connect(&server).await;
     assert_eq!(client.receive().await, None, "it was idle");
     drop(broker);
-    assert_eq!(told(&server, 0).await, []);
+    assert_eq!(reports(&server, 0).await, []);
 
-    let broker = Broker::listening(1).await;
+    let broker = Broker::bind(1).await;
     let settings = Settings { yakt_crash_detection_enable: false, ..Settings::default() };
     let server = controller(settings, &[&broker]).await;
     drop((heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(told(&server, 0).await, []);
+    assert_eq!(reports(&server, 0).await, []);
 }
 
 /// A new leader knows nothing of the connections that a broker had to the earlier one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_does_not_lead_watches_no_broker() {
-    let broker = Broker::listening(1).await;
+async fn inactive_controller_watches_no_broker() {
+    let broker = Broker::bind(1).await;
     let server = controller(Settings::default(), &[&broker]).await;
     let mut published = server.published.borrow().as_ref().clone();
     published.quorum.active = false;
     server.published.send_replace(Arc::new(published));
     drop((heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(told(&server, 0).await, []);
+    assert_eq!(reports(&server, 0).await, []);
 }

@@ -10,30 +10,30 @@ use super::apis::api;
 use super::server::Server;
 
 /// One recorded request.
-struct Recorded {
+struct RecordedRequest {
     /// A broker's listener was asked, not a controller's.
-    by_broker: bool,
+    sent_to_broker: bool,
     /// Kafka answered it; else it closed the connection, or said nothing.
-    answered: bool,
+    has_response: bool,
     key: i16,
     version: i16,
     frame: Bytes,
 }
 
-fn recorded() -> Vec<Recorded> {
+fn recorded() -> Vec<RecordedRequest> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/golden/requests.txt");
     let text = std::fs::read_to_string(path).unwrap();
     text.lines().map(parse).collect()
 }
 
-fn parse(line: &str) -> Recorded {
-    let [who, outcome, key, version, hex] = line.split(' ').collect::<Vec<_>>()[..] else {
+fn parse(line: &str) -> RecordedRequest {
+    let [listener, outcome, key, version, hex] = line.split(' ').collect::<Vec<_>>()[..] else {
         panic!("five words a line: {line}");
     };
-    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-    Recorded {
-        by_broker: who == "broker",
-        answered: outcome == "answered",
+    let byte = |index: usize| u8::from_str_radix(&hex[index..index + 2], 16).unwrap();
+    RecordedRequest {
+        sent_to_broker: listener == "broker",
+        has_response: outcome == "answered",
         key: key.parse().unwrap(),
         version: version.parse().unwrap(),
         frame: (0..hex.len()).step_by(2).map(byte).collect(),
@@ -46,26 +46,26 @@ fn is_probe(key: i16, version: i16) -> bool {
 }
 
 /// The versions that Kafka answers and the wire crate cannot read.
-const BEYOND_THE_CRATE: [(ApiKey, i16); 1] = [(ApiKey::AddRaftVoter, 1)];
+const UNSUPPORTED_BY_CRATE: [(ApiKey, i16); 1] = [(ApiKey::AddRaftVoter, 1)];
 
 #[test]
-fn every_recorded_request_passes_header_shape_and_decoder() {
+fn recorded_requests_decode_and_round_trip() {
     let mut count = 0;
-    for Recorded { key, version, mut frame, answered, .. } in recorded() {
+    for RecordedRequest { key, version, mut frame, has_response, .. } in recorded() {
         let head = RequestFrameHeader::take(&mut frame).unwrap();
         assert_eq!((head.key, head.version), (key, version));
-        if !answered || is_probe(key, version) {
+        if !has_response || is_probe(key, version) {
             continue;
         }
         let key = ApiKey::try_from(key).unwrap();
         message_schemas::check_body(key, version, &frame)
             .unwrap_or_else(|error| panic!("{key:?} {version}: {error}: {frame:02x?}"));
-        if BEYOND_THE_CRATE.contains(&(key, version)) {
+        if UNSUPPORTED_BY_CRATE.contains(&(key, version)) {
             continue;
         }
-        let again = (api(key).recode)(frame.clone(), version);
-        let again = again.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
-        assert_eq!(again, frame, "{key:?} {version} is not written as Kafka's client wrote it");
+        let encoded = (api(key).recode)(frame.clone(), version);
+        let encoded = encoded.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
+        assert_eq!(encoded, frame, "{key:?} {version} is not written as Kafka's client wrote it");
         count += 1;
     }
     assert!(count > 350, "{count}");
@@ -73,28 +73,28 @@ fn every_recorded_request_passes_header_shape_and_decoder() {
 
 /// Kafka's own clients read these answers; the records in them are other tests' business.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_recorded_request_of_an_advertised_version_is_answered() {
-    let server = Server::leading_with_feed().await;
+async fn recorded_requests_get_valid_responses() {
+    let server = Server::start_with_fetch_server().await;
     let mut client = server.connect().await;
-    for Recorded { key, version, frame, answered, by_broker } in recorded() {
+    for RecordedRequest { key, version, frame, has_response, sent_to_broker } in recorded() {
         let row = TABLE.iter().find(|row| row.key as i16 == key);
         let Some(row) = row.filter(|row| row.versions.contains(&version)) else {
             continue;
         };
-        if is_probe(key, version) || (!answered && !by_broker) {
+        if is_probe(key, version) || (!has_response && !sent_to_broker) {
             continue; // beyond Apache's controller, or one that Kafka has a bug in
         }
         // In one piece: the kernel holds a second one back until the first is acknowledged.
-        client.raw(&[&(frame.len() as i32).to_be_bytes(), &frame[..]].concat()).await;
-        let mut answer = client
+        client.send_raw(&[&(frame.len() as i32).to_be_bytes(), &frame[..]].concat()).await;
+        let mut response = client
             .receive()
             .await
             .unwrap_or_else(|| panic!("{:?} {version} closed the connection", row.key));
-        assert_eq!(answer.split_to(4), frame.slice(4..8), "the correlation id comes back");
+        assert_eq!(response.split_to(4), frame.slice(4..8), "the correlation id comes back");
         if row.key.response_header_version(version) == 1 {
-            assert_eq!(answer.split_to(1), [0].as_slice());
+            assert_eq!(response.split_to(1), [0].as_slice());
         }
-        (api(row.key).read_answer)(answer, version)
+        (api(row.key).read_response)(response, version)
             .unwrap_or_else(|error| panic!("{:?} {version}: {error}", row.key));
     }
 }

@@ -17,11 +17,11 @@ use yakt::settings::{Settings, listener_security, parse_properties};
 use yakt::sockets::ConnectionStream;
 
 use super::apis::api;
-use super::server::{PATIENCE, PEER_KEY, Server, leader, with_large_topic};
+use super::server::{PEER_KEY, Server, TIMEOUT, leader, with_large_topic};
 
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 /// Their responses have only one error per requested item, so an unauthenticated client gets no error.
-const WITHOUT_PLACE: &[ApiKey] = &[
+const WITHOUT_TOP_LEVEL_ERROR: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::ListOffsets,
     ApiKey::OffsetCommit,
@@ -45,7 +45,7 @@ const WITHOUT_PLACE: &[ApiKey] = &[
     ApiKey::DeleteShareGroupOffsets,
 ];
 /// Before these versions the same is true of others, and here nothing is asked for.
-const SAYS_IT_SINCE: &[(ApiKey, i16)] = &[
+const TOP_LEVEL_ERROR_SINCE: &[(ApiKey, i16)] = &[
     (ApiKey::Fetch, 7),
     (ApiKey::Metadata, 13),
     (ApiKey::DescribeLogDirs, 3),
@@ -55,44 +55,44 @@ const SAYS_IT_SINCE: &[(ApiKey, i16)] = &[
 const HALF_OPEN: usize = 500;
 
 /// A listener and the certificate that it shows.
-struct Locked {
+struct SecuredServer {
     server: Server,
     directory: TempDir,
 }
 
-impl Locked {
+impl SecuredServer {
     async fn start() -> Self {
-        Self::with("").await
+        Self::with_config("").await
     }
 
     /// The same with more lines in its file.
-    async fn with(more: &str) -> Self {
+    async fn with_config(extra_config: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let names = vec!["127.0.0.1".to_owned()];
         let certificate = CertificateParams::new(names).unwrap().self_signed(&key).unwrap().pem();
         std::fs::write(directory.path().join("ca.crt"), &certificate).unwrap();
-        let mut own = std::fs::File::create(directory.path().join("own.pem")).unwrap();
-        own.write_all((key.serialize_pem() + &certificate).as_bytes()).unwrap();
+        let mut keystore = std::fs::File::create(directory.path().join("own.pem")).unwrap();
+        keystore.write_all((key.serialize_pem() + &certificate).as_bytes()).unwrap();
         let properties = format!(
-            "{}{more}ssl.keystore.type=PEM\nssl.keystore.location={}\n\
+            "{}{extra_config}ssl.keystore.type=PEM\nssl.keystore.location={}\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n",
             login(directory.path(), "node", "secret"),
             directory.path().join("own.pem").display()
         );
-        let given = parse_properties(properties.as_bytes()).unwrap();
-        let settings = Settings::from_given(given).unwrap();
-        Self { server: Server::with(settings, with_large_topic()).await, directory }
+        let config = parse_properties(properties.as_bytes()).unwrap();
+        let settings = Settings::from_given(config).unwrap();
+        Self { server: Server::with_state(settings, with_large_topic()).await, directory }
     }
 
     /// Connects as this user.
-    async fn get_in(&self, user: &str, password: &str) -> anyhow::Result<ConnectionStream> {
+    async fn connect_as(&self, user: &str, password: &str) -> anyhow::Result<ConnectionStream> {
         let properties = login(self.directory.path(), user, password);
-        let given = parse_properties(properties.as_bytes()).unwrap();
-        let (listener, keys) = listener_security::of_broker(&given).unwrap();
+        let config = parse_properties(properties.as_bytes()).unwrap();
+        let (listener, keys) = listener_security::of_broker(&config).unwrap();
         let port = self.server.address.port();
         let endpoint = Endpoint { name: listener.clone(), host: "127.0.0.1".to_owned(), port };
-        ConnectionSecurity::to_dial(listener, &keys).unwrap().connect(&[endpoint], PATIENCE).await
+        ConnectionSecurity::to_dial(listener, &keys).unwrap().connect(&[endpoint], TIMEOUT).await
     }
 }
 
@@ -111,39 +111,42 @@ fn login(directory: &Path, user: &str, password: &str) -> String {
 }
 
 /// Sends a request without client id and gives back the answer's frame; empty if the connection ends instead.
-async fn ask(stream: &mut ConnectionStream, key: i16, version: i16, body: &[u8]) -> Vec<u8> {
+async fn exchange(stream: &mut ConnectionStream, key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let header =
         [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 7], &[255; 2]].concat();
     let length = (header.len() + body.len()) as i32;
     stream.write_all(&[&length.to_be_bytes(), &header[..], body].concat()).await.unwrap();
     stream.flush().await.unwrap();
     let Ok(length) = stream.read_i32().await else { return Vec::new() };
-    let mut answer = vec![0; length as usize];
-    stream.read_exact(&mut answer).await.unwrap();
-    answer
+    let mut response = vec![0; length as usize];
+    stream.read_exact(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test]
-async fn authenticated_clients_are_served_and_only_controllers_may_send_peer_requests() {
-    let locked = Locked::start().await;
-    let metrics = &locked.server.metrics;
-    let wrong = locked.get_in("alice", "guessed").await.err().unwrap();
-    assert!(format!("{wrong:#}").contains("refuses this node"), "{wrong:#}");
+async fn only_controllers_may_send_peer_requests() {
+    let secured = SecuredServer::start().await;
+    let metrics = &secured.server.metrics;
+    let error = secured.connect_as("alice", "guessed").await.err().unwrap();
+    assert!(format!("{error:#}").contains("refuses this node"), "{error:#}");
     assert_eq!(metrics.logins_failed(LoginFailure::Credentials), 1);
 
-    let mut alice = locked.get_in("alice", "hush").await.unwrap();
-    assert!(!ask(&mut alice, 18, 0, &[]).await.is_empty(), "ApiVersions is for everybody");
-    assert!(ask(&mut alice, PEER_KEY, 0, b"x").await.is_empty(), "she is no controller");
-    locked.server.closed(CloseReason::Peer, 1).await;
+    let mut alice = secured.connect_as("alice", "hush").await.unwrap();
+    assert!(!exchange(&mut alice, 18, 0, &[]).await.is_empty(), "ApiVersions is for everybody");
+    assert!(exchange(&mut alice, PEER_KEY, 0, b"x").await.is_empty(), "she is no controller");
+    secured.server.wait_for_closed(CloseReason::Peer, 1).await;
 
-    let mut node = locked.get_in("node", "secret").await.unwrap();
-    assert!(!ask(&mut node, PEER_KEY, 0, b"x").await.is_empty(), "super.users need not name it");
+    let mut node = secured.connect_as("node", "secret").await.unwrap();
+    assert!(
+        !exchange(&mut node, PEER_KEY, 0, b"x").await.is_empty(),
+        "super.users need not name it"
+    );
     // What Kafka's requests may do they may by its name alone.
     let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
-    for client in [&mut node, &mut locked.get_in("alice", "hush").await.unwrap()] {
-        let answer = ask(client, ApiKey::DescribeAcls as i16, 1, &body).await;
+    for client in [&mut node, &mut secured.connect_as("alice", "hush").await.unwrap()] {
+        let response = exchange(client, ApiKey::DescribeAcls as i16, 1, &body).await;
         assert_eq!(
-            answer.get(8..10),
+            response.get(8..10),
             Some(&[0, 31][..]),
             "behind correlation id and throttle time"
         );
@@ -152,90 +155,96 @@ async fn authenticated_clients_are_served_and_only_controllers_may_send_peer_req
 
 /// Kafka refuses it, and so does this node to a client.
 #[tokio::test]
-async fn the_controllers_other_password_is_for_their_private_requests_from_voters_hosts() {
-    for (voter, is_heard) in [("127.0.0.1", true), ("192.0.2.1", false)] {
+async fn secondary_password_allows_only_peer_requests_from_voters() {
+    for (voter, expected) in [("127.0.0.1", true), ("192.0.2.1", false)] {
         let voters = format!("3000@127.0.0.1:9093,3001@{voter}:9093");
         let lines = format!("node.id=3000\ncontroller.quorum.voters={voters}\n");
-        let locked = Locked::with(&lines).await;
-        locked.get_in("node", "older").await.err().expect("it is no client's password");
-        let store = locked.directory.path().join("own.pem").display().to_string();
-        let own = login(locked.directory.path(), "node", "older")
+        let secured = SecuredServer::with_config(&lines).await;
+        secured.connect_as("node", "older").await.err().expect("it is no client's password");
+        let store = secured.directory.path().join("own.pem").display().to_string();
+        let properties = login(secured.directory.path(), "node", "older")
             + &format!("ssl.keystore.type=PEM\nssl.keystore.location={store}\n");
-        let controller = Settings::from_given(parse_properties(own.as_bytes()).unwrap()).unwrap();
+        let controller =
+            Settings::from_given(parse_properties(properties.as_bytes()).unwrap()).unwrap();
         let security = ConnectionSecurity::load(&controller).unwrap();
-        let port = locked.server.address.port();
+        let port = secured.server.address.port();
         let name = "CONTROLLER".to_owned();
         let endpoint = [Endpoint { name, host: "127.0.0.1".to_owned(), port }];
         // The first attempt has the hosts resolved.
-        let mut is_answered = false;
+        let mut is_served = false;
         for _ in 0..100 {
-            let mut peer = security.connect(&endpoint, PATIENCE).await.unwrap();
-            is_answered = !ask(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
-            if is_answered || locked.server.metrics.connections_closed(CloseReason::Peer) > 0 {
+            let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
+            is_served = !exchange(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
+            if is_served || secured.server.metrics.connections_closed(CloseReason::Peer) > 0 {
                 break;
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        assert_eq!(is_answered, is_heard, "{voter}");
-        let mut peer = security.connect(&endpoint, PATIENCE).await.unwrap();
+        assert_eq!(is_served, expected, "{voter}");
+        let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
         let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
-        let answer = ask(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
-        assert!(answer.is_empty(), "no request of Kafka's is answered");
+        let response = exchange(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
+        assert!(response.is_empty(), "no request of Kafka's is answered");
     }
 }
 
 #[tokio::test]
 async fn half_open_handshakes_do_not_block_other_clients() {
-    let locked = Locked::start().await;
-    let mut plain = TcpStream::connect(locked.server.address).await.unwrap();
+    let secured = SecuredServer::start().await;
+    let mut plain = TcpStream::connect(secured.server.address).await.unwrap();
     plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255]).await.unwrap();
-    locked.server.closed(CloseReason::Tls, 1).await;
+    secured.server.wait_for_closed(CloseReason::Tls, 1).await;
 
-    let mut crowd = Vec::new();
+    let mut half_open = Vec::new();
     for _ in 0..HALF_OPEN {
-        let mut stream = TcpStream::connect(locked.server.address).await.unwrap();
+        let mut stream = TcpStream::connect(secured.server.address).await.unwrap();
         // The beginning of a record that never ends.
         stream.write_all(&[22, 3, 1, 2, 0, 1]).await.unwrap();
-        crowd.push(stream);
+        half_open.push(stream);
     }
-    let mut alice = locked.get_in("alice", "hush").await.unwrap();
-    assert!(!ask(&mut alice, 18, 0, &[]).await.is_empty());
+    let mut alice = secured.connect_as("alice", "hush").await.unwrap();
+    assert!(!exchange(&mut alice, 18, 0, &[]).await.is_empty());
 }
 
 /// A client that begins authentication and then sends another request does not expect an authentication response.
 #[tokio::test]
-async fn in_the_middle_of_a_login_each_api_says_that_it_is_out_of_turn() {
+async fn request_during_login_gets_illegal_sasl_state() {
     let lines = format!(
         "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
          sasl.mechanism.controller.protocol=PLAIN\nconnection.failed.authentication.delay.ms=0\n\
          listener.name.controller.plain.sasl.jaas.config={MODULE} username=n password=p user_n=p;\n"
     );
     let settings = Settings::from_given(parse_properties(lines.as_bytes()).unwrap()).unwrap();
-    let server = Server::with(settings, leader(3000)).await;
-    let mut wrong = Vec::new();
+    let server = Server::with_state(settings, leader(3000)).await;
+    let mut failures = Vec::new();
     for row in TABLE.iter().filter(|row| row.key != ApiKey::SaslAuthenticate) {
         for version in row.versions.clone() {
             let mut client = server.connect().await;
-            let chosen = client.ask(ApiKey::SaslHandshake, 1, b"\0\x05PLAIN").await.unwrap();
-            assert_eq!(chosen[..2], [0, 0]);
+            let handshake = client.request(ApiKey::SaslHandshake, 1, b"\0\x05PLAIN").await.unwrap();
+            assert_eq!(handshake[..2], [0, 0]);
             let (api, body) = (api(row.key), (api(row.key).sample)(version).unwrap());
-            let answer = client.ask(row.key, version, &body).await;
+            let response = client.request(row.key, version, &body).await;
             // Clients read what they do not understand in the oldest version of this one.
-            let said_in = if row.key == ApiKey::ApiVersions && version > 4 { 0 } else { version };
-            let text = answer.map(|it| (api.read_answer)(it, said_in));
-            let is_right = match &text {
-                None => WITHOUT_PLACE.contains(&row.key),
-                Some(Ok(_)) if SAYS_IT_SINCE.iter().any(|it| it.0 == row.key && version < it.1) => {
+            let response_version =
+                if row.key == ApiKey::ApiVersions && version > 4 { 0 } else { version };
+            let text = response.map(|bytes| (api.read_response)(bytes, response_version));
+            let is_expected = match &text {
+                None => WITHOUT_TOP_LEVEL_ERROR.contains(&row.key),
+                Some(Ok(_))
+                    if TOP_LEVEL_ERROR_SINCE
+                        .iter()
+                        .any(|since| since.0 == row.key && version < since.1) =>
+                {
                     true
                 }
                 // What asks for nothing is refused nothing.
                 Some(Ok(text)) => !text.contains("error_code: ") || text.contains("error_code: 34"),
                 Some(Err(_)) => false,
             };
-            if !is_right || client.receive().await.is_some() {
-                wrong.push(format!("{:?} {version}: {text:?}", row.key));
+            if !is_expected || client.receive().await.is_some() {
+                failures.push(format!("{:?} {version}: {text:?}", row.key));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -41,7 +41,7 @@ use yakt::wire::read_requests::READ_AT_ONCE_PARTITIONS_MAX;
 use yakt::wire::{self, KafkaListeners};
 
 /// How long a test waits for what must come.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// A peer API of the fake.
 pub(super) const PEER_KEY: i16 = 20_007;
 
@@ -50,7 +50,7 @@ pub(super) struct Server {
     pub(super) wire: KafkaListeners,
     pub(super) address: SocketAddr,
     /// Permits for responses that are built in a separate task.
-    pub(super) aside: Arc<Semaphore>,
+    pub(super) large_read_permits: Arc<Semaphore>,
     pub(super) published: watch::Sender<Arc<PublishedState>>,
     pub(super) fakes: Arc<Fakes>,
     pub(super) metrics: Arc<Metrics>,
@@ -58,12 +58,12 @@ pub(super) struct Server {
 
 impl Server {
     /// A node that leads a quorum of one, with an empty image.
-    pub(super) async fn leading() -> Self {
-        Self::with(Settings::default(), leader(3000)).await
+    pub(super) async fn start_leader() -> Self {
+        Self::with_state(Settings::default(), leader(3000)).await
     }
 
     /// The same, and its Fetch is the real one.
-    pub(super) async fn leading_with_feed() -> Self {
+    pub(super) async fn start_with_fetch_server() -> Self {
         let mut published = leader(3000);
         let endpoint = Endpoint { name: "CONTROLLER".to_owned(), host: "a".to_owned(), port: 9093 };
         let (id, directory_id) = (BrokerId(3000), Uuid::from_u128(3000));
@@ -77,14 +77,14 @@ impl Server {
         Self::start(Settings::default(), leader(3000), false, bytes).await
     }
 
-    pub(super) async fn with(settings: Settings, published: PublishedState) -> Self {
+    pub(super) async fn with_state(settings: Settings, published: PublishedState) -> Self {
         Self::start(settings, published, false, BIG_BYTES_MAX).await
     }
 
     async fn start(
         settings: Settings,
         published: PublishedState,
-        real_feed: bool,
+        real_fetch_server: bool,
         budget: usize,
     ) -> Self {
         let max_connections = settings.max_connections as usize;
@@ -97,17 +97,17 @@ impl Server {
             settings: Arc::clone(&settings),
             hold: Mutex::default(),
             held: Mutex::default(),
-            news: watch::Sender::default(),
+            fetch_ready: watch::Sender::default(),
             forwarded: Mutex::default(),
-            forwarded_apart: Mutex::default(),
-            forward_answer: Mutex::default(),
+            forwarded_unordered: Mutex::default(),
+            forward_response: Mutex::default(),
             forward_refusal: Mutex::default(),
             peer_calls: Mutex::default(),
             disconnected: Mutex::default(),
             fetches: Mutex::default(),
         });
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let feed = FetchServer::new(published.clone(), Arc::clone(&clock), "", 2_000);
+        let fetch_server = FetchServer::new(published.clone(), Arc::clone(&clock), "", 2_000);
         let leader = LeaderRouter {
             moves: MoveService::new(Arc::clone(&clock), None),
             published: published.clone(),
@@ -119,7 +119,7 @@ impl Server {
         let context = WireContext {
             published,
             leader,
-            feed: if real_feed { Arc::new(feed) } else { fakes.clone() },
+            feed: if real_fetch_server { Arc::new(fetch_server) } else { fakes.clone() },
             peers: fakes.clone(),
             settings,
             clock,
@@ -129,12 +129,12 @@ impl Server {
             Endpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: 0 };
         let dispatcher =
             Dispatcher { budget: MemoryBudget::of(budget), ..Dispatcher::new(context, security) };
-        let aside = Arc::clone(&dispatcher.reads.aside);
-        let seats = ConnectionLimits::allowed(max_connections);
+        let large_read_permits = Arc::clone(&dispatcher.reads.aside);
+        let limits = ConnectionLimits::allowed(max_connections);
         let bound = wire::bind(&[endpoint]).await.unwrap();
-        let wire = KafkaListeners::start(bound, seats, dispatcher).unwrap();
+        let wire = KafkaListeners::start(bound, limits, dispatcher).unwrap();
         let address = wire.addresses()[0];
-        Self { wire, address, aside, published: sender, fakes, metrics }
+        Self { wire, address, large_read_permits, published: sender, fakes, metrics }
     }
 
     pub(super) async fn connect(&self) -> Client {
@@ -142,15 +142,16 @@ impl Server {
     }
 
     /// Waits until so many connections were closed for this reason.
-    pub(super) async fn closed(&self, why: CloseReason, count: u64) {
+    pub(super) async fn wait_for_closed(&self, reason: CloseReason, count: u64) {
         let counted = async {
-            while self.metrics.connections_closed(why) < count {
+            while self.metrics.connections_closed(reason) < count {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        let waited = tokio::time::timeout(PATIENCE, counted).await;
-        let all = CloseReason::ALL.map(|why| (why, self.metrics.connections_closed(why)));
-        waited.unwrap_or_else(|_| panic!("waited for {count} × {why:?}, have {all:?}"));
+        let waited = tokio::time::timeout(TIMEOUT, counted).await;
+        let counts =
+            CloseReason::ALL.map(|reason| (reason, self.metrics.connections_closed(reason)));
+        waited.unwrap_or_else(|_| panic!("waited for {count} × {reason:?}, have {counts:?}"));
     }
 }
 
@@ -162,8 +163,8 @@ pub(super) fn leader(leader: i32) -> PublishedState {
     published.quorum.leader = Some(BrokerId(leader));
     published.quorum.active = leader == 3000;
     // Clients that look around would wait for it.
-    let begun = FeatureLevelRecord { name: METADATA_VERSION.to_owned(), feature_level: 30 };
-    published.image.apply(&begun.into(), Stamp { offset: 0, time: 0 }).unwrap();
+    let feature_level = FeatureLevelRecord { name: METADATA_VERSION.to_owned(), feature_level: 30 };
+    published.image.apply(&feature_level.into(), Stamp { offset: 0, time: 0 }).unwrap();
     // Its quorum will not be missed for as long as a test runs.
     published.contact.note_acknowledgement(Ticks(i64::MAX / 2));
     published
@@ -192,7 +193,7 @@ pub(super) fn with_large_topic() -> PublishedState {
 }
 
 /// A write that waits for the test.
-pub(super) struct Held {
+pub(super) struct HeldWrite {
     pub(super) request: Box<dyn AnyWriteRequest>,
     pub(super) caller: Arc<Caller>,
     pub(super) api: ApiKey,
@@ -200,11 +201,11 @@ pub(super) struct Held {
     reply: oneshot::Sender<RequestResult>,
 }
 
-impl Held {
+impl HeldWrite {
     /// Answers it with what its own decision says, as if that were committed.
     pub(super) fn decide(self, fakes: &Fakes) {
         let Self { request, caller, version, reply, .. } = self;
-        let _ = reply.send(fakes.decided(request.as_ref(), &caller, version));
+        let _ = reply.send(fakes.decide_write(request.as_ref(), &caller, version));
     }
 }
 
@@ -214,15 +215,15 @@ pub(super) struct Fakes {
     settings: Arc<Settings>,
     /// Writes wait here while `hold` says so.
     pub(super) hold: Mutex<bool>,
-    pub(super) held: Mutex<VecDeque<Held>>,
+    pub(super) held: Mutex<VecDeque<HeldWrite>>,
     /// Fetches wait until this is true.
-    pub(super) news: watch::Sender<bool>,
+    pub(super) fetch_ready: watch::Sender<bool>,
     /// What was forwarded, in order.
     pub(super) forwarded: Mutex<Vec<Bytes>>,
     /// How much of it went on a connection of its own.
-    pub(super) forwarded_apart: Mutex<usize>,
+    pub(super) forwarded_unordered: Mutex<usize>,
     /// How forwarding ends: the answer's bytes, or an error.
-    pub(super) forward_answer: Mutex<Option<Bytes>>,
+    pub(super) forward_response: Mutex<Option<Bytes>>,
     /// That error, where nothing was sent.
     pub(super) forward_refusal: Mutex<Option<Refusal>>,
     /// Peers' frames, in the order they came.
@@ -234,7 +235,7 @@ pub(super) struct Fakes {
 }
 
 impl Fakes {
-    fn decided(
+    fn decide_write(
         &self,
         request: &dyn AnyWriteRequest,
         caller: &Caller,
@@ -250,10 +251,10 @@ impl Fakes {
             version,
             random: || RandomSource::seeded(1),
         };
-        let (live, random) = (LeaderSoftState::default(), RandomSource::seeded(1));
+        let (soft_state, random) = (LeaderSoftState::default(), RandomSource::seeded(1));
         let ctx = DecisionContext {
             view,
-            soft_state: &live,
+            soft_state: &soft_state,
             now: clock.now(),
             ticks: clock.ticks(),
             random: &random,
@@ -261,21 +262,21 @@ impl Fakes {
         let result = match request.decide(&ctx) {
             Ok(decision) => Ok(decision.response),
             Err(refusal) => {
-                let answer = request.refuse(&refusal);
-                Err((refusal, answer))
+                let response = request.refuse(&refusal);
+                Err((refusal, response))
             }
         };
         RequestResult { result, offset: 7, times: RequestTimes::default() }
     }
 
     /// Waits until so many writes are held.
-    pub(super) async fn held(&self, count: usize) -> Vec<Held> {
-        let there = async {
+    pub(super) async fn wait_for_held(&self, count: usize) -> Vec<HeldWrite> {
+        let arrived = async {
             while self.held.lock().unwrap().len() < count {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, there).await.expect("the writes arrive");
+        tokio::time::timeout(TIMEOUT, arrived).await.expect("the writes arrive");
         self.held.lock().unwrap().drain(..).collect()
     }
 }
@@ -290,7 +291,7 @@ impl Mailbox for Fakes {
     ) -> oneshot::Receiver<RequestResult> {
         let ChangeSource::Kafka(api) = source else { panic!("it came as a frame") };
         let (reply, receiver) = oneshot::channel();
-        let held = Held { request, caller, api, version, reply };
+        let held = HeldWrite { request, caller, api, version, reply };
         if *self.hold.lock().unwrap() {
             self.held.lock().unwrap().push_back(held);
         } else {
@@ -299,8 +300,8 @@ impl Mailbox for Fakes {
         receiver
     }
 
-    fn disconnect(&self, gone: DisconnectedBroker) {
-        self.disconnected.lock().unwrap().push(gone);
+    fn disconnect(&self, broker: DisconnectedBroker) {
+        self.disconnected.lock().unwrap().push(broker);
     }
 
     fn report_fetch(&self, fetch: BrokerFetch) {
@@ -310,18 +311,19 @@ impl Mailbox for Fakes {
 
 impl AsyncApiHandler for Fakes {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let mut news = self.news.subscribe();
-        let leads = self.published.borrow().quorum.active;
+        let mut fetch_ready = self.fetch_ready.subscribe();
+        let is_leader = self.published.borrow().quorum.active;
         Box::pin(async move {
-            let answer: Box<dyn AnyResponse> = match call.api {
+            let response: Box<dyn AnyResponse> = match call.api {
                 ApiKey::Fetch => {
-                    let _ = news.wait_for(|news| *news).await;
+                    let _ = fetch_ready.wait_for(|is_ready| *is_ready).await;
                     Box::new(FetchResponse::default())
                 }
                 ApiKey::FetchSnapshot => Box::new(FetchSnapshotResponse::default()),
-                ApiKey::DescribeQuorum if !leads => {
-                    let answer: Box<dyn AnyResponse> = Box::new(DescribeQuorumResponse::default());
-                    return Some(Err((refusal::not_controller(None), answer)));
+                ApiKey::DescribeQuorum if !is_leader => {
+                    let response: Box<dyn AnyResponse> =
+                        Box::new(DescribeQuorumResponse::default());
+                    return Some(Err((refusal::not_controller(None), response)));
                 }
                 ApiKey::DescribeQuorum => Box::new(DescribeQuorumResponse::default()),
                 ApiKey::AddRaftVoter => Box::new(AddRaftVoterResponse::default()),
@@ -329,7 +331,7 @@ impl AsyncApiHandler for Fakes {
                 ApiKey::UpdateRaftVoter => Box::new(UpdateRaftVoterResponse::default()),
                 _ => return None,
             };
-            Some(Ok(answer))
+            Some(Ok(response))
         })
     }
 }
@@ -338,14 +340,14 @@ impl RemoteLeader for Fakes {
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         assert_eq!(key, CALL_KEY);
         self.forwarded.lock().unwrap().push(body);
-        let answer = self.forward_answer.lock().unwrap().clone();
+        let response = self.forward_response.lock().unwrap().clone();
         let refusal = self.forward_refusal.lock().unwrap().clone();
         let error = refusal.map_or_else(|| anyhow::anyhow!("the leader is gone"), Into::into);
-        Box::pin(async move { answer.ok_or(error) })
+        Box::pin(async move { response.ok_or(error) })
     }
 
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
-        *self.forwarded_apart.lock().unwrap() += 1;
+        *self.forwarded_unordered.lock().unwrap() += 1;
         self.send(key, body)
     }
 }
@@ -372,24 +374,24 @@ pub(super) struct Client {
 
 impl Client {
     /// Sends bytes as they are.
-    pub(super) async fn raw(&mut self, bytes: &[u8]) {
+    pub(super) async fn send_raw(&mut self, bytes: &[u8]) {
         // The server may have closed already; what it says to that is what the test looks at.
         let _ = self.stream.write_all(bytes).await;
     }
 
     pub(super) async fn send(&mut self, key: i16, version: i16, correlation: i32, body: &[u8]) {
-        self.raw(&frame(key, version, correlation, body)).await;
+        self.send_raw(&frame(key, version, correlation, body)).await;
     }
 
     /// The next frame without its length; `None` if the server closes instead.
     pub(super) async fn receive(&mut self) -> Option<Bytes> {
-        let whole = async {
+        let read_frame = async {
             let length = self.stream.read_i32().await.ok()?;
             let mut frame = vec![0; length as usize];
             self.stream.read_exact(&mut frame).await.ok()?;
             Some(Bytes::from(frame))
         };
-        tokio::time::timeout(PATIENCE, whole).await.expect("an answer or the end in time")
+        tokio::time::timeout(TIMEOUT, read_frame).await.expect("an answer or the end in time")
     }
 
     /// The correlation id of the next answer.
@@ -399,7 +401,12 @@ impl Client {
     }
 
     /// Sends a request and waits for its answer's body.
-    pub(super) async fn ask(&mut self, key: ApiKey, version: i16, body: &[u8]) -> Option<Bytes> {
+    pub(super) async fn request(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        body: &[u8],
+    ) -> Option<Bytes> {
         self.send(key as i16, version, 77, body).await;
         let mut frame = self.receive().await?;
         assert_eq!(frame.split_to(4), 77_i32.to_be_bytes().as_slice());
@@ -410,8 +417,8 @@ impl Client {
     }
 
     /// Whether the connection still answers: ApiVersions 0 is always answered.
-    pub(super) async fn works(&mut self) -> bool {
-        self.ask(ApiKey::ApiVersions, 0, &[]).await.is_some()
+    pub(super) async fn is_served(&mut self) -> bool {
+        self.request(ApiKey::ApiVersions, 0, &[]).await.is_some()
     }
 }
 

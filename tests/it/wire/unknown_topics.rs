@@ -14,8 +14,8 @@ const NEW: &[u8] = b"\0\0\0\x01\0\x03new";
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
 /// What is true while this node leads, with a live broker and these records.
-fn with_broker(leads: i32, records: Vec<Record>) -> PublishedState {
-    let mut published = leader(leads);
+fn with_broker(leader_id: i32, records: Vec<Record>) -> PublishedState {
+    let mut published = leader(leader_id);
     let broker =
         RegisterBrokerRecord { broker_id: BrokerId(1), fenced: false, ..Default::default() };
     for (offset, record) in (0..).zip(std::iter::once(broker.into()).chain(records)) {
@@ -37,21 +37,25 @@ fn partition_of(topic_id: Uuid) -> PartitionRecord {
     }
 }
 
-async fn error(client: &mut Client) -> i16 {
-    let mut answer = client.ask(ApiKey::Metadata, 1, NEW).await.unwrap();
-    MetadataResponse::decode(&mut answer, 1).unwrap().topics[0].error_code
+async fn metadata_error(client: &mut Client) -> i16 {
+    let mut response = client.request(ApiKey::Metadata, 1, NEW).await.unwrap();
+    MetadataResponse::decode(&mut response, 1).unwrap().topics[0].error_code
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_is_created_once_for_all_who_ask_and_then_reported() {
-    let server = Server::with(Settings::default(), with_broker(3000, Vec::new())).await;
+async fn concurrent_requests_auto_create_topic_once() {
+    let server = Server::with_state(Settings::default(), with_broker(3000, Vec::new())).await;
     *server.fakes.hold.lock().unwrap() = true;
     let (mut first, mut second) = (server.connect().await, server.connect().await);
-    let others = async {
-        let held = server.fakes.held(1).await;
+    let second_client = async {
+        let held = server.fakes.wait_for_held(1).await;
         assert_eq!(held[0].api, ApiKey::CreateTopics);
         assert_eq!(held[0].caller.client_id.as_deref(), Some("test"));
-        assert_eq!(error(&mut second).await, UNKNOWN_TOPIC_OR_PARTITION, "it is to ask again");
+        assert_eq!(
+            metadata_error(&mut second).await,
+            UNKNOWN_TOPIC_OR_PARTITION,
+            "it is to ask again"
+        );
         assert!(server.fakes.held.lock().unwrap().is_empty());
         let topic_id = Uuid::from_u128(7);
         let topic = TopicRecord { name: "new".to_owned(), topic_id };
@@ -60,29 +64,29 @@ async fn a_topic_is_created_once_for_all_who_ask_and_then_reported() {
         server.published.send_replace(after.into());
         held.into_iter().for_each(|held| held.decide(&server.fakes));
     };
-    let (told, ()) = tokio::join!(error(&mut first), others);
-    assert_eq!(told, 0);
-    assert_eq!(error(&mut second).await, 0);
+    let (error_code, ()) = tokio::join!(metadata_error(&mut first), second_client);
+    assert_eq!(error_code, 0);
+    assert_eq!(metadata_error(&mut second).await, 0);
     assert!(server.fakes.held.lock().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_has_it_created_by_the_leader() {
-    let server = Server::with(Settings::default(), with_broker(3001, Vec::new())).await;
+async fn follower_forwards_auto_creation() {
+    let server = Server::with_state(Settings::default(), with_broker(3001, Vec::new())).await;
     let mut forwarded = bytes::BytesMut::zeroed(size_of::<Offset>());
     CreateTopicsResponse::default().encode(&mut forwarded, 7).unwrap();
-    *server.fakes.forward_answer.lock().unwrap() = Some(forwarded.freeze());
-    assert_eq!(error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
+    *server.fakes.forward_response.lock().unwrap() = Some(forwarded.freeze());
+    assert_eq!(metadata_error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
     let sent = server.fakes.forwarded.lock().unwrap();
     assert_eq!(sent.len(), 1);
-    assert!(sent[0].windows(3).any(|it| it == b"new"));
+    assert!(sent[0].windows(3).any(|window| window == b"new"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_created_where_that_is_switched_off() {
+async fn auto_creation_can_be_disabled() {
     let settings = Settings { auto_create_topics_enable: false, ..Settings::default() };
-    let server = Server::with(settings, with_broker(3000, Vec::new())).await;
+    let server = Server::with_state(settings, with_broker(3000, Vec::new())).await;
     *server.fakes.hold.lock().unwrap() = true;
-    assert_eq!(error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
+    assert_eq!(metadata_error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
     assert!(server.fakes.held.lock().unwrap().is_empty());
 }

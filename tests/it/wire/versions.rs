@@ -15,24 +15,24 @@ use super::server::{Server, frame, leader};
 
 /// Grows with every row of the table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_advertised_pair_of_api_and_version_is_answered() {
-    let server = Server::leading_with_feed().await;
+async fn every_advertised_version_gets_a_response() {
+    let server = Server::start_with_fetch_server().await;
     let mut client = server.connect().await;
     for row in TABLE {
         let api = api(row.key);
         for version in row.versions.clone() {
             let sample = (api.sample)(version).unwrap();
-            let answer = client.ask(row.key, version, &sample).await;
-            let answer = answer.unwrap_or_else(|| panic!("{:?} {version}: closed", row.key));
-            (api.read_answer)(answer, version)
+            let response = client.request(row.key, version, &sample).await;
+            let response = response.unwrap_or_else(|| panic!("{:?} {version}: closed", row.key));
+            (api.read_response)(response, version)
                 .unwrap_or_else(|error| panic!("{:?} {version}: {error}", row.key));
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_advertised_closes_the_connection() {
-    let server = Server::leading().await;
+async fn unadvertised_version_closes_connection() {
+    let server = Server::start_leader().await;
     let mut count = 0;
     for row in TABLE.iter().filter(|row| row.key != ApiKey::ApiVersions) {
         let below = row.versions.start().checked_sub(1);
@@ -43,36 +43,37 @@ async fn what_is_not_advertised_closes_the_connection() {
             count += 1;
         }
     }
-    server.closed(CloseReason::UnsupportedVersion, count).await;
+    server.wait_for_closed(CloseReason::UnsupportedVersion, count).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn api_versions_is_answered_in_every_version() {
-    let server = Server::leading().await;
+async fn api_versions_responds_in_every_version() {
+    let server = Server::start_leader().await;
     let mut client = server.connect().await;
     let sample = |version| (api(ApiKey::ApiVersions).sample)(version).unwrap();
     for version in 0..=5 {
-        let mut body = client.ask(ApiKey::ApiVersions, version, &sample(version)).await.unwrap();
-        let answer = ApiVersionsResponse::decode(&mut body, version.min(4)).unwrap();
-        assert_eq!(answer.error_code, 0);
-        assert_eq!(answer.api_keys.len(), TABLE.len());
-        let named = answer.api_keys.iter().all(|api| api.api_key < 20_000);
-        assert!(named, "peers' keys are nobody else's business");
+        let mut body =
+            client.request(ApiKey::ApiVersions, version, &sample(version)).await.unwrap();
+        let response = ApiVersionsResponse::decode(&mut body, version.min(4)).unwrap();
+        assert_eq!(response.error_code, 0);
+        assert_eq!(response.api_keys.len(), TABLE.len());
+        let only_kafka_keys = response.api_keys.iter().all(|api| api.api_key < 20_000);
+        assert!(only_kafka_keys, "peers' keys are nobody else's business");
     }
     // Unknown versions are answered in version 0, whatever their body is; then the client tries again.
     for (version, body) in [(6, &[][..]), (99, &[1, 2, 3]), (i16::MAX, &[0xff; 40]), (-1, &[])] {
-        let mut body = client.ask(ApiKey::ApiVersions, version, body).await.unwrap();
-        let answer = ApiVersionsResponse::decode(&mut body, 0).unwrap();
+        let mut body = client.request(ApiKey::ApiVersions, version, body).await.unwrap();
+        let response = ApiVersionsResponse::decode(&mut body, 0).unwrap();
         assert!(body.is_empty());
-        let range = &answer.api_keys[0];
-        assert_eq!((answer.error_code, answer.api_keys.len()), (35, 1));
+        let range = &response.api_keys[0];
+        assert_eq!((response.error_code, response.api_keys.len()), (35, 1));
         assert_eq!((range.api_key, range.min_version, range.max_version), (18, 0, 5));
-        assert!(client.works().await);
+        assert!(client.is_served().await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn versions_that_kafka_4_removed_are_served_for_a_broker_of_3_9() {
+async fn old_versions_are_served_for_3_9_brokers() {
     let name = METADATA_VERSION.to_owned();
     let level = FeatureLevelRecord { name: name.clone(), feature_level: 21 };
     let features =
@@ -82,7 +83,7 @@ async fn versions_that_kafka_4_removed_are_served_for_a_broker_of_3_9() {
     for (offset, record) in (1..).zip([Record::from(level), Record::from(broker)]) {
         published.image.apply(&record, Stamp { offset, time: 0 }).unwrap();
     }
-    let server = Server::with(Settings::default(), published).await;
+    let server = Server::with_state(Settings::default(), published).await;
     let mut client = server.connect().await;
     // Requests of zeros have empty lists, so the length of the response identifies its version.
     for (key, version, response_bytes) in [
@@ -94,18 +95,18 @@ async fn versions_that_kafka_4_removed_are_served_for_a_broker_of_3_9() {
         (ApiKey::RenewDelegationToken, 0, 14),
         (ApiKey::ExpireDelegationToken, 0, 14),
     ] {
-        let direct = client.ask(key, version, &[0; 12]).await;
-        assert_eq!(direct.map(|it| it.len()), Some(response_bytes), "{key:?} {version}");
+        let direct = client.request(key, version, &[0; 12]).await;
+        assert_eq!(direct.map(|body| body.len()), Some(response_bytes), "{key:?} {version}");
         let request = frame(key as i16, version, 7, &[0; 12]).split_off(4);
         let forwarded =
             envelope(&mut client, request, Some(ALICE), V4).await.response_data.unwrap();
         assert_eq!(forwarded[..4], [0, 0, 0, 7], "{key:?} {version}");
         assert_eq!(forwarded.len(), 4 + response_bytes, "{key:?} {version}");
     }
-    let token = client.ask(ApiKey::CreateDelegationToken, 0, &[0; 12]).await.unwrap();
-    (api(ApiKey::CreateDelegationToken).read_answer)(token, 1).unwrap();
+    let token = client.request(ApiKey::CreateDelegationToken, 0, &[0; 12]).await.unwrap();
+    (api(ApiKey::CreateDelegationToken).read_response)(token, 1).unwrap();
     let truncated = frame(ApiKey::CreateAcls as i16, 0, 7, &[0, 0, 0, 1]).split_off(4);
     assert_eq!(envelope(&mut client, truncated, Some(ALICE), V4).await.error_code, 35);
-    assert_eq!(client.ask(ApiKey::CreateAcls, 0, &[0, 0, 0, 1]).await, None);
-    server.closed(CloseReason::Malformed, 1).await;
+    assert_eq!(client.request(ApiKey::CreateAcls, 0, &[0, 0, 0, 1]).await, None);
+    server.wait_for_closed(CloseReason::Malformed, 1).await;
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::sync::{Mutex, watch as news};
+use tokio::sync::{Mutex, watch as watch_channel};
 
 use super::event;
 use crate::feed::PublishedState;
@@ -25,7 +25,7 @@ use crate::image::Image;
 /// Shortest pause between two reads of the log. Changes in quick succession are then read together.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Pause for each stream, so that sending takes only a fraction of the time.
-const PAUSE_EACH: Duration = Duration::from_micros(150);
+const PAUSE_PER_STREAM: Duration = Duration::from_micros(150);
 /// Longest pause: users should see a change within a tenth of a second.
 const PAUSE_MAX: Duration = Duration::from_millis(75);
 /// Bytes of the log to send at a time.
@@ -43,9 +43,9 @@ pub(super) struct QuorumUpdate {
 }
 
 impl From<&PublishedState> for QuorumUpdate {
-    fn from(now: &PublishedState) -> Self {
-        let (quorum, leader) = (&now.quorum, now.quorum.leader.map(|leader| leader.0));
-        Self { node: quorum.node_id, role: role(now), leader, epoch: quorum.epoch }
+    fn from(state: &PublishedState) -> Self {
+        let (quorum, leader) = (&state.quorum, state.quorum.leader.map(|leader| leader.0));
+        Self { node: quorum.node_id, role: role(state), leader, epoch: quorum.epoch }
     }
 }
 
@@ -61,17 +61,17 @@ pub(super) struct WatchUpdate {
 }
 
 impl From<&PublishedState> for WatchUpdate {
-    fn from(now: &PublishedState) -> Self {
-        let log = CommittedLog::of(now).ok().map(Arc::new);
-        Self { quorum: now.into(), end: now.log.end(), image: now.image.clone(), log }
+    fn from(state: &PublishedState) -> Self {
+        let log = CommittedLog::from_state(state).ok().map(Arc::new);
+        Self { quorum: state.into(), end: state.log.end(), image: state.image.clone(), log }
     }
 }
 
 /// Reads the log for all streams. Clones share it.
 #[derive(Clone, Default)]
 pub(in crate::http) struct SharedLogReader {
-    news: Arc<OnceLock<news::Receiver<Arc<WatchUpdate>>>>,
-    newest: Arc<Mutex<RenderedLogPart>>,
+    updates: Arc<OnceLock<watch_channel::Receiver<Arc<WatchUpdate>>>>,
+    latest_part: Arc<Mutex<RenderedLogPart>>,
 }
 
 /// A part of the log, and the texts that describe it.
@@ -85,35 +85,41 @@ struct RenderedLogPart {
 
 impl SharedLogReader {
     /// Updates from now on.
-    pub(super) fn subscribe(&self, context: &HttpContext) -> news::Receiver<Arc<WatchUpdate>> {
-        let begin = || {
-            let (update_sender, news) =
-                news::channel(Arc::new(WatchUpdate::from(&*context.published_for_users())));
+    pub(super) fn subscribe(
+        &self,
+        context: &HttpContext,
+    ) -> watch_channel::Receiver<Arc<WatchUpdate>> {
+        let start_reader = || {
+            let (update_sender, updates) = watch_channel::channel(Arc::new(WatchUpdate::from(
+                &*context.published_for_users(),
+            )));
             tokio::spawn(self.clone().read_after_commits(context.clone(), update_sender));
-            news
+            updates
         };
-        self.news.get_or_init(begin).clone()
+        self.updates.get_or_init(start_reader).clone()
     }
 
     /// Reads the log after each commit, until the node stops.
     async fn read_after_commits(
         self,
         context: HttpContext,
-        update_sender: news::Sender<Arc<WatchUpdate>>,
+        update_sender: watch_channel::Sender<Arc<WatchUpdate>>,
     ) {
         let mut published = context.published.clone();
         // Includes commits from before this task began.
         published.mark_changed();
         while published.changed().await.is_ok() {
-            let listening = update_sender.receiver_count() - 1;
-            let look = WatchUpdate::from(&*context.published_for_users());
+            let subscribers = update_sender.receiver_count() - 1;
+            let update = WatchUpdate::from(&*context.published_for_users());
             let before = update_sender.borrow().end;
-            if let Some(log) = look.log.as_ref().filter(|_| listening > 0 && before < look.end) {
+            if let Some(log) =
+                update.log.as_ref().filter(|_| subscribers > 0 && before < update.end)
+            {
                 // The log is read before the streams wake up, so that none of them has to wait.
-                let _ = self.newest.lock().await.read(before, log).await;
+                let _ = self.latest_part.lock().await.read(before, log).await;
             }
-            update_sender.send_replace(Arc::new(look));
-            tokio::time::sleep(pause(listening)).await;
+            update_sender.send_replace(Arc::new(update));
+            tokio::time::sleep(pause(subscribers)).await;
         }
     }
 
@@ -126,9 +132,9 @@ impl SharedLogReader {
         filter: &ChangeFilter,
         folds: bool,
     ) -> Option<(Bytes, Offset)> {
-        let mut newest = self.newest.lock().await;
-        newest.read(from, log).await.ok()?;
-        newest.text(log, filter, folds).ok()
+        let mut latest_part = self.latest_part.lock().await;
+        latest_part.read(from, log).await.ok()?;
+        latest_part.text(log, filter, folds).ok()
     }
 
     /// The same with old values. The text is not shared, so that other streams do not wait for a past state.
@@ -139,10 +145,11 @@ impl SharedLogReader {
         filter: &ChangeFilter,
         previous: &mut PreviousValues,
     ) -> Option<(Bytes, Offset)> {
-        let mut newest = self.newest.lock().await;
-        newest.read(from, log).await.ok()?;
-        let part = RenderedLogPart { from, batches: newest.batches.clone(), texts: Vec::new() };
-        drop(newest);
+        let mut latest_part = self.latest_part.lock().await;
+        latest_part.read(from, log).await.ok()?;
+        let part =
+            RenderedLogPart { from, batches: latest_part.batches.clone(), texts: Vec::new() };
+        drop(latest_part);
         let entries = part.entries(log, filter, previous.folds).ok()?;
         let (entries, _) = previous.add_to(entries, log, filter).await.ok()?;
         Some((part.render(&entries), part.end()))
@@ -150,9 +157,9 @@ impl SharedLogReader {
 }
 
 /// The pause between two reads of the log for this many streams.
-fn pause(listening: usize) -> Duration {
-    let each = PAUSE_EACH.saturating_mul(u32::try_from(listening).unwrap_or(u32::MAX));
-    each.clamp(PAUSE_MIN, PAUSE_MAX)
+fn pause(subscribers: usize) -> Duration {
+    let total = PAUSE_PER_STREAM.saturating_mul(u32::try_from(subscribers).unwrap_or(u32::MAX));
+    total.clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 impl RenderedLogPart {
@@ -161,9 +168,9 @@ impl RenderedLogPart {
         if self.from == from && !self.batches.is_empty() {
             return Ok(());
         }
-        log.until_written().await;
+        log.wait_until_written().await;
         let log = Arc::clone(log);
-        let read = move || log.read_some(from, log.end(), UPDATE_BYTES);
+        let read = move || log.read_bytes(from, log.end(), UPDATE_BYTES);
         let batches = tokio::task::spawn_blocking(read).await??;
         ensure!(!batches.is_empty(), "the log from offset {from} on is not available");
         *self = Self { from, batches, texts: Vec::new() };
@@ -177,7 +184,9 @@ impl RenderedLogPart {
         filter: &ChangeFilter,
         folds: bool,
     ) -> Result<(Bytes, Offset)> {
-        if let Some((.., text)) = self.texts.iter().find(|it| (&it.0, it.1) == (filter, folds)) {
+        if let Some((.., text)) =
+            self.texts.iter().find(|cached| (&cached.0, cached.1) == (filter, folds))
+        {
             return Ok((text.clone(), self.end()));
         }
         let text = self.render(&self.entries(log, filter, folds)?);
@@ -202,21 +211,26 @@ impl RenderedLogPart {
             entries.extend(log.entries(logged, filter)?);
         }
         if folds {
-            entries.iter_mut().for_each(EntryJson::cut);
+            entries.iter_mut().for_each(EntryJson::truncate_changes);
         }
         Ok(entries)
     }
 
     fn render(&self, entries: &[EntryJson]) -> Bytes {
-        let (mut text, mut begun, mut entries) = (Vec::new(), self.from, entries.iter().peekable());
+        let (mut text, mut batch_start, mut entries) =
+            (Vec::new(), self.from, entries.iter().peekable());
         for logged in &self.batches {
             let next = logged.batch.next_offset();
-            while let Some(entry) = entries.next_if(|it| it.offset < next) {
+            while let Some(entry) = entries.next_if(|entry| entry.offset < next) {
                 // A client that disconnects within a batch gets the whole batch again.
-                let is_last = entries.peek().is_none_or(|it| it.offset >= next);
-                text.extend_from_slice(&event("change", if is_last { next } else { begun }, entry));
+                let is_last = entries.peek().is_none_or(|entry| entry.offset >= next);
+                text.extend_from_slice(&event(
+                    "change",
+                    if is_last { next } else { batch_start },
+                    entry,
+                ));
             }
-            begun = next;
+            batch_start = next;
         }
         text.into()
     }

@@ -64,30 +64,34 @@ enum ValueJson {
 /// Converts a change to JSON.
 pub(super) fn delta(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
     let (kind, key, value) = match &change.what {
-        ChangedObject::Deleted(gone) => return gone_delta(change.stamp, gone),
+        ChangedObject::Deleted(deleted) => return deletion_delta(change.stamp, deleted),
         ChangedObject::Feature(name, level) => (
             "feature",
             (*name).to_owned(),
             ValueJson::Feature(FeatureJson { name: (*name).to_owned(), level: *level }),
         ),
-        ChangedObject::Broker(it, life) => {
-            ("broker", it.id.0.to_string(), ValueJson::Broker(BrokerJson::new(image, it, *life)))
-        }
-        ChangedObject::Closed(life, it) => (
+        ChangedObject::Broker(broker, incarnation) => (
             "broker",
-            it.id.0.to_string(),
-            ValueJson::Broker(BrokerJson::new(image, it, Some(life))),
+            broker.id.0.to_string(),
+            ValueJson::Broker(BrokerJson::new(image, broker, *incarnation)),
         ),
-        ChangedObject::Controller(it) => {
-            ("controller", it.id.0.to_string(), ValueJson::Controller(ControllerJson::from(*it)))
+        ChangedObject::Closed(incarnation, broker) => (
+            "broker",
+            broker.id.0.to_string(),
+            ValueJson::Broker(BrokerJson::new(image, broker, Some(incarnation))),
+        ),
+        ChangedObject::Controller(controller) => (
+            "controller",
+            controller.id.0.to_string(),
+            ValueJson::Controller(ControllerJson::from(*controller)),
+        ),
+        ChangedObject::Topic(topic) => {
+            let name = topic.name().to_owned();
+            ("topic", name.clone(), ValueJson::Topic { name, id: id(topic.id()) })
         }
-        ChangedObject::Topic(it) => {
-            let name = it.name().to_owned();
-            ("topic", name.clone(), ValueJson::Topic { name, id: id(it.id()) })
-        }
-        ChangedObject::Partition(it) => {
-            let key = format!("{}-{}", it.topic_name(), it.index());
-            ("partition", key, ValueJson::Partition(PartitionJson::from(*it)))
+        ChangedObject::Partition(partition) => {
+            let key = format!("{}-{}", partition.topic_name(), partition.index());
+            ("partition", key, ValueJson::Partition(PartitionJson::from(*partition)))
         }
         ChangedObject::Config(resource, config) => {
             ("config", config_key(resource), ValueJson::Config(ConfigJson::new(resource, config)))
@@ -95,17 +99,19 @@ pub(super) fn delta(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
         ChangedObject::Quota(entity, quotas) => {
             ("quota", quota_key(entity), ValueJson::Quota(QuotaJson::new(entity, quotas)))
         }
-        ChangedObject::ProducerBlock(it) => (
+        ChangedObject::ProducerBlock(block) => (
             "producer_ids",
-            it.broker_id.0.to_string(),
-            ValueJson::ProducerIds(ProducerIdsJson::from(*it)),
+            block.broker_id.0.to_string(),
+            ValueJson::ProducerIds(ProducerIdsJson::from(*block)),
         ),
-        ChangedObject::Acl(it) => ("acl", id(it.id), ValueJson::Acl(AclJson::from(*it))),
-        ChangedObject::Credential(it) => {
-            ("credential", credential_key(it), ValueJson::Credential(CredentialJson::from(*it)))
-        }
-        ChangedObject::Token(it) => {
-            ("token", token_key(it), ValueJson::Token(TokenJson::from(*it)))
+        ChangedObject::Acl(acl) => ("acl", id(acl.id), ValueJson::Acl(AclJson::from(*acl))),
+        ChangedObject::Credential(credential) => (
+            "credential",
+            credential_key(credential),
+            ValueJson::Credential(CredentialJson::from(*credential)),
+        ),
+        ChangedObject::Token(token) => {
+            ("token", token_key(token), ValueJson::Token(TokenJson::from(*token)))
         }
     };
     DeltaJson {
@@ -118,8 +124,8 @@ pub(super) fn delta(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
     }
 }
 
-fn gone_delta(stamp: Stamp, gone: &DeletedObject) -> DeltaJson {
-    let (kind, key, value) = match gone {
+fn deletion_delta(stamp: Stamp, deleted: &DeletedObject) -> DeltaJson {
+    let (kind, key, value) = match deleted {
         DeletedObject::Feature(name) => ("feature", name.clone(), None),
         DeletedObject::Broker { id, .. } => ("broker", id.0.to_string(), None),
         DeletedObject::Controller(id) => ("controller", id.0.to_string(), None),
@@ -130,23 +136,23 @@ fn gone_delta(stamp: Stamp, gone: &DeletedObject) -> DeltaJson {
         }
         DeletedObject::Config(resource) => ("config", config_key(resource), None),
         DeletedObject::Quota(entity) => ("quota", quota_key(entity), None),
-        DeletedObject::Acl(it) => ("acl", id(it.id), Some(ValueJson::Acl(AclJson::from(it)))),
-        DeletedObject::Credential(it) => (
+        DeletedObject::Acl(acl) => ("acl", id(acl.id), Some(ValueJson::Acl(AclJson::from(acl)))),
+        DeletedObject::Credential(credential) => (
             "credential",
-            credential_key(it),
-            Some(ValueJson::Credential(CredentialJson::from(it))),
+            credential_key(credential),
+            Some(ValueJson::Credential(CredentialJson::from(credential))),
         ),
-        DeletedObject::Token(it) => {
-            ("token", token_key(it), Some(ValueJson::Token(TokenJson::from(it))))
+        DeletedObject::Token(token) => {
+            ("token", token_key(token), Some(ValueJson::Token(TokenJson::from(token))))
         }
     };
     DeltaJson { offset: stamp.offset + 1, time: stamp.time, kind, key, op: "delete", value }
 }
 
-fn credential_key(it: &UserScramCredentialRecord) -> String {
-    format!("{}:{}", mechanism(it.mechanism), it.name)
+fn credential_key(credential: &UserScramCredentialRecord) -> String {
+    format!("{}:{}", mechanism(credential.mechanism), credential.name)
 }
 
-fn token_key(it: &DelegationTokenRecord) -> String {
-    it.token_id.clone()
+fn token_key(token: &DelegationTokenRecord) -> String {
+    token.token_id.clone()
 }

@@ -10,36 +10,36 @@ use crate::rules::test_cluster::{TestCluster, topic_id};
 
 /// Old deletions are not known any more, so a caller has to begin with the full state.
 #[test]
-fn a_full_page_is_followed_by_incremental_pages() {
-    let many: Vec<&[i32]> = vec![&[1]; 20_001];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("gone", &many);
+fn full_page_is_followed_by_incremental_pages() {
+    let assignments: Vec<&[i32]> = vec![&[1]; 20_001];
+    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("gone", &assignments);
     fixture.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
     let image = fixture.topic("b", &[&[1]]).image;
     let mut cursor = DeltaCursor::Offset(0);
-    let mut answers = Vec::new();
-    while answers.len() < 5 {
-        let span = DeltaPage::of(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
-        answers.push((span.since.full, span.count));
-        if span.end.offset == image.end_offset() {
+    let mut pages = Vec::new();
+    while pages.len() < 5 {
+        let page = DeltaPage::new(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
+        pages.push((page.since.full, page.count));
+        if page.end.offset == image.end_offset() {
             break;
         }
-        cursor = DeltaCursor::Offset(span.end.offset);
+        cursor = DeltaCursor::Offset(page.end.offset);
     }
-    assert_eq!(answers, [(true, 1), (false, 1)]);
+    assert_eq!(pages, [(true, 1), (false, 1)]);
 }
 
 #[test]
-fn a_deletion_between_two_pages_is_no_reason_to_begin_anew() {
-    let many: Vec<&[i32]> = vec![&[1]; 1_999];
+fn deletion_between_pages_keeps_paging_incremental() {
+    let assignments: Vec<&[i32]> = vec![&[1]; 1_999];
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("late", &[&[1]]);
     for n in 0..12 {
         let name = format!("gone-{n}");
-        fixture = fixture.topic(&name, &many);
+        fixture = fixture.topic(&name, &assignments);
         fixture.write([RemoveTopicRecord { topic_id: topic_id(&name) }]);
     }
     let mut fixture = fixture.topic("b", &[&[1]]).topic("c", &[&[1]]);
     let page = |image: &Image, after| {
-        DeltaPage::of(image, DeltaCursor::Offset(after), ObjectKinds::TOPIC, 1).expect("a span")
+        DeltaPage::new(image, DeltaCursor::Offset(after), ObjectKinds::TOPIC, 1).expect("a span")
     };
     let first = page(&fixture.image, 0);
     fixture.write([RemoveTopicRecord { topic_id: topic_id("late") }]);
@@ -49,7 +49,7 @@ fn a_deletion_between_two_pages_is_no_reason_to_begin_anew() {
 
 /// The newest change seems to be an hour ahead of the caller's clock.
 #[test]
-fn a_time_from_the_future_is_no_reason_to_tell_everything() {
+fn future_log_time_does_not_force_full_state() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
     let time = fixture.image.last_time();
     fixture
@@ -60,70 +60,70 @@ fn a_time_from_the_future_is_no_reason_to_tell_everything() {
         )
         .expect("it is there");
     let full = |now| {
-        let asked = changed_records_by_key(
+        let response = changed_records_by_key(
             fixture.image.clone(),
             now,
             DeltaCursor::Time(time + 60_000),
             ObjectKinds::BROKER,
             |_| true,
         );
-        asked.expect("an answer").headers()["YAKt-Full"] == "true"
+        response.expect("an answer").headers()["YAKt-Full"] == "true"
     };
     assert_eq!([time + 60_000, time + 3_600_000].map(full), [false, true]);
 }
 
 #[test]
-fn what_is_reported_of_a_topic_stays_true_while_it_grows() {
+fn topic_delta_is_unchanged_by_new_partitions() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
-    let told = |image: &Image| {
-        let span =
-            DeltaPage::of(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
-        let told = span.into_changes(image);
-        told.iter().map(|it| json(&delta(image, it))).collect::<Vec<_>>()
+    let deltas = |image: &Image| {
+        let page =
+            DeltaPage::new(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
+        let changes = page.into_changes(image);
+        changes.iter().map(|change| json(&delta(image, change))).collect::<Vec<_>>()
     };
-    let before = told(&fixture.image);
+    let before = deltas(&fixture.image);
     let first = fixture.image.partition(topic_id("a"), 0).expect("it is there").to_owned();
     fixture.write([PartitionRecord { partition_id: 1, ..first.to_record() }]);
-    assert_eq!(told(&fixture.image), before);
+    assert_eq!(deltas(&fixture.image), before);
 }
 
 #[test]
-fn an_answer_holds_no_more_changes_than_it_tells() {
+fn page_changes_have_no_spare_capacity() {
     let image = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[1]]).image;
-    let span = DeltaPage::of(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1).expect("a span");
-    let told = span.into_changes(&image);
-    assert_eq!((told.len(), told.capacity()), (1, 1));
+    let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1).expect("a span");
+    let changes = page.into_changes(&image);
+    assert_eq!((changes.len(), changes.capacity()), (1, 1));
 }
 
 #[tokio::test]
-async fn a_commit_does_not_wait_until_changes_are_counted() {
+async fn counting_changes_does_not_block_commits() {
     let (publisher, published) = watch::channel(Arc::default());
-    let look = |image: Image| {
+    let compute_page = |image: Image| {
         let (publisher, (done, is_done)) = (publisher.clone(), mpsc::channel());
         thread::spawn(move || {
             publisher.send_replace(Arc::default());
             done.send(())
         });
         is_done.recv_timeout(Duration::from_secs(10)).expect("the next state is published");
-        let span = DeltaPage::of(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1)?;
-        Ok((image, span))
+        let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1)?;
+        Ok((image, page))
     };
-    assert!(wait_for_changes(published, look).await.is_ok());
+    assert!(wait_for_changes(published, compute_page).await.is_ok());
 }
 
 #[tokio::test]
-async fn records_by_key_go_out_in_pieces_and_each_key_once() {
-    let many: Vec<&[i32]> = vec![&[1]; 1_000];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &many);
+async fn keyed_records_stream_in_chunks_without_duplicates() {
+    let assignments: Vec<&[i32]> = vec![&[1]; 1_000];
+    let mut fixture = TestCluster::new().brokers(1).topic("a", &assignments);
     let cursor = DeltaCursor::Offset(fixture.image.end_offset());
     fixture.write([RemoveTopicRecord { topic_id: topic_id("a") }]);
     let image = fixture.topic("a", &[&[1]]).image;
     let response =
         changed_records_by_key(image, 0, cursor, ObjectKinds::BROKER, |_| true).expect("an answer");
-    let pieces = response.into_body().into_data_stream();
-    let pieces: Vec<_> = pieces.map(|piece| piece.expect("a piece")).collect().await;
-    assert!(pieces.len() > 1);
-    let text = String::from_utf8(pieces.concat()).expect("text");
+    let chunks = response.into_body().into_data_stream();
+    let chunks: Vec<_> = chunks.map(|chunk| chunk.expect("a piece")).collect().await;
+    assert!(chunks.len() > 1);
+    let text = String::from_utf8(chunks.concat()).expect("text");
     let map: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(map.as_object().map(serde_json::Map::len), Some(1 + 1_000));
     for (key, deleted) in

@@ -113,15 +113,18 @@ impl MigrationDirectory {
 
     /// Makes the new contents the export, which never changes.
     pub(super) fn export(&self) -> Result<()> {
-        self.keep(NEW, EXPORTED)
+        self.sync_and_rename(NEW, EXPORTED)
     }
 
     /// Decides that the new or exported contents replace the old ones. [`Self::finish`] does it.
     pub(super) fn commit(&self) -> Result<()> {
-        self.keep(if self.stage() == MigrationStage::Exported { EXPORTED } else { NEW }, READY)
+        self.sync_and_rename(
+            if self.stage() == MigrationStage::Exported { EXPORTED } else { NEW },
+            READY,
+        )
     }
 
-    fn keep(&self, from: &str, to: &str) -> Result<()> {
+    fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
         let from = self.folder(from);
         sync_tree(&from).with_context(|| format!("cannot sync {}", from.display()))?;
         rename(&from, &self.folder(to))
@@ -141,11 +144,11 @@ impl MigrationDirectory {
         let time = meta_properties::compact(now);
         let names =
             std::iter::once(time.clone()).chain((2..=u16::MAX).map(|n| format!("{time}-{n}")));
-        let aside = names.map(|name| replaced.join(name)).find(|path| !path.exists());
-        let aside =
-            aside.with_context(|| format!("{} has too many folders", replaced.display()))?;
-        rename(&self.path.join(MIGRATION), &aside)?;
-        Ok(Some(aside.join(OLD)))
+        let archive = names.map(|name| replaced.join(name)).find(|path| !path.exists());
+        let archive =
+            archive.with_context(|| format!("{} has too many folders", replaced.display()))?;
+        rename(&self.path.join(MIGRATION), &archive)?;
+        Ok(Some(archive.join(OLD)))
     }
 
     /// One rename; `false` if none is left.
@@ -174,15 +177,15 @@ fn log_files(directory: &Path) -> Result<Vec<PathBuf>> {
         let listing = listing.with_context(|| format!("cannot list {}", folder.display()))?;
         Ok(listing.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect())
     };
-    let own = names(directory)?.into_iter().filter(|name| {
+    let top_level = names(directory)?.into_iter().filter(|name| {
         [meta_properties::FILE, BOOTSTRAP_FILE].contains(&name.as_str())
             || quorum::is_log_file(name)
     });
-    let kafkas = names(&directory.join(LOG_DIRECTORY))?.into_iter();
-    let kafkas = kafkas.filter(|name| name != kafka_start_guard::FILE);
-    Ok(own
+    let kafka_files = names(&directory.join(LOG_DIRECTORY))?.into_iter();
+    let kafka_files = kafka_files.filter(|name| name != kafka_start_guard::FILE);
+    Ok(top_level
         .map(PathBuf::from)
-        .chain(kafkas.map(|name| Path::new(LOG_DIRECTORY).join(name)))
+        .chain(kafka_files.map(|name| Path::new(LOG_DIRECTORY).join(name)))
         .collect())
 }
 
@@ -214,9 +217,9 @@ fn sync_tree(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    const KAFKAS: [&str; 3] =
+    const KAFKA_FILES: [&str; 3] =
         ["__cluster_metadata-0/0.log", "__cluster_metadata-0/quorum-state", "meta.properties"];
-    const YAKTS: [&str; 3] = ["meta.properties", "quorum-state", "raft"];
+    const YAKT_FILES: [&str; 3] = ["meta.properties", "quorum-state", "raft"];
 
     fn write(directory: &Path, names: [&str; 3], text: &str) {
         fs::create_dir_all(directory.join(LOG_DIRECTORY)).unwrap();
@@ -225,19 +228,21 @@ mod tests {
 
     #[track_caller]
     fn check(directory: &Path, names: [&str; 3], text: &str) {
-        let mut found = log_files(directory).unwrap();
-        found.sort();
-        assert_eq!(found, names.map(PathBuf::from));
+        let mut actual = log_files(directory).unwrap();
+        actual.sort();
+        assert_eq!(actual, names.map(PathBuf::from));
         for name in names {
             assert_eq!(fs::read_to_string(directory.join(name)).unwrap(), text);
         }
     }
 
     #[test]
-    fn neither_controller_starts_until_an_interrupted_replacement_is_finished() {
-        let both =
-            [(MigrationTarget::Yakt, KAFKAS, YAKTS), (MigrationTarget::Kafka, YAKTS, KAFKAS)];
-        for (target, old, new) in both {
+    fn interrupted_replacement_blocks_start_until_finished() {
+        let cases = [
+            (MigrationTarget::Yakt, KAFKA_FILES, YAKT_FILES),
+            (MigrationTarget::Kafka, YAKT_FILES, KAFKA_FILES),
+        ];
+        for (target, old, new) in cases {
             for renames in 0..=7 {
                 let root = tempfile::tempdir().unwrap();
                 let path = root.path();
@@ -253,9 +258,9 @@ mod tests {
                 assert!(guard.exists());
                 check_is_not_sealed(path, None).expect_err("YAKt must not start");
 
-                let aside = directory.finish(0).unwrap().unwrap();
+                let archive = directory.finish(0).unwrap().unwrap();
                 check(path, new, "new");
-                check(&aside, old, "old");
+                check(&archive, old, "old");
                 assert!(path.join("notes").exists());
                 assert_eq!(guard.exists(), target == MigrationTarget::Yakt);
                 check_is_not_sealed(path, None).unwrap();

@@ -104,10 +104,10 @@ impl ModelCluster {
 
     /// Running brokers get the other records, and the topic is deleted.
     fn delete(mut self) -> Self {
-        for broker in self.brokers.values_mut().filter(|it| it.is_running) {
+        for broker in self.brokers.values_mut().filter(|broker| broker.is_running) {
             (broker.served, broker.deleted) = (None, Some(RECORDS));
         }
-        self.change(|it| it.write([RemoveTopicRecord { topic_id: topic_id("t") }]));
+        self.change(|cluster| cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]));
         self
     }
 
@@ -116,7 +116,7 @@ impl ModelCluster {
     }
 
     fn partition(&self) -> Option<Partition> {
-        self.controller.image.partition(topic_id("t"), 0).map(|it| it.to_owned())
+        self.controller.image.partition(topic_id("t"), 0).map(|partition| partition.to_owned())
     }
 
     fn most_records(&self) -> usize {
@@ -134,10 +134,10 @@ impl ModelCluster {
         id: i32,
         plan: impl FnOnce(&TestCluster, &BrokerRegistration) -> BrokerChangePlan,
     ) {
-        self.change(|it| {
-            let plan = plan(it, it.image.broker(BrokerId(id)).unwrap());
-            let decision = broker_changes::add_plan(Decision::answer(()), &it.ctx(0), plan);
-            it.apply(decision);
+        self.change(|cluster| {
+            let plan = plan(cluster, cluster.image.broker(BrokerId(id)).unwrap());
+            let decision = broker_changes::add_plan(Decision::answer(()), &cluster.ctx(0), plan);
+            cluster.apply(decision);
         });
     }
 
@@ -146,7 +146,7 @@ impl ModelCluster {
         let YaktResponse::RestoredTopic { partitions } = decision.response.clone() else {
             panic!()
         };
-        self.change(|it| drop(it.apply(decision)));
+        self.change(|cluster| drop(cluster.apply(decision)));
         Ok(partitions)
     }
 
@@ -168,49 +168,50 @@ impl ModelCluster {
             Step::Restore => drop(self.restore()),
             Step::Strays(id) => drop(self.strays(id, false)),
             Step::Stop(id) => {
-                self.change_broker(id, |_, it| BrokerChangePlan::shut_down(it));
-                self.end(id, true);
+                self.change_broker(id, |_, broker| BrokerChangePlan::shut_down(broker));
+                self.stop_broker(id, true);
             }
-            Step::Kill(id) => self.end(id, false),
+            Step::Kill(id) => self.stop_broker(id, false),
             Step::PowerLoss(id) => {
                 self.has_lost_power = true;
                 let broker = self.broker(id);
-                broker.deleted = broker.deleted.map(|it| it - 2);
-                self.end(id, false);
+                broker.deleted = broker.deleted.map(|count| count - 2);
+                self.stop_broker(id, false);
             }
             Step::Start(id) => self.start(id),
             Step::Wait => {
                 self.controller.advance_ms(LONG_MS);
                 self.brokers
                     .values_mut()
-                    .filter(|it| it.is_running)
-                    .for_each(|it| it.deleted = None);
+                    .filter(|broker| broker.is_running)
+                    .for_each(|broker| broker.deleted = None);
             }
         }
         self.replicate();
     }
 
-    fn end(&mut self, id: i32, is_clean: bool) {
-        self.change_broker(id, |_, it| BrokerChangePlan::fence(it));
+    fn stop_broker(&mut self, id: i32, is_clean: bool) {
+        self.change_broker(id, |_, broker| BrokerChangePlan::fence(broker));
         let broker = self.broker(id);
         (broker.is_running, broker.is_clean) = (false, is_clean);
     }
 
     fn start(&mut self, id: i32) {
         let is_clean = self.broker(id).is_clean;
-        self.change_broker(id, |cluster, it| {
+        self.change_broker(id, |cluster, broker| {
             let broker_epoch = cluster.image.end_offset();
             let incarnation_id = Uuid::from_u128(1 << 64 | broker_epoch as u128);
             let record = RegisterBrokerRecord {
                 broker_epoch,
                 incarnation_id,
                 in_controlled_shutdown: false,
-                ..it.to_record()
+                ..broker.to_record()
             };
             BrokerChangePlan::restart(&cluster.ctx(0), record, is_clean)
         });
-        self.change_broker(id, |_, it| BrokerChangePlan::unfence(it));
-        let is_assigned = self.partition().is_some_and(|it| it.replicas.contains(&BrokerId(id)));
+        self.change_broker(id, |_, broker| BrokerChangePlan::unfence(broker));
+        let is_assigned =
+            self.partition().is_some_and(|partition| partition.replicas.contains(&BrokerId(id)));
         let broker = self.broker(id);
         (broker.is_running, broker.is_clean) = (true, false);
         if !is_assigned {
@@ -220,9 +221,10 @@ impl ModelCluster {
 
     /// Elections, and replication from the leader.
     fn replicate(&mut self) {
-        self.change(|it| {
-            let decision = periodic_tasks::elect_unclean(&it.ctx(0), PartitionCursor::default());
-            it.apply(decision);
+        self.change(|cluster| {
+            let decision =
+                periodic_tasks::elect_unclean(&cluster.ctx(0), PartitionCursor::default());
+            cluster.apply(decision);
         });
         let Some(partition) = self.partition() else { return };
         let running =
@@ -237,24 +239,25 @@ impl ModelCluster {
         for id in &running {
             self.broker(id.0).served = Some(records);
         }
-        self.change(|it| {
-            let topic = it.image.topic(topic_id("t")).unwrap();
-            let record = LeaderEligibility::of(&it.ctx(0)).change(topic, &partition, |change| {
-                (change.isr, change.recovering) = (running.into(), false);
-            });
-            it.write(record);
+        self.change(|cluster| {
+            let topic = cluster.image.topic(topic_id("t")).unwrap();
+            let record =
+                LeaderEligibility::of(&cluster.ctx(0)).change(topic, &partition, |change| {
+                    (change.isr, change.recovering) = (running.into(), false);
+                });
+            cluster.write(record);
         });
     }
 
     fn restore_plan(&self) -> RestorePlan {
-        let wanted = RestoreSelection {
+        let selection = RestoreSelection {
             topics: Some(["t".to_owned()].into()),
             ..RestoreSelection::default()
         };
         RestorePlan::from_history(
             &self.controller.image,
             &self.history,
-            &wanted,
+            &selection,
             self.controller.now,
         )
         .unwrap()
@@ -294,18 +297,23 @@ impl ModelCluster {
             now,
             delay_in_file: None,
         };
-        let found = planner.find().unwrap();
-        let problems = execute(&found, &disks, &history, async |it| self.send(it)).now_or_never();
+        let strays = planner.find().unwrap();
+        let problems =
+            execute(&strays, &disks, &history, async |request| self.send(request)).now_or_never();
         assert_eq!(problems, Some(Vec::new()), "{:?}", self.steps);
         read_directories(root.path(), self.broker(id));
-        found
+        strays
     }
 
     /// Does what the commands say, starts all brokers, and checks the records.
     fn follow_messages(mut self) {
         let expected = self.most_records();
-        let mut to_visit: BTreeSet<_> =
-            self.restore().to_save.iter().flat_map(|it| &it.running | &it.stopped).collect();
+        let mut to_visit: BTreeSet<_> = self
+            .restore()
+            .to_save
+            .iter()
+            .flat_map(|records| &records.running | &records.stopped)
+            .collect();
         let mut compared = BTreeSet::new();
         while let Some(BrokerId(id)) = to_visit.pop_first().filter(|_| self.partition().is_none()) {
             compared.insert(BrokerId(id));
@@ -313,16 +321,16 @@ impl ModelCluster {
                 self.run(Step::Stop(id));
             }
             self.steps.push(Step::Strays(id));
-            let found = self.strays(id, false);
-            for stray in &found {
+            let strays = self.strays(id, false);
+            for stray in &strays {
                 if let StrayState::Incomplete { others, .. } = &stray.state {
-                    to_visit.extend(others.iter().filter(|it| !compared.contains(*it)));
+                    to_visit.extend(others.iter().filter(|id| !compared.contains(*id)));
                 }
             }
             // The manual says to try the other replicas if this one has nothing.
-            if found.is_empty() {
+            if strays.is_empty() {
                 to_visit.extend(
-                    self.brokers.keys().map(|id| BrokerId(*id)).filter(|it| !compared.contains(it)),
+                    self.brokers.keys().map(|id| BrokerId(*id)).filter(|id| !compared.contains(id)),
                 );
             }
         }
@@ -333,14 +341,18 @@ impl ModelCluster {
                 true,
             );
         }
-        for id in
-            self.brokers.clone().into_iter().filter(|(_, it)| !it.is_running).map(|(id, _)| id)
+        for id in self
+            .brokers
+            .clone()
+            .into_iter()
+            .filter(|(_, broker)| !broker.is_running)
+            .map(|(id, _)| id)
         {
             self.run(Step::Start(id));
         }
         self.run(Step::Wait);
         if expected > 0 {
-            let leader = self.partition().and_then(|it| it.leader);
+            let leader = self.partition().and_then(|partition| partition.leader);
             let records = leader.and_then(|id| self.brokers[&id.0].served);
             assert_eq!(records, Some(expected), "{:?}", self.steps);
         }
@@ -358,10 +370,10 @@ impl ModelCluster {
         }
         let topic = self.history.get(topic_id("t")).unwrap();
         let remaining =
-            RemainingReplicas::of(topic, &self.history, image, self.controller.now, None);
-        let known = image
-            .brokers()
-            .map(|it| (discriminant(&remaining.files(it.id)), remaining.has_restarted(it.id)));
+            RemainingReplicas::new(topic, &self.history, image, self.controller.now, None);
+        let known = image.brokers().map(|broker| {
+            (discriminant(&remaining.files(broker.id)), remaining.has_restarted(broker.id))
+        });
         format!("{:?} {:?} {}", self.brokers, known.collect::<Vec<_>>(), self.has_lost_power)
     }
 }
@@ -375,9 +387,9 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
         fs::write(root.join(".kafka_cleanshutdown"), "").unwrap();
     }
     let strays =
-        broker.strays.iter().enumerate().map(|(n, it)| (format!("t-0.{n:032}-stray"), *it));
-    let served = broker.served.map(|it| ("t-0".to_owned(), it));
-    let deleted = broker.deleted.map(|it| (format!("t-0.{DIGITS}-delete"), it));
+        broker.strays.iter().enumerate().map(|(n, count)| (format!("t-0.{n:032}-stray"), *count));
+    let served = broker.served.map(|count| ("t-0".to_owned(), count));
+    let deleted = broker.deleted.map(|count| (format!("t-0.{DIGITS}-delete"), count));
     for (name, records) in strays.chain(served).chain(deleted) {
         let directory = root.join(name);
         fs::create_dir(&directory).unwrap();
@@ -389,7 +401,11 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
 
 fn read_directories(root: &Path, broker: &mut ModelBroker) {
     (broker.served, broker.deleted, broker.strays) = (None, None, Vec::new());
-    for path in fs::read_dir(root).unwrap().map(|it| it.unwrap().path()).filter(|it| it.is_dir()) {
+    for path in fs::read_dir(root)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|entry| entry.is_dir())
+    {
         let records = fs::read(path.join("00000000000000000000.log")).unwrap().len();
         match path.to_str().unwrap().rsplit('-').next().unwrap() {
             "delete" => broker.deleted = Some(records),
@@ -402,17 +418,17 @@ fn read_directories(root: &Path, broker: &mut ModelBroker) {
 
 /// Visits all states that up to `steps_max` steps lead to, and returns whether there are no others.
 fn explore(cluster: ModelCluster, steps_max: usize) -> bool {
-    let of_broker = |id| {
+    let broker_steps = |id| {
         [Step::Strays(id), Step::Stop(id), Step::Kill(id), Step::PowerLoss(id), Step::Start(id)]
     };
     let steps =
-        cluster.brokers.keys().copied().flat_map(of_broker).chain([Step::Restore, Step::Wait]);
+        cluster.brokers.keys().copied().flat_map(broker_steps).chain([Step::Restore, Step::Wait]);
     let steps: Vec<_> = steps.collect();
     let (mut seen, mut is_exhausted) = (BTreeSet::from([cluster.key()]), true);
     let mut queue = VecDeque::from([(cluster, 0)]);
     while let Some((cluster, depth)) = queue.pop_front() {
         is_exhausted &= depth < steps_max;
-        for step in steps.iter().filter(|it| depth < steps_max && cluster.is_possible(**it)) {
+        for step in steps.iter().filter(|step| depth < steps_max && cluster.is_possible(**step)) {
             let mut next = cluster.clone();
             next.run(*step);
             if seen.insert(next.key()) {
@@ -427,7 +443,7 @@ fn explore(cluster: ModelCluster, steps_max: usize) -> bool {
 
 /// The length of the orders with three replicas. The environment variable `YAKT_RESTORE_STEPS` raises it.
 fn steps_max() -> usize {
-    std::env::var("YAKT_RESTORE_STEPS").ok().and_then(|it| it.parse().ok()).unwrap_or(4)
+    std::env::var("YAKT_RESTORE_STEPS").ok().and_then(|value| value.parse().ok()).unwrap_or(4)
 }
 
 fn with_elr() -> TestCluster {
@@ -435,13 +451,13 @@ fn with_elr() -> TestCluster {
 }
 
 fn without_elr() -> TestCluster {
-    TestCluster::at(features::METADATA_VERSION_MIN)
+    TestCluster::at_version(features::METADATA_VERSION_MIN)
 }
 
 /// The cluster after a deletion that follows these steps.
 fn deleted_after(controller: TestCluster, replicas: i32, steps: &[Step]) -> ModelCluster {
     let mut cluster = ModelCluster::new(controller, replicas);
-    steps.iter().for_each(|it| cluster.run(*it));
+    steps.iter().for_each(|step| cluster.run(*step));
     cluster.delete()
 }
 
@@ -460,18 +476,18 @@ fn three_replicas_keep_their_records_in_every_order() {
 }
 
 #[test]
-fn a_replica_that_was_offline_does_not_replace_longer_ones() {
+fn offline_replica_does_not_replace_longer_ones() {
     explore(deleted_after(without_elr(), 3, &[Step::Stop(1)]), steps_max());
 }
 
 #[test]
-fn replicas_that_were_all_offline_keep_their_records_in_every_order() {
+fn offline_replicas_keep_records_in_every_order() {
     let before = [Step::Stop(1), Step::Kill(2), Step::Stop(3)];
     explore(deleted_after(with_elr(), 3, &before), steps_max());
 }
 
 #[test]
-fn two_replicas_keep_their_records_in_every_order_where_unclean_elections_are_allowed() {
+fn two_replicas_keep_records_with_unclean_elections() {
     let controller =
         with_elr().config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true");
     assert!(explore(deleted_after(controller, 2, &[]), usize::MAX));

@@ -121,13 +121,13 @@ impl<'a> StrayPlanner<'a> {
         let strays = self.strays()?;
         // The deleted topics that have records here, by name.
         let mut with_records = BTreeMap::<&str, BTreeSet<TopicId>>::new();
-        for stray in strays.iter().filter(|it| self.state(it) == StrayState::Gone) {
+        for stray in strays.iter().filter(|stray| self.state(stray) == StrayState::Gone) {
             let ids = with_records.entry(&stray.name).or_default();
             ids.extend((stray.bytes > 0).then_some(stray.topic_id));
         }
-        let mut found = Vec::new();
-        for of_topic in strays.chunk_by(|a, b| (&a.name, a.topic_id) == (&b.name, b.topic_id)) {
-            let StrayReplica { name, topic_id, .. } = &of_topic[0];
+        let mut planned = Vec::new();
+        for topic_strays in strays.chunk_by(|a, b| (&a.name, a.topic_id) == (&b.name, b.topic_id)) {
+            let StrayReplica { name, topic_id, .. } = &topic_strays[0];
             let remaining = self.remaining(*topic_id);
             let name_conflict = with_records.get(&**name).and_then(|ids| match ids.len() {
                 0 => None,
@@ -135,8 +135,8 @@ impl<'a> StrayPlanner<'a> {
                 1 => None,
                 _ => Some(StrayState::Ambiguous),
             });
-            for of_partition in of_topic.chunk_by(|a, b| a.index == b.index) {
-                for (rank, replica) in of_partition.iter().enumerate() {
+            for partition_strays in topic_strays.chunk_by(|a, b| a.index == b.index) {
+                for (rank, replica) in partition_strays.iter().enumerate() {
                     let state = match (self.state(replica), &name_conflict) {
                         (StrayState::Gone, Some(conflict)) => conflict.clone(),
                         (StrayState::Known | StrayState::Gone, _) if rank > 0 => {
@@ -144,7 +144,8 @@ impl<'a> StrayPlanner<'a> {
                         }
                         (state, _) => state,
                     };
-                    let partition = (state == StrayState::Gone).then(|| self.alone(replica));
+                    let partition =
+                        (state == StrayState::Gone).then(|| self.single_replica_partition(replica));
                     let replica = replica.clone();
                     let mut stray = FoundStray {
                         replica,
@@ -156,29 +157,31 @@ impl<'a> StrayPlanner<'a> {
                     if let Some(remaining) =
                         remaining.as_ref().filter(|_| stray.state == StrayState::Gone)
                     {
-                        self.add_history(&mut stray, remaining, of_partition.len())?;
+                        self.add_history(&mut stray, remaining, partition_strays.len())?;
                     }
-                    found.push(stray);
+                    planned.push(stray);
                 }
             }
         }
-        found.retain(|it| self.is_listed(it));
+        planned.retain(|stray| self.is_listed(stray));
         if self.options.is_separate {
-            name_new_topics(&mut found, self.broker(), self.image)?;
-            for stray in found.iter_mut().filter(|it| it.new_topic.is_some()) {
-                stray.partition = Some(self.alone(&stray.replica));
+            name_new_topics(&mut planned, self.broker(), self.image)?;
+            for stray in planned.iter_mut().filter(|stray| stray.new_topic.is_some()) {
+                stray.partition = Some(self.single_replica_partition(&stray.replica));
             }
         }
-        Ok(found)
+        Ok(planned)
     }
 
     /// What the restored topics lack afterwards, one sentence each.
-    pub(super) fn next_steps(&self, found: &[FoundStray]) -> Vec<String> {
+    pub(super) fn next_steps(&self, planned: &[FoundStray]) -> Vec<String> {
         let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for stray in found.iter().filter(|it| it.state == StrayState::Gone) {
+        for stray in planned.iter().filter(|stray| stray.state == StrayState::Gone) {
             let partitions =
                 topics.entry((&stray.replica.name, stray.replica.topic_id)).or_default();
-            partitions.extend(stray.partition.iter().map(|it| (it.index, it.replicas.len())));
+            partitions.extend(
+                stray.partition.iter().map(|partition| (partition.index, partition.replicas.len())),
+            );
         }
         let mut steps = Vec::new();
         for ((name, id), restored) in topics {
@@ -187,10 +190,10 @@ impl<'a> StrayPlanner<'a> {
                 continue;
             };
             let partitions = || remaining.topic.partitions.values();
-            let has_fewer = |it: &Partition| {
-                restored
-                    .get(&it.index)
-                    .is_some_and(|count| count + it.removing.len() < it.replicas.len())
+            let has_fewer = |partition: &Partition| {
+                restored.get(&partition.index).is_some_and(|count| {
+                    count + partition.removing.len() < partition.replicas.len()
+                })
             };
             if partitions().any(has_fewer) {
                 steps.push(format!(
@@ -198,13 +201,14 @@ impl<'a> StrayPlanner<'a> {
                      checked its records."
                 ));
             }
-            let is_missing = |it: &&Partition| {
-                !restored.contains_key(&it.index) && self.image.partition(id, it.index).is_none()
+            let is_missing = |partition: &&Partition| {
+                !restored.contains_key(&partition.index)
+                    && self.image.partition(id, partition.index).is_none()
             };
             let missing: Vec<_> = partitions().filter(is_missing).collect();
             if !missing.is_empty() {
-                let others = missing.iter().flat_map(|it| remaining.holders(it));
-                let others: BTreeSet<_> = others.filter(|it| *it != self.broker()).collect();
+                let others = missing.iter().flat_map(|partition| remaining.holders(partition));
+                let others: BTreeSet<_> = others.filter(|id| *id != self.broker()).collect();
                 let (count, empty) = (
                     many(missing.len(), "partition"),
                     format!("`yakt restore --topic {name} --empty`"),
@@ -228,28 +232,30 @@ impl<'a> StrayPlanner<'a> {
 
     fn remaining(&self, id: TopicId) -> Option<RemainingReplicas<'a>> {
         let topic = self.history.get(id)?;
-        Some(RemainingReplicas::of(topic, self.history, self.image, self.now, self.delay_in_file))
+        Some(RemainingReplicas::new(topic, self.history, self.image, self.now, self.delay_in_file))
     }
 
     /// The selected replicas that the broker does not serve after its start. Of several for one partition, the one with
     /// the latest records comes first.
     fn strays(&self) -> Result<Vec<StrayReplica>> {
-        let is_selected = |it: &&StrayReplica| self.options.covers(&it.name, it.topic_id);
+        let is_selected = |stray: &&StrayReplica| self.options.covers(&stray.name, stray.topic_id);
         let mut strays: Vec<_> = self.disks.strays.iter().filter(is_selected).cloned().collect();
         for ((name, id), partitions) in &self.disks.topics {
             for index in partitions.keys().filter(|_| self.options.covers(name, *id)) {
-                let partition =
-                    self.image.partition(*id, *index).filter(|it| it.topic_name() == name);
-                let is_assigned =
-                    partition.is_some_and(|it| it.replicas().contains(&self.broker()));
+                let partition = self
+                    .image
+                    .partition(*id, *index)
+                    .filter(|partition| partition.topic_name() == name);
+                let is_assigned = partition
+                    .is_some_and(|partition| partition.replicas().contains(&self.broker()));
                 if !is_assigned && let Some(directory) = self.disks.directory(name, *index) {
                     strays.extend(StrayReplica::read(directory)?);
                 }
             }
         }
-        strays.sort_by_key(|it| {
-            let latest = Reverse((it.bytes > 0, it.leader_epoch, it.written, it.bytes));
-            (it.name.clone(), it.topic_id, it.index, latest)
+        strays.sort_by_key(|stray| {
+            let latest = Reverse((stray.bytes > 0, stray.leader_epoch, stray.written, stray.bytes));
+            (stray.name.clone(), stray.topic_id, stray.index, latest)
         });
         Ok(strays)
     }
@@ -263,16 +269,17 @@ impl<'a> StrayPlanner<'a> {
         if topic.id() != stray.topic_id {
             return StrayState::Replaced(topic.id());
         }
-        let Some(partition) = topic.partition(stray.index).map(|it| it.to_owned()) else {
+        let Some(partition) = topic.partition(stray.index).map(|partition| partition.to_owned())
+        else {
             return StrayState::Gone;
         };
         if !partition.replicas.contains(&self.broker()) {
             return StrayState::Elsewhere(partition.replicas);
         }
         let mut others = self.possible_leaders(&stray.name, &partition);
-        others.retain(|it| *it != self.broker());
+        others.retain(|id| *id != self.broker());
         let served = self.disks.topics.get(&(stray.name.clone(), stray.topic_id));
-        match served.and_then(|it| it.get(&stray.index)) {
+        match served.and_then(|sizes| sizes.get(&stray.index)) {
             _ if !others.is_empty() => StrayState::Elsewhere(others),
             Some(bytes) if *bytes > 0 => StrayState::Superseded,
             _ => StrayState::Known,
@@ -284,7 +291,7 @@ impl<'a> StrayPlanner<'a> {
         let value = |resource| self.image.config_value(&resource, UNCLEAN_LEADER_ELECTION_ENABLE);
         let unclean =
             value(ConfigResource::topic(topic)).or_else(|| value(ConfigResource::cluster()));
-        let is_unclean = unclean.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        let is_unclean = unclean.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let eligible = [&partition.isr[..], &partition.elr].concat();
         match (is_unclean, &eligible[..], &partition.last_known_elr[..]) {
             (true, _, _) | (_, [], []) => partition.replicas.clone(),
@@ -294,7 +301,7 @@ impl<'a> StrayPlanner<'a> {
     }
 
     /// A partition with this replica only.
-    fn alone(&self, replica: &StrayReplica) -> RestoredPartition {
+    fn single_replica_partition(&self, replica: &StrayReplica) -> RestoredPartition {
         RestoredPartition {
             index: replica.index,
             replicas: vec![self.broker().0],
@@ -330,7 +337,7 @@ impl<'a> StrayPlanner<'a> {
         ];
         let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
         let mut others = remaining.holders(last);
-        others.retain(|it| *it != broker);
+        others.retain(|id| *id != broker);
         stray.is_in_history = true;
         stray.partition = match reason {
             Some(reason) if !others.is_empty() && !self.options.is_unclean_accepted => {
@@ -358,29 +365,29 @@ impl<'a> StrayPlanner<'a> {
 }
 
 /// Chooses unused names for the topics of replicas that have no place.
-fn name_new_topics(found: &mut [FoundStray], broker: BrokerId, image: &Image) -> Result<()> {
+fn name_new_topics(planned: &mut [FoundStray], broker: BrokerId, image: &Image) -> Result<()> {
     let name = |topic: &str, attempt: usize| {
-        let end = match attempt {
+        let suffix = match attempt {
             0 => format!("-stray-{}", broker.0),
             _ => format!("-stray-{}-{}", broker.0, attempt + 1),
         };
-        format!("{}{end}", &topic[..topic.len().min(TOPIC_NAME_MAX - end.len())])
+        format!("{}{suffix}", &topic[..topic.len().min(TOPIC_NAME_MAX - suffix.len())])
     };
     // The topic and the partition of each replica so far.
-    let mut taken = BTreeMap::new();
-    for stray in found.iter_mut().filter(|it| !it.has_place()) {
+    let mut used_names = BTreeMap::new();
+    for stray in planned.iter_mut().filter(|stray| !stray.has_place()) {
         let StrayReplica { name: topic, topic_id, index, .. } = &stray.replica;
         let is_free = |name: &String| {
-            let other = taken.iter().find(|((it, _), _)| it == name);
+            let other = used_names.iter().find(|((taken_name, _), _)| taken_name == name);
             image.topic_by_name(name).is_none()
                 && other.is_none_or(|(_, id)| id == topic_id)
-                && !taken.contains_key(&(name.clone(), *index))
+                && !used_names.contains_key(&(name.clone(), *index))
         };
-        let free = (0..NAMES_MAX).map(|attempt| name(topic, attempt)).find(is_free);
-        let free =
-            free.with_context(|| format!("all names for the records of {topic} are taken"))?;
-        taken.insert((free.clone(), *index), *topic_id);
-        stray.new_topic = Some(free);
+        let free_name = (0..NAMES_MAX).map(|attempt| name(topic, attempt)).find(is_free);
+        let free_name =
+            free_name.with_context(|| format!("all names for the records of {topic} are taken"))?;
+        used_names.insert((free_name.clone(), *index), *topic_id);
+        stray.new_topic = Some(free_name);
     }
     Ok(())
 }

@@ -20,11 +20,14 @@ fn check<T: std::fmt::Debug>(
     let mut bytes = Vec::new();
     put(&mut bytes, &value);
     assert_eq!(hex(&bytes), golden);
-    let back = take(&mut ByteReader(bytes.clone().into())).unwrap();
-    assert_eq!(format!("{back:?}"), format!("{value:?}"));
+    let decoded = take(&mut ByteReader(bytes.clone().into())).unwrap();
+    assert_eq!(format!("{decoded:?}"), format!("{value:?}"));
     for length in 0..bytes.len() {
-        let cut = Bytes::from(bytes[..length].to_vec());
-        assert!(take(&mut ByteReader(cut)).is_err(), "{length} bytes are taken for the whole");
+        let truncated = Bytes::from(bytes[..length].to_vec());
+        assert!(
+            take(&mut ByteReader(truncated)).is_err(),
+            "{length} bytes are taken for the whole"
+        );
     }
 }
 
@@ -32,7 +35,7 @@ const VOTE_HEX: &str = "0000000000000007000000000000000301";
 const ID_HEX: &str = "0100000000000000060000000000000008";
 
 #[test]
-fn requests_are_these_bytes_for_ever() {
+fn request_encoding_is_stable() {
     let vote = Vote::new_committed(7, 3);
     let entry = LogEntry { log_id: log_id(5, 9), payload: EntryPayload::Blank };
     let append = AppendEntriesRequest {
@@ -53,19 +56,19 @@ fn requests_are_these_bytes_for_ever() {
     check(request, put_vote_request, take_vote_request, &format!("{VOTE_HEX}{ID_HEX}01"));
     check(
         TransferLeaderRequest::new(vote, 2, Some(log_id(6, 8))),
-        put_hand_over,
-        take_hand_over,
+        put_transfer_request,
+        take_transfer_request,
         &format!("{VOTE_HEX}0000000000000002{ID_HEX}"),
     );
-    let address = PeerRequestHeader {
+    let header = PeerRequestHeader {
         cluster_id: "c".into(),
         from: ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) },
         to: ReplicaKey { node: 2, directory: Uuid::nil() },
     };
     check(
-        address,
-        put_address,
-        take_address,
+        header,
+        put_header,
+        take_header,
         "01000163\
          00000000000000010000000000000000000000000000000a\
          000000000000000200000000000000000000000000000000",
@@ -73,7 +76,7 @@ fn requests_are_these_bytes_for_ever() {
 }
 
 #[test]
-fn snapshot_steps_are_these_bytes_for_ever() {
+fn snapshot_step_encoding_is_stable() {
     let vote = Vote::new_committed(7, 3);
     let meta = SnapshotMeta {
         last_log_id: Some(log_id(6, 8)),
@@ -99,34 +102,34 @@ fn snapshot_steps_are_these_bytes_for_ever() {
 }
 
 #[test]
-fn answers_are_these_bytes_for_ever() {
+fn response_encoding_is_stable() {
     let vote = Vote::new_committed(7, 3);
-    let higher = AppendEntriesResponse::HigherVote(vote);
-    check(AppendEntriesResponse::Success, put_appended, take_appended, "00");
-    check(AppendEntriesResponse::Conflict, put_appended, take_appended, "01");
-    check(higher, put_appended, take_appended, &format!("02{VOTE_HEX}"));
+    let higher_vote = AppendEntriesResponse::HigherVote(vote);
+    check(AppendEntriesResponse::Success, put_append_response, take_append_response, "00");
+    check(AppendEntriesResponse::Conflict, put_append_response, take_append_response, "01");
+    check(higher_vote, put_append_response, take_append_response, &format!("02{VOTE_HEX}"));
     check(
         VoteResponse::new(vote, Some(log_id(6, 8)), true),
-        put_voted,
-        take_voted,
+        put_vote_response,
+        take_vote_response,
         &format!("{VOTE_HEX}01{ID_HEX}"),
     );
-    check(Ok(()), put_handed_over, take_handed_over, "00");
-    let hello = HelloResponse { empty: true, same_voters: false, alone: true };
+    check(Ok(()), put_transfer_response, take_transfer_response, "00");
+    let hello = HelloResponse { empty: true, same_voters: false, is_only_voter: true };
     check(hello, |out, hello| put_hello(out, *hello), take_hello, "010001");
     let formats = SupportedFormats { oldest: 1, newest: 3, written: 2 };
     check(formats, |out, formats| put_formats(out, *formats), take_formats, "010302");
     let identity = ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) };
-    let bytes = answer(PeerStatus::UnknownSender, identity, |_| {});
+    let bytes = encode_response(PeerStatus::UnknownSender, identity, |_| {});
     assert_eq!(hex(&bytes), "0300000000000000010000000000000000000000000000000a");
     let mut input = ByteReader(bytes);
-    assert_eq!(take_answer(&mut input).unwrap(), (PeerStatus::UnknownSender, identity));
+    assert_eq!(take_response_header(&mut input).unwrap(), (PeerStatus::UnknownSender, identity));
 }
 
 #[test]
-fn a_request_is_framed_as_kafka_frames_them() {
-    let frame = request(HELLO, version_of(HELLO), 5, |out| out.put_u8(9));
+fn requests_use_kafka_framing() {
+    let frame = encode_request(HELLO, version_of(HELLO), 5, |out| out.put_u8(9));
     assert_eq!(hex(&frame), "0000000b4e2500000000".to_owned() + "0005ffff09");
-    let frame = request(FORMATS, version_of(FORMATS), 5, |_| {});
+    let frame = encode_request(FORMATS, version_of(FORMATS), 5, |_| {});
     assert_eq!(hex(&frame), "0000000a4e2700010000".to_owned() + "0005ffff");
 }

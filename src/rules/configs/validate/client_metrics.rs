@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use super::each_value;
+use super::check_values;
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::CLIENT_METRICS;
 use crate::rules::configs::Overrides;
@@ -13,7 +13,7 @@ pub(super) fn check(name: &str, resulting: &Overrides<'_>) -> Result<(), Refusal
     if name.is_empty() {
         return Err(invalid_request("Subscription name can't be empty"));
     }
-    each_value(CLIENT_METRICS, resulting, |name| {
+    check_values(CLIENT_METRICS, resulting, |name| {
         invalid_request(format!("Unknown client metrics configuration: {name}"))
     })?;
     if let Some(Ok(interval)) = resulting.get("interval.ms").map(|text| text.trim().parse::<i32>())
@@ -50,17 +50,17 @@ fn is_client_pattern(pattern: &str) -> bool {
     CLIENT_ATTRIBUTES.contains(&attribute.trim())
         && !expression.is_empty()
         && !expression.contains('=')
-        && is_sound(expression.trim())
+        && is_valid_regex(expression.trim())
 }
 
 /// A simple syntax check of a regular expression: balanced brackets, valid quantifiers, ascending ranges.
 /// Brokers compile the expression with Java's own engine, so this finds common mistakes only. One of them is
 /// `{2,3}`, because the list of patterns is split at commas.
-fn is_sound(expression: &str) -> bool {
+fn is_valid_regex(expression: &str) -> bool {
     let (mut depth, mut repeatable) = (0_u32, false);
     let mut rest = expression.chars().peekable();
     while let Some(character) = rest.next() {
-        let is_sound = match character {
+        let is_valid = match character {
             '\\' => skip_escape(&mut rest),
             '[' => skip_class(&mut rest),
             '(' => {
@@ -78,13 +78,13 @@ fn is_sound(expression: &str) -> bool {
             '*' | '+' | '?' => repeatable,
             _ => true,
         };
-        if !is_sound {
+        if !is_valid {
             return false;
         }
         let repeats = matches!(character, '{' | '*' | '+' | '?');
         if repeats {
             // Makes the quantifier reluctant or possessive.
-            rest.next_if(|it| matches!(it, '?' | '+'));
+            rest.next_if(|c| matches!(c, '?' | '+'));
         }
         repeatable = !repeats && !matches!(character, '(' | '|');
     }
@@ -97,7 +97,7 @@ fn skip_escape(rest: &mut Peekable<Chars<'_>>) -> bool {
         return false;
     };
     if matches!(kind, 'p' | 'P' | 'x' | 'N' | 'b') && rest.next_if_eq(&'{').is_some() {
-        return rest.any(|it| it == '}');
+        return rest.any(|c| c == '}');
     }
     let digits = match kind {
         'x' => 2,
@@ -110,7 +110,7 @@ fn skip_escape(rest: &mut Peekable<Chars<'_>>) -> bool {
     if kind == 'Q' {
         // The quotation may also extend to the end of the expression.
         let mut before = kind;
-        rest.any(|it| std::mem::replace(&mut before, it) == '\\' && it == 'E');
+        rest.any(|c| std::mem::replace(&mut before, c) == '\\' && c == 'E');
     }
     true
 }
@@ -132,7 +132,7 @@ fn skip_class(rest: &mut Peekable<Chars<'_>>) -> bool {
             ']' if previous.is_some() => return true,
             '\\' if !skip_escape(rest) => return false,
             '\\' => NO_START,
-            '-' => match rest.next_if(|it| !matches!(it, '[' | ']' | '\\')) {
+            '-' => match rest.next_if(|c| !matches!(c, '[' | ']' | '\\')) {
                 Some(end) if previous > Some(end) => return false,
                 _ => NO_START,
             },

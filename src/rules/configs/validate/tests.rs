@@ -32,21 +32,21 @@ fn check(kind: ConfigKind, name: &str, settings: &str, expected: Expected<'_>) {
 }
 
 #[test]
-fn topics() {
+fn topic_configs_are_validated() {
     let check =
         |settings: &str, expected: Expected<'_>| check(ConfigKind::Topic, "t", settings, expected);
     let tiered = "file:remote.log.storage.system.enable=true remote.storage.enable=true";
-    let with = |more: &str| format!("{tiered} {more}");
+    let tiered_with = |extra: &str| format!("{tiered} {extra}");
     for settings in [
         "",
         "retention.ms=1 cleanup.policy=compact,delete min.insync.replicas=2",
         "min.compaction.lag.ms=5 max.compaction.lag.ms=5",
         "internal.segment.bytes=100",
         tiered,
-        &with("local.retention.ms=1 retention.ms=1 remote.log.copy.disable=true"),
-        &with("cleanup.policy="),
-        &with("remote.copy.lag.ms=1 retention.ms=1"),
-        &with("remote.copy.lag.bytes=1"),
+        &tiered_with("local.retention.ms=1 retention.ms=1 remote.log.copy.disable=true"),
+        &tiered_with("cleanup.policy="),
+        &tiered_with("remote.copy.lag.ms=1 retention.ms=1"),
+        &tiered_with("remote.copy.lag.bytes=1"),
         "remote.copy.lag.ms=700000000 errors.deadletterqueue.group.enable=true",
         "max.decompressed.message.bytes=2147483639",
         "was:remote.storage.enable=true remote.log.delete.on.disable=true",
@@ -62,30 +62,35 @@ fn topics() {
         ("max.compaction.lag.ms=5 all:log.cleaner.min.compaction.lag.ms=6", "(6) >"),
         ("remote.storage.enable=true", "Tiered Storage functionality is disabled"),
         ("was:remote.storage.enable=true", "without deleting remote data"),
-        (&with("cleanup.policy=compact"), "only supports topics with cleanup.policy=delete"),
+        (&tiered_with("cleanup.policy=compact"), "only supports topics with cleanup.policy=delete"),
         ("max.decompressed.message.bytes=2147483640", "Value must be no more than 2147483639"),
-        (&with("remote.copy.lag.ms=-2"), "Value must be at least -1"),
+        (&tiered_with("remote.copy.lag.ms=-2"), "Value must be at least -1"),
         (
-            &with("remote.copy.lag.ms=604800001"),
+            &tiered_with("remote.copy.lag.ms=604800001"),
             "remote.copy.lag.ms: Value must not exceed local.retention.ms (effective value: 604800000)",
         ),
         (
-            &with("remote.copy.lag.bytes=6 remote.copy.lag.ms=604800001 local.retention.bytes=5"),
+            &tiered_with(
+                "remote.copy.lag.bytes=6 remote.copy.lag.ms=604800001 local.retention.bytes=5",
+            ),
             "remote.copy.lag.bytes: Value must not exceed local.retention.bytes (effective value: 5)",
         ),
         (
-            &with("local.retention.ms=-1"),
+            &tiered_with("local.retention.ms=-1"),
             "must not be -1 as retention.ms value is set as 604800000",
         ),
-        (&with("local.retention.bytes=9 retention.bytes=8"), "not be more than retention.bytes"),
-        (&with("local.retention.ms=7 remote.log.copy.disable=true"), "the identical value"),
+        (
+            &tiered_with("local.retention.bytes=9 retention.bytes=8"),
+            "not be more than retention.bytes",
+        ),
+        (&tiered_with("local.retention.ms=7 remote.log.copy.disable=true"), "the identical value"),
     ] {
         check(settings, Some((InvalidConfig, text)));
     }
 }
 
 #[test]
-fn names_of_resources() {
+fn resource_names_are_validated() {
     check(ConfigKind::Topic, "", "", Some((InvalidRequest, "Default topic resources")));
     check(ConfigKind::Topic, "a b", "", Some((InvalidTopicException, "Topic name is invalid")));
     check(ConfigKind::Broker, "", "what.ever=x", None);
@@ -100,7 +105,7 @@ fn names_of_resources() {
 }
 
 #[test]
-fn client_metrics_subscriptions() {
+fn client_metrics_subscriptions_are_validated() {
     let check = |settings: &str, expected: Expected<'_>| {
         check(ConfigKind::ClientMetrics, "s", settings, expected)
     };
@@ -115,7 +120,7 @@ fn client_metrics_subscriptions() {
         check(&settings, Some((InvalidConfig, "Illegal client matching pattern")));
     }
     // Valid and invalid according to java.util.regex.Pattern.
-    for sound in [
+    for valid in [
         r"(?:app|web)-\d{4}.*?",
         r"a*+b?+c{2}?",
         r"(a+)+|^*",
@@ -134,19 +139,19 @@ fn client_metrics_subscriptions() {
         r"[\p{L}-.\x2D-9]",
         r"\Qa**b\E+",
     ] {
-        check(&format!("match=client_id={sound}"), None);
+        check(&format!("match=client_id={valid}"), None);
     }
-    for broken in [
+    for invalid in [
         "*", "a**", "a*?*", "a+?+", "(*a)", "a|*", "a{2}*", "(x", "x)", "a{", "a{x}", "a{2",
         "a{2,3}", "[a", "[]", "[^]", "[z-a]", "[a-z9-0]", r"a\", r"\p{L",
     ] {
-        let settings = format!("match=client_id={broken}");
+        let settings = format!("match=client_id={invalid}");
         check(&settings, Some((InvalidConfig, "Illegal client matching pattern")));
     }
 }
 
 #[test]
-fn groups() {
+fn group_configs_are_validated() {
     let check =
         |settings: &str, expected: Expected<'_>| check(ConfigKind::Group, "g", settings, expected);
     check("", None);

@@ -3,7 +3,7 @@
 //! Kafka checks all values at every change. YAKt checks only what the change affects: ZooKeeper or an older release may
 //! have stored a value that is invalid now, and it must not prevent a throttle or a shorter retention.
 
-use super::{each_value, is_true, number_of};
+use super::{check_values, is_true, resolve_number};
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::{TOPIC, find};
 use crate::rules::configs::{ConfigLayers, Overrides};
@@ -22,23 +22,23 @@ pub(super) fn check(
     check_topic_name(name)?;
     let mut changed = resulting.clone();
     changed.retain(|key, value| existing.get(key).copied() != Some(*value));
-    each_value(layers.topic_keys(), &changed, |name| {
+    check_values(layers.topic_keys(), &changed, |name| {
         invalid_config(format!("Unknown topic config name: {name}"))
     })?;
-    let number = |name: &str| number_of(TOPIC, name, resulting, layers);
-    let least = number("min.compaction.lag.ms");
-    let most = number("max.compaction.lag.ms");
+    let number = |name: &str| resolve_number(TOPIC, name, resulting, layers);
+    let min_lag = number("min.compaction.lag.ms");
+    let max_lag = number("max.compaction.lag.ms");
     let lags = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
-    if least > most && is_affected(&lags, existing, resulting) {
+    if min_lag > max_lag && is_affected(&lags, existing, resulting) {
         return Err(invalid_config(format!(
-            "conflict topic config setting min.compaction.lag.ms ({least}) > \
-             max.compaction.lag.ms ({most})"
+            "conflict topic config setting min.compaction.lag.ms ({min_lag}) > \
+             max.compaction.lag.ms ({max_lag})"
         )));
     }
     if is_set("remote.storage.enable", resulting) {
-        tiered(existing, resulting, layers)
+        check_tiered_storage(existing, resulting, layers)
     } else {
-        no_longer_tiered(existing, resulting)
+        check_tiered_storage_disabled(existing, resulting)
     }
 }
 
@@ -49,7 +49,7 @@ fn is_affected(keys: &[&str], existing: &Overrides<'_>, resulting: &Overrides<'_
 
 /// Checks a topic with tiered storage: the brokers must support it, and the local retention must not exceed
 /// the total retention.
-fn tiered(
+fn check_tiered_storage(
     existing: &Overrides<'_>,
     resulting: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
@@ -63,42 +63,42 @@ fn tiered(
              with remote log storage.",
         ));
     }
-    let policy = text_of("cleanup.policy", resulting, layers);
+    let policy = resolve_text("cleanup.policy", resulting, layers);
     if applies(&["cleanup.policy"]) && !matches!(policy.trim(), "" | "delete") {
         return Err(invalid_config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
              being an empty list.",
         ));
     }
-    let number = |name: &str| number_of(TOPIC, name, resulting, layers);
-    for (local_name, whole_name) in RETENTIONS {
-        let (local, whole) = (number(local_name), number(whole_name));
+    let number = |name: &str| resolve_number(TOPIC, name, resulting, layers);
+    for (local_name, total_name) in RETENTIONS {
+        let (local, total) = (number(local_name), number(total_name));
         // -2: the same as the total retention; -1: unlimited.
-        if local == -2 || !applies(&[local_name, whole_name]) {
+        if local == -2 || !applies(&[local_name, total_name]) {
             continue;
         }
-        if whole > -1 && local == -1 {
+        if total > -1 && local == -1 {
             return Err(invalid_config(format!(
                 "Invalid value -1 for configuration {local_name}: Value must not be -1 as \
-                 {whole_name} value is set as {whole}."
+                 {total_name} value is set as {total}."
             )));
         }
-        if whole > -1 && local > whole {
+        if total > -1 && local > total {
             return Err(invalid_config(format!(
                 "Invalid value {local} for configuration {local_name}: Value must not be more than \
-                 {whole_name} property value: {whole}"
+                 {total_name} property value: {total}"
             )));
         }
     }
-    for (lag_name, (local_name, whole_name)) in
+    for (lag_name, (local_name, total_name)) in
         ["remote.copy.lag.bytes", "remote.copy.lag.ms"].into_iter().zip(RETENTIONS)
     {
         let (lag, local) = (number(lag_name), number(local_name));
-        let effective = if local == -2 { number(whole_name) } else { local };
+        let effective = if local == -2 { number(total_name) } else { local };
         if lag > 0
             && effective >= 0
             && lag > effective
-            && applies(&[lag_name, local_name, whole_name])
+            && applies(&[lag_name, local_name, total_name])
         {
             return Err(invalid_config(format!(
                 "Invalid value {lag} for configuration {lag_name}: Value must not exceed {local_name} \
@@ -109,13 +109,13 @@ fn tiered(
     if !is_set("remote.log.copy.disable", resulting) {
         return Ok(());
     }
-    for (local_name, whole_name) in RETENTIONS {
-        let (local, whole) = (number(local_name), number(whole_name));
-        let keys = ["remote.log.copy.disable", local_name, whole_name];
-        if local != -2 && local != whole && applies(&keys) {
+    for (local_name, total_name) in RETENTIONS {
+        let (local, total) = (number(local_name), number(total_name));
+        let keys = ["remote.log.copy.disable", local_name, total_name];
+        if local != -2 && local != total && applies(&keys) {
             return Err(invalid_config(format!(
                 "When `remote.log.copy.disable` is set to true, the `{local_name}` and \
-                 `{whole_name}` must be set to the identical value because there will be no more \
+                 `{total_name}` must be set to the identical value because there will be no more \
                  logs copied to the remote storage."
             )));
         }
@@ -127,7 +127,10 @@ fn tiered(
 const RETENTIONS: [(&str, &str); 2] =
     [("local.retention.bytes", "retention.bytes"), ("local.retention.ms", "retention.ms")];
 
-fn no_longer_tiered(existing: &Overrides<'_>, resulting: &Overrides<'_>) -> Result<(), Refusal> {
+fn check_tiered_storage_disabled(
+    existing: &Overrides<'_>,
+    resulting: &Overrides<'_>,
+) -> Result<(), Refusal> {
     let was_tiered = is_set("remote.storage.enable", existing);
     if was_tiered && !is_set("remote.log.delete.on.disable", resulting) {
         return Err(invalid_config(
@@ -145,7 +148,7 @@ fn is_set(name: &str, settings: &Overrides<'_>) -> bool {
     settings.get(name).is_some_and(|text| is_true(text))
 }
 
-fn text_of(name: &str, resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> String {
-    let set = find(TOPIC, name).and_then(|key| layers.topic(key, resulting).value);
-    set.map(|text| text.into_owned()).unwrap_or_default()
+fn resolve_text(name: &str, resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> String {
+    let value = find(TOPIC, name).and_then(|key| layers.topic(key, resulting).value);
+    value.map(|text| text.into_owned()).unwrap_or_default()
 }

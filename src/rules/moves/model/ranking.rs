@@ -17,7 +17,7 @@ pub(super) struct Ranking {
 }
 
 impl ClusterModel<'_> {
-    /// Orders the destinations with at least this space by a measure, for [`Self::lightest`].
+    /// Orders the destinations with at least this space by a measure, for [`Self::least_loaded`].
     pub(in super::super) fn rank_by(&mut self, measure: Measure, space_min: u64) {
         let racks = vec![BTreeSet::new(); self.brokers.len()];
         self.ranking = Ranking { measure, space_min, racks, heads: BTreeSet::new() };
@@ -47,14 +47,16 @@ impl ClusterModel<'_> {
     /// The lowest load among the destinations that the replicas of this broker can reach.
     pub(in super::super) fn lowest_reachable_load(&self, from: u32) -> Option<u64> {
         match self.broker(from) {
-            it if it.is_rack_bound => self.ranking.racks[it.rack].first().map(|(load, _)| *load),
+            source if source.is_rack_bound => {
+                self.ranking.racks[source.rack].first().map(|(load, _)| *load)
+            }
             _ => self.lowest_load(),
         }
     }
 
     /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
     /// checks. At most `tries_max` brokers of each rack are tried.
-    pub(in super::super) fn lightest(
+    pub(in super::super) fn least_loaded(
         &self,
         partition: u32,
         mut limit: u64,
@@ -75,12 +77,12 @@ impl ClusterModel<'_> {
                 .iter()
                 .take(tries_max)
                 .take_while(|(load, _)| *load < limit);
-            let found = members.find(|(_, broker)| {
+            let candidate = members.find(|(_, broker)| {
                 !self.replicas(partition).contains(broker)
                     && self.fits(partition, *broker)
                     && is_broker_allowed(*broker)
             });
-            if let Some((load, broker)) = found {
+            if let Some((load, broker)) = candidate {
                 (limit, best) = (*load, Some(*broker));
             }
         }
@@ -89,11 +91,11 @@ impl ClusterModel<'_> {
 
     /// Adds a broker to the ranking if it belongs there, or removes it.
     pub(super) fn rank(&mut self, broker: u32, is_added: bool) {
-        let (it, ranking) = (&self.brokers[broker as usize], &mut self.ranking);
-        let Some(members) = ranking.racks.get_mut(it.rack) else { return };
+        let (state, ranking) = (&self.brokers[broker as usize], &mut self.ranking);
+        let Some(members) = ranking.racks.get_mut(state.rack) else { return };
         let (entry, head) =
-            ((it.loads[ranking.measure as usize], broker), members.first().copied());
-        if is_added && it.accepts && it.space.in_all >= ranking.space_min {
+            ((state.loads[ranking.measure as usize], broker), members.first().copied());
+        if is_added && state.accepts_replicas && state.space.in_all >= ranking.space_min {
             members.insert(entry);
         } else {
             members.remove(&entry);

@@ -20,58 +20,61 @@ fn report(id: i32, target: MigrationTarget, stage: MigrationStage, end: (i32, i6
     }
 }
 
-fn step(own: &VoterReport, others: [PeerState; 2]) -> MigrationStep {
-    let ids = (0..3).filter(|id| *id != own.node_id);
-    next_step(own, &ids.zip(others).collect::<Vec<_>>())
+fn step(local: &VoterReport, others: [PeerState; 2]) -> MigrationStep {
+    let ids = (0..3).filter(|id| *id != local.node_id);
+    next_step(local, &ids.zip(others).collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn waits(step: MigrationStep, expected: &str) {
-    assert!(matches!(&step, MigrationStep::Wait(why) if why.contains(expected)), "{step:?}");
+fn assert_waits(step: MigrationStep, expected: &str) {
+    assert!(matches!(&step, MigrationStep::Wait(reason) if reason.contains(expected)), "{step:?}");
 }
 
 #[test]
-fn the_latest_epoch_is_selected_before_the_longest_log() {
+fn latest_epoch_wins_over_longest_log() {
     let sealed = |id, end| report(id, Yakt, Sealed, end);
     let peer = |id, end| PeerState::Migrating(sealed(id, end));
     let others = || [peer(1, (4, 900)), peer(2, (5, 10))];
     assert_eq!(step(&sealed(0, (5, 11)), others()), MigrationStep::InstallOwnLog);
     assert_eq!(step(&sealed(0, (5, 10)), others()), MigrationStep::InstallOwnLog);
-    waits(step(&sealed(0, (5, 9)), others()), "controller 2 has the newest log");
+    assert_waits(step(&sealed(0, (5, 9)), others()), "controller 2 has the newest log");
 }
 
 #[test]
-fn a_minority_of_logs_is_not_sealed() {
+fn minority_of_logs_is_not_sealed() {
     let peer = |id, end| PeerState::Migrating(report(id, Yakt, Stopped, end));
-    let own = report(0, Yakt, Stopped, (1, 5));
-    assert_eq!(step(&own, [peer(1, (0, 0)), peer(2, (1, 5))]), MigrationStep::Seal);
-    waits(step(&own, [peer(1, (0, 0)), peer(2, (0, 0))]), "only 1 of 3 controllers have");
+    let local = report(0, Yakt, Stopped, (1, 5));
+    assert_eq!(step(&local, [peer(1, (0, 0)), peer(2, (1, 5))]), MigrationStep::Seal);
+    assert_waits(step(&local, [peer(1, (0, 0)), peer(2, (0, 0))]), "only 1 of 3 controllers have");
 }
 
 #[test]
-fn a_voter_of_another_migration_does_not_count() {
+fn voter_of_another_migration_is_not_counted() {
     let check = |change: fn(&mut VoterReport), expected| {
         let mut other = report(2, Yakt, Stopped, (1, 5));
         change(&mut other);
         let others = [report(1, Yakt, Stopped, (1, 5)), other].map(PeerState::Migrating);
-        waits(step(&report(0, Yakt, Stopped, (1, 5)), others), expected);
+        assert_waits(step(&report(0, Yakt, Stopped, (1, 5)), others), expected);
     };
-    check(|it| it.node_id = 1, "controller 2 has the same address as node 1");
-    check(|it| it.cluster_id.push('d'), "controller 2 belongs to cluster cd");
-    check(|it| it.voters.push(3), "controller 2 has other controller.quorum.voters");
-    check(|it| it.target = Kafka, "controller 2 migrates to Apache Kafka");
+    check(|report| report.node_id = 1, "controller 2 has the same address as node 1");
+    check(|report| report.cluster_id.push('d'), "controller 2 belongs to cluster cd");
+    check(|report| report.voters.push(3), "controller 2 has other controller.quorum.voters");
+    check(|report| report.target = Kafka, "controller 2 migrates to Apache Kafka");
 }
 
 #[test]
-fn only_an_empty_or_sealed_directory_joins_a_running_quorum() {
-    let silent = || PeerState::Unknown("timed out".to_owned());
-    let yakt = |has_log| [PeerState::Yakt { has_log }, silent()];
+fn only_empty_or_sealed_directory_joins_quorum() {
+    let unreachable = || PeerState::Unknown("timed out".to_owned());
+    let yakt = |has_log| [PeerState::Yakt { has_log }, unreachable()];
     assert_eq!(step(&report(0, Yakt, Stopped, (0, 0)), yakt(true)), MigrationStep::StartEmpty);
-    waits(step(&report(0, Yakt, Sealed, (1, 5)), yakt(false)), "controller 1 runs YAKt");
-    waits(step(&report(0, Yakt, Stopped, (1, 5)), yakt(true)), "controller 1 runs YAKt");
+    assert_waits(step(&report(0, Yakt, Sealed, (1, 5)), yakt(false)), "controller 1 runs YAKt");
+    assert_waits(step(&report(0, Yakt, Stopped, (1, 5)), yakt(true)), "controller 1 runs YAKt");
     let empty = report(0, Kafka, Stopped, (0, 0));
     assert_eq!(step(&empty, [PeerState::Kafka, PeerState::Kafka]), MigrationStep::StartEmpty);
-    waits(step(&empty, [PeerState::Kafka, silent()]), "controller 2 does not answer: timed out");
+    assert_waits(
+        step(&empty, [PeerState::Kafka, unreachable()]),
+        "controller 2 does not answer: timed out",
+    );
 }
 
 /// What is on the disk of a voter.
@@ -94,7 +97,7 @@ struct Model {
 }
 
 impl Model {
-    fn answer(&self, target: MigrationTarget, id: usize) -> PeerState {
+    fn peer_state(&self, target: MigrationTarget, id: usize) -> PeerState {
         let stage = match (self.disks[id], target) {
             (Disk::Old, _) => Stopped,
             (Disk::OldSealed, _) => Sealed,
@@ -109,24 +112,26 @@ impl Model {
     fn steps(&self, target: MigrationTarget) -> Vec<Self> {
         let mut next = Vec::new();
         for (id, choice) in (0..3).flat_map(|id| (0..9).map(move |choice| (id, choice))) {
-            let PeerState::Migrating(own) = self.answer(target, id) else { continue };
+            let PeerState::Migrating(local) = self.peer_state(target, id) else { continue };
             let others: Vec<_> = (0..3).filter(|other| *other != id).collect();
-            let answer = |other: usize, choice| match (choice, self.disks[other], target) {
-                (0, ..) => self.answer(target, other),
+            let observe = |other: usize, choice| match (choice, self.disks[other], target) {
+                (0, ..) => self.peer_state(target, other),
                 (1, Disk::Old, Yakt) => PeerState::Kafka,
                 (1, Disk::Old, Kafka) => PeerState::Yakt { has_log: true },
                 _ => PeerState::Unknown(String::new()),
             };
             let mut after = self.clone();
-            after.disks[id] =
-                match step(&own, [answer(others[0], choice % 3), answer(others[1], choice / 3)]) {
-                    MigrationStep::Wait(_) => continue,
-                    MigrationStep::Seal => Disk::OldSealed,
-                    MigrationStep::Export => Disk::OldExported,
-                    MigrationStep::InstallOwnLog => Disk::Converted(id),
-                    MigrationStep::Download(from) => Disk::Converted(from as usize),
-                    MigrationStep::StartEmpty => Disk::SetAside,
-                };
+            after.disks[id] = match step(
+                &local,
+                [observe(others[0], choice % 3), observe(others[1], choice / 3)],
+            ) {
+                MigrationStep::Wait(_) => continue,
+                MigrationStep::Seal => Disk::OldSealed,
+                MigrationStep::Export => Disk::OldExported,
+                MigrationStep::InstallOwnLog => Disk::Converted(id),
+                MigrationStep::Download(from) => Disk::Converted(from as usize),
+                MigrationStep::StartEmpty => Disk::SetAside,
+            };
             next.push(after);
         }
         next
@@ -146,11 +151,11 @@ impl Model {
 }
 
 #[test]
-fn in_every_order_one_log_with_all_committed_records_is_converted() {
+fn every_order_converts_one_complete_log() {
     for target in [Yakt, Kafka] {
-        let mut open = vec![Model { disks: [Disk::Old; 3], ends: [1; 3], committed: 1 }];
+        let mut pending = vec![Model { disks: [Disk::Old; 3], ends: [1; 3], committed: 1 }];
         let mut seen = BTreeSet::new();
-        while let Some(model) = open.pop() {
+        while let Some(model) = pending.pop() {
             if !seen.insert(model.clone()) {
                 continue;
             }
@@ -168,7 +173,7 @@ fn in_every_order_one_log_with_all_committed_records_is_converted() {
             let steps = model.steps(target);
             let is_done = |disk: &Disk| matches!(disk, Disk::Converted(_) | Disk::SetAside);
             assert!(!steps.is_empty() || model.disks.iter().all(is_done), "stuck: {model:?}");
-            open.extend(steps.into_iter().chain(model.commits()));
+            pending.extend(steps.into_iter().chain(model.commits()));
         }
         assert!(seen.len() > 100, "{}", seen.len());
     }

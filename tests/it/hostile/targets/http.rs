@@ -32,13 +32,13 @@ use yakt::security::TokenValidator;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, RandomSource, SystemClock};
 
-use super::{IMAGE, check_records, in_ctx};
+use super::{IMAGE, check_records, with_ctx};
 
 /// One request: method and path in a first line, as in `POST /create_topic`, then the body.
 pub(super) fn request(bytes: &[u8]) {
     let Some(request) = parse(bytes) else { return };
     let (runtime, router) = &*NODE;
-    let _within = runtime.enter();
+    let _guard = runtime.enter();
     // A request that waits for changes or for its own thread is not awaited.
     let Some(Ok(response)) = router.clone().oneshot(request).now_or_never() else {
         return;
@@ -47,7 +47,7 @@ pub(super) fn request(bytes: &[u8]) {
     assert_ne!(parts.status, StatusCode::INTERNAL_SERVER_ERROR);
     let body = axum::body::to_bytes(body, usize::MAX).now_or_never();
     let is_json =
-        parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/json");
+        parts.headers.get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json");
     if is_json && let Some(Ok(body)) = body {
         serde_json::from_slice::<Value>(&body).expect("what claims to be JSON is");
     }
@@ -83,19 +83,19 @@ fn context() -> HttpContext {
     let published = PublishedState { image: IMAGE.clone(), quorum, ..PublishedState::default() };
     let (_, published) = watch::channel(Arc::new(published));
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let feed = FetchServer::new(published.clone(), Arc::clone(&clock), "a cluster", 2_000);
-    let (mailbox, settings) = (nobody(&settings), Arc::new(settings));
+    let fetch_server = FetchServer::new(published.clone(), Arc::clone(&clock), "a cluster", 2_000);
+    let (mailbox, settings) = (idle_controller(&settings), Arc::new(settings));
     let leader = LeaderRouter {
         moves: MoveService::new(Arc::clone(&clock), None),
         published: published.clone(),
         mailbox: Arc::new(mailbox.clone()),
-        quorum: Arc::new(Elsewhere),
-        remote_leader: Arc::new(Elsewhere),
+        quorum: Arc::new(Stub),
+        remote_leader: Arc::new(Stub),
         settings: Arc::clone(&settings),
     };
     let metrics = Arc::new(Metrics::default());
     let health = Arc::new(HealthMonitor::new(
-        feed.clone(),
+        fetch_server.clone(),
         published.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
@@ -103,10 +103,10 @@ fn context() -> HttpContext {
     ));
     HttpContext {
         published,
-        feed,
+        feed: fetch_server,
         leader,
         mailbox,
-        snapshots: Arc::new(Elsewhere),
+        snapshots: Arc::new(Stub),
         settings,
         clock,
         metrics,
@@ -115,24 +115,24 @@ fn context() -> HttpContext {
 }
 
 /// A mailbox that is never emptied: this node does not lead.
-fn nobody(settings: &Settings) -> ControllerHandle {
-    let core =
+fn idle_controller(settings: &Settings) -> ControllerHandle {
+    let controller =
         QuorumController::new(Arc::new(settings.clone()), Vec::new(), RandomSource::seeded(1));
     let (_, events) = mpsc::unbounded_channel();
     let clock = Arc::new(SystemClock::new());
-    let (_, handle) = ControllerLoop::new(core, clock, Arc::new(Elsewhere), events);
+    let (_, handle) = ControllerLoop::new(controller, clock, Arc::new(Stub), events);
     handle
 }
 
 /// Everything that this node is not.
-struct Elsewhere;
+struct Stub;
 
-impl RemoteLeader for Elsewhere {
+impl RemoteLeader for Stub {
     fn send(&self, _key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
-        let passed: Value = serde_json::from_slice(&body).expect("a follower sends JSON");
+        let forwarded: Value = serde_json::from_slice(&body).expect("a follower sends JSON");
         let change: YaktRequest =
-            serde_json::from_value(passed["change"].clone()).expect("the leader can read it");
-        in_ctx(0, |ctx| {
+            serde_json::from_value(forwarded["change"].clone()).expect("the leader can read it");
+        with_ctx(0, |ctx| {
             if let Ok(decision) = AnyWriteRequest::decide(&change, ctx) {
                 check_records(&decision.records);
             }
@@ -141,19 +141,19 @@ impl RemoteLeader for Elsewhere {
     }
 }
 
-impl AsyncApiHandler for Elsewhere {
+impl AsyncApiHandler for Stub {
     fn serve(&self, _: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         Box::pin(async { None })
     }
 }
 
-impl SnapshotMaker for Elsewhere {
+impl SnapshotMaker for Stub {
     fn make(&self) -> BoxedFuture<Result<SnapshotId, Refusal>> {
         Box::pin(async { Err(refusal::not_controller(None)) })
     }
 }
 
-impl RaftClient for Elsewhere {
+impl RaftClient for Stub {
     fn propose(&self, _: Proposal) {}
     fn barrier(&self, _: Epoch) {}
     fn resign(&self, _: Epoch) {}

@@ -42,20 +42,22 @@ const KEY: &[u8] = br#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#;
 const NOW: ClockReading = ClockReading { wall: 1_000_000_000, ticks: Ticks(0) };
 
 static KEYS: LazyLock<Arc<SaslKeys>> = LazyLock::new(|| {
-    let given = LISTENER.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-    Arc::new(SaslKeys::read(&PerListenerKeys::new(&given.collect(), "C"), true).expect("valid"))
+    let properties = LISTENER.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    Arc::new(
+        SaslKeys::read(&PerListenerKeys::new(&properties.collect(), "C"), true).expect("valid"),
+    )
 });
 static COMMON: LazyLock<Arc<SaslSharedState>> =
-    LazyLock::new(|| Arc::new(SaslSharedState::new(Box::new(Anybody), "cluster", [7; 32])));
+    LazyLock::new(|| Arc::new(SaslSharedState::new(Box::new(StubHandler), "cluster", [7; 32])));
 static SIGNING_KEYS: LazyLock<Arc<SigningKeys>> = LazyLock::new(|| {
     let keys = SigningKeys::default();
     keys.replace(KEY).expect("valid");
     Arc::new(keys)
 });
 
-struct Anybody;
+struct StubHandler;
 
-impl PreAuthHandler for Anybody {
+impl PreAuthHandler for StubHandler {
     fn api_versions(&self, head: &RequestFrameHeader, _: Bytes) -> Option<Bytes> {
         let code = if head.version > 4 { [0, 35] } else { [0, 0] };
         Some([&head.correlation_id.to_be_bytes()[..], &code].concat().into())
@@ -68,22 +70,22 @@ pub(super) fn server(bytes: &[u8]) {
         SaslServer::new(Arc::clone(&KEYS), Arc::clone(&COMMON))
             .with_signing_keys(Some(Arc::clone(&SIGNING_KEYS)))
     };
-    let (mut server, mut inbox) = (new(), FrameBuffer::default());
-    inbox.extend(bytes);
-    while let Ok(Some(frame)) = inbox.next_frame(usize::MAX) {
-        if !goes_on(&mut server, frame) {
+    let (mut server, mut buffer) = (new(), FrameBuffer::default());
+    buffer.extend(bytes);
+    while let Ok(Some(frame)) = buffer.next_frame(usize::MAX) {
+        if !handle_frame(&mut server, frame) {
             break;
         }
     }
     for mechanism in Mechanism::ALL {
         let mut server = new();
-        assert!(goes_on(&mut server, choice(mechanism)));
-        goes_on(&mut server, Bytes::copy_from_slice(bytes));
+        assert!(handle_frame(&mut server, handshake_frame(mechanism)));
+        handle_frame(&mut server, Bytes::copy_from_slice(bytes));
         // What follows a challenge.
         let mut server = new();
-        assert!(goes_on(&mut server, choice(mechanism)));
-        if goes_on(&mut server, Bytes::from_static(b"n,,n=c,r=x")) {
-            goes_on(&mut server, Bytes::copy_from_slice(bytes));
+        assert!(handle_frame(&mut server, handshake_frame(mechanism)));
+        if handle_frame(&mut server, Bytes::from_static(b"n,,n=c,r=x")) {
+            handle_frame(&mut server, Bytes::copy_from_slice(bytes));
         }
     }
     // What an identity provider may answer.
@@ -93,7 +95,7 @@ pub(super) fn server(bytes: &[u8]) {
 }
 
 /// Whether the connection does.
-fn goes_on(server: &mut SaslServer, frame: Bytes) -> bool {
+fn handle_frame(server: &mut SaslServer, frame: Bytes) -> bool {
     let key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
     if server.expected_frame(key, NOW.ticks) != ExpectedFrame::Login {
         return true;
@@ -101,8 +103,8 @@ fn goes_on(server: &mut SaslServer, frame: Bytes) -> bool {
     let users = ImageCredentials { image: &IMAGE, secret_key: None };
     match server.take(frame, &users, NOW) {
         SaslServerStep::Send(_) | SaslServerStep::Again => true,
-        SaslServerStep::Authenticated(_, who) => {
-            assert_eq!(who.principal, "User:c", "nobody else has a password");
+        SaslServerStep::Authenticated(_, identity) => {
+            assert_eq!(identity.principal, "User:c", "nobody else has a password");
             true
         }
         SaslServerStep::Close(ending) => {
@@ -114,7 +116,7 @@ fn goes_on(server: &mut SaslServer, frame: Bytes) -> bool {
 }
 
 /// SaslHandshake v0: tokens come without headers then.
-fn choice(mechanism: Mechanism) -> Bytes {
+fn handshake_frame(mechanism: Mechanism) -> Bytes {
     let mut frame = BytesMut::from(&[0, 17, 0, 0, 0, 0, 0, 1, 0xff, 0xff][..]);
     frame.put_i16(mechanism.name().len() as i16);
     frame.extend_from_slice(mechanism.name().as_bytes());
@@ -123,19 +125,22 @@ fn choice(mechanism: Mechanism) -> Bytes {
 
 /// The bytes as the answer to each step of a controller's login, behind the right correlation id.
 pub(super) fn client(bytes: &[u8]) {
-    const CHOSEN: &[u8] = &[0, 0, 0, 0, 0, 0];
-    for answers in [&[bytes][..], &[CHOSEN, bytes]] {
+    const HANDSHAKE_RESPONSE: &[u8] = &[0, 0, 0, 0, 0, 0];
+    for responses in [&[bytes][..], &[HANDSHAKE_RESPONSE, bytes]] {
         let mut client = SaslClient::new(&KEYS, [7; 32]).expect("it dials");
         client.begin();
-        for answer in answers {
-            let answer = [&client.correlation.to_be_bytes()[..], answer].concat();
-            match client.next(answer.into()) {
+        for response in responses {
+            let response = [&client.correlation.to_be_bytes()[..], response].concat();
+            match client.next(response.into()) {
                 Ok(SaslClientStep::Send(_)) => {}
                 Ok(SaslClientStep::Authenticated { .. }) => {
                     panic!("nobody has proved that he knows the password")
                 }
-                Err(why) => {
-                    assert!(why.len() < 4_000 && !why.contains(char::is_control), "{why:?}");
+                Err(reason) => {
+                    assert!(
+                        reason.len() < 4_000 && !reason.contains(char::is_control),
+                        "{reason:?}"
+                    );
                     break;
                 }
             }
@@ -152,6 +157,6 @@ pub(super) fn jaas(bytes: &[u8]) {
     };
     let options = entry.options().map(|(key, value)| format!("{}={}", quoted(key), quoted(value)));
     let options = options.collect::<Vec<_>>().join(" ");
-    let again = format!("{} required {options};", quoted(&entry.module));
-    assert_eq!(JaasEntry::parse(&again).as_ref(), Ok(&entry), "{again}");
+    let rendered = format!("{} required {options};", quoted(&entry.module));
+    assert_eq!(JaasEntry::parse(&rendered).as_ref(), Ok(&entry), "{rendered}");
 }

@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// The broker closes its heartbeat connection, as after a request timeout, and connects again.
-    pub(super) fn give_up_heartbeat(&mut self, index: usize) {
+    pub(super) fn time_out_heartbeat(&mut self, index: usize) {
         if self.brokers[index].running(self.now_ms).is_some() {
             self.close_heartbeat_connection(index);
             self.brokers[index].next_request_ms = self.now_ms + RETRY_MS;
@@ -205,8 +205,8 @@ impl Cluster {
             .with_broker_epoch(epoch)
             .with_current_metadata_offset(offset)
             .with_want_shut_down(broker.is_stopping);
-        let seen = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
-        self.step(ControllerEvent::Heartbeats(vec![seen]));
+        let seen_heartbeat = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
+        self.step(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
         let Some(response) = self.send(erase(request), 1) else { return };
         let response = response.downcast::<BrokerHeartbeatResponse>().unwrap();
         let broker = &mut self.brokers[index];

@@ -85,11 +85,10 @@ impl Checks {
 
     /// The causes of losses in partitions that lost fewer records in the other run.
     pub(super) fn losses_beyond(&self, other: &Self) -> BTreeSet<LossCause> {
-        let lost = |partition: &PartitionHistory| partition.losses.values().sum::<usize>();
-        let worse = self
-            .partitions
-            .iter()
-            .filter(|(key, partition)| lost(partition) > other.partitions.get(key).map_or(0, lost));
+        let lost_count = |partition: &PartitionHistory| partition.losses.values().sum::<usize>();
+        let worse = self.partitions.iter().filter(|(key, partition)| {
+            lost_count(partition) > other.partitions.get(key).map_or(0, lost_count)
+        });
         worse.flat_map(|(_, partition)| partition.losses.keys().copied()).collect()
     }
 }
@@ -98,30 +97,32 @@ impl Cluster {
     /// Checks the log of the current leader, before any follower truncates to it.
     pub(super) fn check_leader(&mut self, leader: usize, key: PartitionKey) {
         let history = self.checks.partitions.entry(key).or_default();
-        let kept_by = |broker: &Broker| {
+        let retained_by = |broker: &Broker| {
             broker.disk.logs.get(&key).map_or(0, |log| common_prefix(&history.acknowledged, log))
         };
-        let kept = kept_by(&self.brokers[leader]);
-        let lost = history.acknowledged.len() - kept;
+        let retained = retained_by(&self.brokers[leader]);
+        let lost_count = history.acknowledged.len() - retained;
         let partition = self.image.partition(key.0, key.1).expect("the leader is current");
-        if lost > 0 {
+        if lost_count > 0 {
             let mut replicas =
                 self.brokers.iter().filter(|broker| partition.replicas().contains(&broker.id));
-            let cause = if replicas.all(|broker| kept_by(broker) <= kept) {
+            let cause = if replicas.all(|broker| retained_by(broker) <= retained) {
                 Some(LossCause::AllCopiesLost)
             } else {
                 history.cause.filter(|_| history.last_isr == [self.brokers[leader].id])
             };
             if cause.is_none() {
                 let text = format!(
-                    "at {} ms {} loses {lost} records under broker {leader}",
+                    "at {} ms {} loses {lost_count} records under broker {leader}",
                     self.now_ms,
                     name(partition)
                 );
                 self.checks.violations.push((Invariant::RecordsSurvive, text));
             }
-            cause.into_iter().for_each(|cause| *history.losses.entry(cause).or_default() += lost);
-            history.acknowledged.truncate(kept);
+            cause
+                .into_iter()
+                .for_each(|cause| *history.losses.entry(cause).or_default() += lost_count);
+            history.acknowledged.truncate(retained);
         }
         history.last_isr = partition.isr().to_vec();
         if self.brokers[leader].failed_at_ms.is_none() {
@@ -159,9 +160,9 @@ impl Cluster {
                 if is_replaced { "replaced" } else { "fenced" }
             ));
             let broker = &self.brokers[old.id.0 as usize];
-            let lives =
+            let is_alive =
                 broker.process.as_ref().is_some_and(|process| process.epoch == Some(old.epoch));
-            if lives && !broker.is_stopping && self.has_session(broker) {
+            if is_alive && !broker.is_stopping && self.has_session(broker) {
                 let text = format!("at {} ms broker {} loses its session", self.now_ms, old.id.0);
                 self.checks.violations.push((Invariant::LivingBrokerKeepsSession, text));
             }
@@ -185,13 +186,13 @@ impl Cluster {
             history.last_isr = isr;
             history.cause = Some(LossCause::LastReplicaToFail);
         } else if !isr.is_empty() && isr.iter().all(|replica| history.last_isr.contains(replica)) {
-            for left in history.last_isr.iter().filter(|replica| !isr.contains(replica)) {
-                let cause = self.cause_of_departure(*left, partition);
+            for departed in history.last_isr.iter().filter(|replica| !isr.contains(replica)) {
+                let cause = self.cause_of_departure(*departed, partition);
                 if cause.is_none() {
                     let text = format!(
                         "at {} ms broker {} leaves {} to {isr:?}",
                         self.now_ms,
-                        left.0,
+                        departed.0,
                         name(partition)
                     );
                     self.checks.violations.push((Invariant::FailureOrder, text));
@@ -206,17 +207,17 @@ impl Cluster {
     /// Why this broker may leave the ISR to the remaining members. `None` if it would not in Kafka.
     fn cause_of_departure(
         &self,
-        left: BrokerId,
+        departed: BrokerId,
         partition: PartitionView<'_>,
     ) -> Option<LossCause> {
         let failed_at_ms =
             |id: &BrokerId| self.brokers[id.0 as usize].failed_at_ms.unwrap_or(self.now_ms);
         let others_failed_at_ms = partition.isr().iter().map(failed_at_ms).max()?;
-        let later_by_ms = failed_at_ms(&left) - others_failed_at_ms;
-        let broker = &self.brokers[left.0 as usize];
+        let later_by_ms = failed_at_ms(&departed) - others_failed_at_ms;
+        let broker = &self.brokers[departed.0 as usize];
         if later_by_ms <= 0 {
             Some(LossCause::LastReplicaToFail)
-        } else if broker.is_stopping || !partition.replicas().contains(&left) {
+        } else if broker.is_stopping || !partition.replicas().contains(&departed) {
             Some(LossCause::OrderlyDeparture)
         } else if self.has_session(broker) {
             None

@@ -135,11 +135,10 @@ impl Cluster {
             produced: 0,
             history: Vec::new(),
         };
-        let is_elr =
-            |record: &Record| matches!(record, Record::FeatureLevel(it) if it.name == ELR_VERSION);
-        let mut seeds = crate::seeds();
-        seeds.retain(|record| schedule.has_elr || !is_elr(record));
-        cluster.elect_controller(seeds);
+        let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
+        let mut bootstrap_records = crate::bootstrap_records();
+        bootstrap_records.retain(|record| schedule.has_elr || !is_elr(record));
+        cluster.elect_controller(bootstrap_records);
         assert_eq!(cluster.image.features().elr_enabled(), schedule.has_elr);
         for (broker, phase_ms) in schedule.heartbeat_phases_ms.into_iter().enumerate() {
             cluster.run_broker(broker);
@@ -167,10 +166,11 @@ impl Cluster {
         assert!(self.image.topic_by_name(name).is_some(), "{name} is created");
     }
 
-    fn elect_controller(&mut self, seeds: Vec<Record>) {
+    fn elect_controller(&mut self, bootstrap_records: Vec<Record>) {
         self.controller_epoch += 1;
         let random = RandomSource::seeded(self.controller_epoch as u64);
-        self.controller = Some(QuorumController::new(Arc::clone(&self.settings), seeds, random));
+        self.controller =
+            Some(QuorumController::new(Arc::clone(&self.settings), bootstrap_records, random));
         self.step(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter(0)])));
         let leading =
             QuorumEvent::Leading { epoch: self.controller_epoch, image: self.image.clone() };
@@ -192,7 +192,7 @@ impl Cluster {
             Fault::Firewall => self.brokers[broker].resets_until_ms = until_ms,
             Fault::LaterFirewallRule => {
                 self.brokers[broker].refuses_until_ms = until_ms;
-                self.give_up_heartbeat(broker);
+                self.time_out_heartbeat(broker);
             }
             Fault::ReplicationFactor => self.operator.factor.begin(broker),
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
@@ -225,7 +225,7 @@ impl Cluster {
         while self.now_ms < end_ms {
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
             let deadlines = [
-                wake_at.map(|at| (at.0 + 999) / 1000),
+                wake_at.map(|deadline| (deadline.0 + 999) / 1000),
                 self.connections.next_probe_ms(),
                 Some(self.elected_at_ms).filter(|_| self.controller.is_none()),
                 self.brokers.iter().map(|broker| broker.next_action_ms()).min(),
@@ -240,7 +240,7 @@ impl Cluster {
             self.probe_listeners();
             self.fetch_metadata();
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
-            if wake_at.is_some_and(|at| at <= self.ticks()) {
+            if wake_at.is_some_and(|deadline| deadline <= self.ticks()) {
                 self.step(ControllerEvent::Tick);
             }
             if self.now_ms % ROUND_MS == 0 {
@@ -262,8 +262,9 @@ impl Cluster {
             (!is_settled).then(|| "an election or an operation is not complete".to_owned());
         unhealthy.or(unsettled).or_else(|| {
             let mut partitions = self.image.partitions();
-            let partition =
-                partitions.find(|it| it.leader().is_none() || it.isr().len() < it.replicas().len());
+            let partition = partitions.find(|partition| {
+                partition.leader().is_none() || partition.isr().len() < partition.replicas().len()
+            });
             partition.map(|partition| format!("{partition:?} is not in sync"))
         })
     }

@@ -73,12 +73,12 @@ impl Cluster {
     /// With FIN or with a reset: the controller does not distinguish them.
     pub(super) fn close_heartbeat_connection(&mut self, index: usize) {
         let Some(epoch) = self.connections.brokers[index].heartbeat.take() else { return };
-        let (broker, at) = (self.brokers[index].id, self.ticks());
+        let (broker, closed_at) = (self.brokers[index].id, self.ticks());
         if self.has_defect(Defect::TrustsRefusals) {
-            self.connections.rules.close_idle(broker, epoch, at);
+            self.connections.rules.close_idle(broker, epoch, closed_at);
         }
-        if self.connections.rules.close(broker, epoch, true, at) {
-            let suspect = DisconnectedBroker { broker, epoch, at, refuses: false };
+        if self.connections.rules.close(broker, epoch, true, closed_at) {
+            let suspect = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
             self.connections.suspects.push_back(suspect);
             self.step(ControllerEvent::Disconnected(suspect));
         }
@@ -88,11 +88,11 @@ impl Cluster {
         while self.connections.next_probe_ms().is_some_and(|at_ms| at_ms <= self.now_ms)
             && let Some(suspect) = self.connections.suspects.pop_front()
         {
-            let DisconnectedBroker { broker, epoch, at, .. } = suspect;
+            let DisconnectedBroker { broker, epoch, at: closed_at, .. } = suspect;
             match self.accepts_connections(broker.0 as usize) {
-                Some(true) => self.connections.rules.forget_live_broker(broker, epoch, at),
+                Some(true) => self.connections.rules.forget_live_broker(broker, epoch, closed_at),
                 Some(false)
-                    if self.connections.rules.has_ended(broker, epoch, at, self.ticks()) =>
+                    if self.connections.rules.has_ended(broker, epoch, closed_at, self.ticks()) =>
                 {
                     self.step(ControllerEvent::Disconnected(DisconnectedBroker {
                         refuses: true,

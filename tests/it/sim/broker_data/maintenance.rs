@@ -78,7 +78,7 @@ impl Cluster {
             is_command: true,
         };
         let response = self.send(Box::new(YaktRequest::Maintenance(request)), 0);
-        let response = response.map(|it| *it.downcast::<YaktResponse>().unwrap());
+        let response = response.map(|response| *response.downcast::<YaktResponse>().unwrap());
         let is_accepted = matches!(response, Some(YaktResponse::Liveness(_)));
         self.log(format!("{action:?} of broker {}: {is_accepted}", broker.0));
         is_accepted
@@ -95,7 +95,9 @@ impl Cluster {
         }
         let demotions = Demotions::of(&self.image);
         let partitions = self.image.partitions();
-        for partition in partitions.filter(|it| it.leader().is_some() && it.is_in_sync(broker)) {
+        for partition in partitions
+            .filter(|partition| partition.leader().is_some() && partition.is_in_sync(broker))
+        {
             let topic = TOPICS.iter().find(|topic| topic.0 == partition.topic_name()).unwrap();
             let required = topic.1.parse::<usize>().unwrap().min(partition.replica_count() - 1);
             if partition.isr().iter().filter(|id| !demotions.is_demoted(**id)).count() < required {
@@ -112,7 +114,7 @@ impl Cluster {
         let image = self.image.clone();
         let demotions = Demotions::of(&image);
         for partition in image.partitions() {
-            let Some(leader) = partition.leader().filter(|it| demotions.is_demoted(*it)) else {
+            let Some(leader) = partition.leader().filter(|id| demotions.is_demoted(*id)) else {
                 continue;
             };
             for other in successors(&image, partition) {
@@ -120,8 +122,9 @@ impl Cluster {
                     continue;
                 }
                 let key = (key_of(partition), leader, other);
-                let since_ms =
-                    before.get(&key).map_or(self.now_ms, |it| self.elected_at_ms.max(*it));
+                let since_ms = before
+                    .get(&key)
+                    .map_or(self.now_ms, |since_ms| self.elected_at_ms.max(*since_ms));
                 self.maintenance.overdue_since_ms.insert(key, since_ms);
                 let last_heartbeat_ms = self.brokers[other.0 as usize].last_heartbeat_ms;
                 if last_heartbeat_ms - since_ms > TRANSFER_MS_MAX {
@@ -135,7 +138,7 @@ impl Cluster {
 
     /// Checks the new leader of a partition, if it has one.
     pub(super) fn check_election(&mut self, old: PartitionView<'_>, new: PartitionView<'_>) {
-        let Some(leader) = new.leader().filter(|it| Some(*it) != old.leader()) else { return };
+        let Some(leader) = new.leader().filter(|id| Some(*id) != old.leader()) else { return };
         let text = || format!("at {} ms {old:?} becomes {new:?}", self.now_ms);
         let is_safe = old.is_in_sync(leader)
             || self.checks.is_leader_changing_isr
@@ -161,7 +164,7 @@ fn successors(image: &Image, partition: PartitionView<'_>) -> Vec<BrokerId> {
     isr.retain(|id| {
         let directory = partition.to_owned().directory(*id);
         let is_usable = image.broker(*id).is_some_and(|broker| {
-            broker.is_active() && directory.is_some_and(|it| broker.log_dirs.contains(&it))
+            broker.is_active() && directory.is_some_and(|dir| broker.log_dirs.contains(&dir))
         });
         is_usable && !Demotions::of(image).is_demoted(*id)
     });

@@ -52,7 +52,7 @@ struct Comparison {
 fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
     let mut comparison = Comparison::default();
     for schedule in schedules {
-        let [with, without] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
+        let [enabled, disabled] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
             let cluster = Cluster::run(&schedule, variant);
             let violation = cluster.checks.violations.first();
             assert!(
@@ -64,12 +64,12 @@ fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
             cluster.checks
         });
         comparison.schedules += 1;
-        comparison.acknowledged += with.acknowledged();
-        comparison.early_fences += with.early_fences;
-        for cause in with.losses_beyond(&without) {
+        comparison.acknowledged += enabled.acknowledged();
+        comparison.early_fences += enabled.early_fences;
+        for cause in enabled.losses_beyond(&disabled) {
             *comparison.more_with_detection.entry(cause).or_default() += 1;
         }
-        for cause in without.losses_beyond(&with) {
+        for cause in disabled.losses_beyond(&enabled) {
             *comparison.more_without_detection.entry(cause).or_default() += 1;
         }
     }
@@ -101,7 +101,7 @@ fn up_to_five_faults_violate_no_invariant() {
 }
 
 #[test]
-fn a_single_crash_is_fenced_within_half_a_second() {
+fn single_crash_is_fenced_within_half_a_second() {
     for round in 0..8 {
         let schedule = Schedule::single(round, Fault::Crash);
         let checks = Cluster::run(&schedule, Variant::Product).checks;
@@ -111,7 +111,7 @@ fn a_single_crash_is_fenced_within_half_a_second() {
 }
 
 #[test]
-fn the_invariants_find_each_defect() {
+fn invariants_detect_each_defect() {
     let expected = [
         (Defect::FencesWithoutProof, Fault::HostReplaced, Invariant::RecordsSurvive),
         (Defect::CreditsFetchesById, Fault::HostReplaced, Invariant::FailureOrder),

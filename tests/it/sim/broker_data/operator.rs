@@ -31,7 +31,7 @@ const START_DELAY_MS: i64 = 1_000;
 #[derive(Default)]
 pub(super) struct Operator {
     /// The broker to decommission. Only one can go, because a topic has three replicas.
-    leaving: Option<BrokerId>,
+    decommissioned: Option<BrokerId>,
     is_decommission_stored: bool,
     scheduler: MoveScheduler,
     pub(super) factor: FactorRequest,
@@ -45,7 +45,7 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn decommission(&mut self, broker: usize) {
-        self.leaving.get_or_insert(BrokerId(broker as i32));
+        self.decommissioned.get_or_insert(BrokerId(broker as i32));
     }
 
     pub(super) fn delete_and_restore(&mut self, restore_at_ms: i64) {
@@ -60,7 +60,7 @@ impl Operator {
     pub(super) fn is_done(&self) -> bool {
         self.restore_at_ms.is_none()
             && self.factor.is_done()
-            && self.leaving.is_none_or(|broker| self.reported_empty.contains_key(&broker))
+            && self.decommissioned.is_none_or(|broker| self.reported_empty.contains_key(&broker))
     }
 }
 
@@ -71,7 +71,7 @@ impl Cluster {
             return;
         }
         self.run_factor_change();
-        if let Some(broker) = self.operator.leaving {
+        if let Some(broker) = self.operator.decommissioned {
             self.run_decommission(broker);
         }
         let Some(restore_at_ms) = self.operator.restore_at_ms else { return };
@@ -107,7 +107,9 @@ impl Cluster {
             self.request_moves(MovesAction::CancelDecommission(brokers));
         }
         let (round, report) = self.next_round_of_moves();
-        for empty in report.brokers.iter().filter(|it| it.decommission == Some(MoveState::Empty)) {
+        for empty in
+            report.brokers.iter().filter(|entry| entry.decommission == Some(MoveState::Empty))
+        {
             self.operator
                 .reported_empty
                 .insert(BrokerId(empty.id), self.brokers[empty.id as usize].disk.id);
@@ -132,7 +134,7 @@ impl Cluster {
 
     /// A new topic must get no replica on a broker that was reported as empty.
     pub(super) fn create_topic_after_decommission(&mut self) {
-        if self.operator.leaving.is_some() {
+        if self.operator.decommissioned.is_some() {
             self.send(erase(requests::create_topic("later", BROKERS as i32, 2)), 7);
             assert!(
                 self.image.topic_by_name("later").is_some() || !self.checks.violations.is_empty()
@@ -155,7 +157,7 @@ impl Cluster {
             let replicas: Vec<i32> = partition.replicas().iter().map(|replica| replica.0).collect();
             let newest = replicas.iter().map(log_end).max().flatten();
             let holders: BTreeSet<i32> =
-                replicas.iter().copied().filter(|it| log_end(it) == newest).collect();
+                replicas.iter().copied().filter(|replica| log_end(replica) == newest).collect();
             RestoredPartition {
                 index: partition.index(),
                 replicas,

@@ -42,8 +42,10 @@ impl Cluster {
         }
         for (index, image) in images.iter().enumerate() {
             let partitions = image.iter().flat_map(|image| image.partitions());
-            for partition in partitions.filter(|it| it.leader() == Some(BrokerId(index as i32))) {
-                self.lead(index, partition, &images);
+            for partition in
+                partitions.filter(|partition| partition.leader() == Some(BrokerId(index as i32)))
+            {
+                self.run_leader_round(index, partition, &images);
             }
         }
     }
@@ -53,13 +55,15 @@ impl Cluster {
     pub(super) fn apply_assignments(&mut self, index: usize, image: &Image) {
         let broker = &mut self.brokers[index];
         let Some(process) =
-            broker.process.as_mut().filter(|it| it.applied_offset < image.end_offset())
+            broker.process.as_mut().filter(|process| process.applied_offset < image.end_offset())
         else {
             return;
         };
         let (id, directory) = (broker.id, broker.disk.id);
         let is_removed = |key: &PartitionKey| {
-            image.partition(key.0, key.1).is_some_and(|it| !it.replicas().contains(&id))
+            image
+                .partition(key.0, key.1)
+                .is_some_and(|partition| !partition.replicas().contains(&id))
         };
         broker.disk.logs.retain(|key, _| !is_removed(key));
         let mut topics = Vec::new();
@@ -90,10 +94,15 @@ impl Cluster {
     }
 
     /// One round of a broker that considers itself the leader. `images` has the metadata of each serving broker.
-    fn lead(&mut self, leader: usize, partition: PartitionView<'_>, images: &[Option<Image>]) {
+    fn run_leader_round(
+        &mut self,
+        leader: usize,
+        partition: PartitionView<'_>,
+        images: &[Option<Image>],
+    ) {
         let (key, epoch) = (key_of(partition), partition.leader_epoch());
         let is_in_epoch = |image: &Image| {
-            image.partition(key.0, key.1).is_some_and(|it| it.leader_epoch() == epoch)
+            image.partition(key.0, key.1).is_some_and(|partition| partition.leader_epoch() == epoch)
         };
         if is_in_epoch(&self.image) {
             self.check_leader(leader, key);

@@ -65,15 +65,17 @@ impl Cluster {
     /// A lower factor must not leave a partition to a broker that had failed before the operator requested it.
     pub(super) fn check_lower_factor(&mut self, partition: PartitionView<'_>, before: &Image) {
         let old = before.partition(partition.topic_id(), partition.index());
-        let is_lowered = old.is_some_and(|it| {
-            !it.is_reassigning() && it.replica_count() > partition.replica_count()
+        let is_lowered = old.is_some_and(|old| {
+            !old.is_reassigning() && old.replica_count() > partition.replica_count()
         });
         let Some(stored_at_ms) = self.operator.factor.stored_at_ms.filter(|_| is_lowered) else {
             return;
         };
         for id in partition.replicas().iter() {
             let failed_at_ms = self.brokers[id.0 as usize].failed_at_ms;
-            if !partition.is_in_sync(*id) || failed_at_ms.is_some_and(|it| it < stored_at_ms) {
+            if !partition.is_in_sync(*id)
+                || failed_at_ms.is_some_and(|failed_ms| failed_ms < stored_at_ms)
+            {
                 let text =
                     format!("at {} ms {partition:?} is left to broker {}", self.now_ms, id.0);
                 self.checks.violations.push((Invariant::FailureOrder, text));
@@ -83,7 +85,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_change_of_the_replication_factor_among_faults_violates_no_invariant() {
+fn replication_factor_change_under_faults_keeps_invariants() {
     for round in rounds() {
         let random = RandomSource::seeded(round);
         let pairs = Schedule::pairs(round).filter(|_| random.below(PAIRS_PER_CHANGE) == 0);
@@ -100,19 +102,22 @@ fn a_change_of_the_replication_factor_among_faults_violates_no_invariant() {
                 broker: change,
                 duration_ms: 0,
             });
-            schedule.events.sort_by_key(|it| it.at_ms);
+            schedule.events.sort_by_key(|event| event.at_ms);
             let cluster = Cluster::run(&schedule, Variant::Product);
             let violation = cluster.checks.violations.first();
             assert!(violation.is_none(), "{violation:?}\n{schedule:?}\n{}", cluster.history());
             // The request ends when its topic is deleted.
-            if schedule.events.iter().all(|it| it.fault != Fault::Restore) {
+            if schedule.events.iter().all(|event| event.fault != Fault::Restore) {
                 let (topic, factor) = CHANGES[change];
                 let mut partitions =
                     cluster.image.topic_by_name(topic).expect("it is not deleted").partitions();
-                assert!(partitions.all(|it| it.replica_count() == factor as usize), "{schedule:?}");
+                assert!(
+                    partitions.all(|partition| partition.replica_count() == factor as usize),
+                    "{schedule:?}"
+                );
                 completed[change] += 1;
             }
         }
-        assert!(completed.iter().all(|it| *it > 0), "{completed:?}");
+        assert!(completed.iter().all(|count| *count > 0), "{completed:?}");
     }
 }

@@ -98,7 +98,7 @@ impl Schedule {
         let random = RandomSource::seeded(round);
         let mut schedules = Vec::new();
         for (first, second) in
-            Fault::ALL.into_iter().flat_map(|it| Fault::ALL.map(|next| (it, next)))
+            Fault::ALL.into_iter().flat_map(|fault| Fault::ALL.map(|next| (fault, next)))
         {
             let brokers =
                 if first.concerns_one_broker() && second.concerns_one_broker() { 2 } else { 1 };

@@ -7,7 +7,7 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
         return Ok(());
     };
     let node = &world.nodes[leader];
-    let ahead = node.core.ahead().ok_or("the leader does not lead, although all is calm")?;
+    let ahead = node.controller.ahead().ok_or("the leader does not lead, although all is calm")?;
     let committed = &node.applied.image;
     if ahead.end_offset() == committed.end_offset() && ahead.records().eq(committed.records()) {
         return Ok(());

@@ -12,19 +12,18 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
     let Some(isolated) = &world.isolated else {
         return Ok(());
     };
-    let place = isolated.place;
+    let index = isolated.index;
     // A paused process sends no responses.
-    let since = isolated.since.max(world.nodes[place].runs_since);
-    let waits_ms = |asked| world.now.ticks.ms_since(since.max(asked));
-    if world.nodes[place].stopped_until.is_some() {
+    let since = isolated.since.max(world.nodes[index].runs_since);
+    let waits_ms = |sent_at| world.now.ticks.ms_since(since.max(sent_at));
+    if world.nodes[index].stopped_until.is_some() {
         return Ok(());
     }
-    let late = world
-        .deeds
-        .owed
-        .values()
-        .find(|(whom, asked)| *whom == place && waits_ms(*asked) > CONTACT_MS + GRACE_MS);
-    late.map_or(Ok(()), |(_, asked)| {
-        Err(format!("node {place} is cut off and owes an answer for {} ms", waits_ms(*asked)))
+    let overdue =
+        world.history.pending_at_node.values().find(|(target, sent_at)| {
+            *target == index && waits_ms(*sent_at) > CONTACT_MS + GRACE_MS
+        });
+    overdue.map_or(Ok(()), |(_, sent_at)| {
+        Err(format!("node {index} is cut off and owes an answer for {} ms", waits_ms(*sent_at)))
     })
 }

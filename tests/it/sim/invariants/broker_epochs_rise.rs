@@ -7,7 +7,7 @@ use super::World;
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
     let mut owner = BTreeMap::new();
-    for (broker, epochs) in &world.deeds.broker_epochs {
+    for (broker, epochs) in &world.history.broker_epochs {
         if let Some(pair) = epochs.windows(2).find(|pair| pair[0] > pair[1]) {
             return Err(format!("broker {broker} went from epoch {} to {}", pair[0], pair[1]));
         }

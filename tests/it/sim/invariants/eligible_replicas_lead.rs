@@ -6,11 +6,11 @@ use super::World;
 pub(super) fn check(world: &mut World) -> Result<(), String> {
     let image = &world.nodes[0].applied.image;
     for partition in image.partitions().filter(|partition| partition.leader().is_none()) {
-        let mut fit = [partition.isr().to_vec(), partition.elr().to_vec()].concat();
-        fit.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
-        if !fit.is_empty() {
+        let mut candidates = [partition.isr().to_vec(), partition.elr().to_vec()].concat();
+        candidates.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
+        if !candidates.is_empty() {
             let (topic, index) = (partition.topic_name(), partition.index());
-            return Err(format!("{topic}-{index} has no leader, and {fit:?} could lead it"));
+            return Err(format!("{topic}-{index} has no leader, and {candidates:?} could lead it"));
         }
     }
     Ok(())

@@ -31,25 +31,25 @@ const ALWAYS: &[(&str, Invariant)] = &[
 ];
 
 /// Asked when everything is committed and applied everywhere.
-const WHEN_CALM: &[(&str, Invariant)] = &[
+const WHEN_QUIESCENT: &[(&str, Invariant)] = &[
     ("ahead is committed when idle", ahead_is_committed_when_idle::check),
     ("snapshots lose nothing", snapshots_lose_nothing::check),
-    ("what was seen stays", what_was_seen_stays::check_calm),
+    ("what was seen stays", what_was_seen_stays::check_quiescent),
     ("eligible replicas lead", eligible_replicas_lead::check),
 ];
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
-    all(ALWAYS, world)
+    check_all(ALWAYS, world)
 }
 
-pub(super) fn check_calm(world: &mut World) -> Result<(), String> {
-    all(ALWAYS, world)?;
-    all(WHEN_CALM, world)
+pub(super) fn check_quiescent(world: &mut World) -> Result<(), String> {
+    check_all(ALWAYS, world)?;
+    check_all(WHEN_QUIESCENT, world)
 }
 
-fn all(invariants: &[(&str, Invariant)], world: &mut World) -> Result<(), String> {
+fn check_all(invariants: &[(&str, Invariant)], world: &mut World) -> Result<(), String> {
     for (name, invariant) in invariants {
-        invariant(world).map_err(|broken| format!("{name}: {broken}"))?;
+        invariant(world).map_err(|violation| format!("{name}: {violation}"))?;
     }
     Ok(())
 }

@@ -4,15 +4,15 @@
 use super::World;
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
-    for (place, node) in world.nodes.iter().enumerate() {
-        for (other_place, other) in world.nodes.iter().enumerate().skip(place + 1) {
+    for (index, node) in world.nodes.iter().enumerate() {
+        for (other_index, other) in world.nodes.iter().enumerate().skip(index + 1) {
             if node.applied.index != other.applied.index {
                 continue;
             }
             let (a, b) = (&node.applied.image, &other.applied.image);
             if a.end_offset() != b.end_offset() || !a.records().eq(b.records()) {
                 return Err(format!(
-                    "nodes {place} and {other_place} differ at {}",
+                    "nodes {index} and {other_index} differ at {}",
                     a.end_offset()
                 ));
             }

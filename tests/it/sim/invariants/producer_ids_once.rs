@@ -3,7 +3,7 @@
 use super::World;
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
-    match world.deeds.twice {
+    match world.history.duplicate_producer_id {
         Some(first) => Err(format!("the block from {first} was given to two brokers")),
         None => Ok(()),
     }

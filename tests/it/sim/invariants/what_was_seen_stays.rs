@@ -5,19 +5,19 @@
 use super::World;
 
 pub(super) fn check(world: &mut World) -> Result<(), String> {
-    match world.observers.iter().find_map(|it| it.dead.clone()) {
-        Some(dead) => Err(dead),
+    match world.observers.iter().find_map(|observer| observer.fatal_error.clone()) {
+        Some(error) => Err(error),
         None => Ok(()),
     }
 }
 
-pub(super) fn check_calm(world: &mut World) -> Result<(), String> {
+pub(super) fn check_quiescent(world: &mut World) -> Result<(), String> {
     check(world)?;
     let committed = &world.nodes[0].applied.tail;
     let committed = committed.slice(0, usize::MAX).map_err(|error| error.to_string())?;
     for observer in &world.observers {
-        for (seen, batch) in observer.log.iter().zip(&committed) {
-            if seen.0 != batch.0 {
+        for (fetched, batch) in observer.log.iter().zip(&committed) {
+            if fetched.0 != batch.0 {
                 return Err(format!("another batch was seen at {}", batch.base_offset()));
             }
         }

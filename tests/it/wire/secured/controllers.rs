@@ -10,8 +10,8 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::{Settings, listener_security, parse_properties};
 use yakt::sockets::ConnectionStream;
 
-use super::super::server::{PATIENCE, PEER_KEY, Server, leader};
-use super::ask;
+use super::super::server::{PEER_KEY, Server, TIMEOUT, leader};
+use super::exchange;
 
 /// Certificates that one script has made: all have the same subject and the same names.
 struct Authority {
@@ -37,44 +37,44 @@ impl Authority {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, common_name);
         let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
-        std::fs::write(self.place(name), key.serialize_pem() + &pem).unwrap();
+        std::fs::write(self.path_of(name), key.serialize_pem() + &pem).unwrap();
     }
 
-    fn place(&self, name: &str) -> std::path::PathBuf {
+    fn path_of(&self, name: &str) -> std::path::PathBuf {
         let path: &Path = self.directory.path();
         path.join(name)
     }
 
-    fn properties(&self, own: &str) -> String {
+    fn properties(&self, keystore: &str) -> String {
         format!(
             "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
              super.users=User:CN=admin\nssl.keystore.type=PEM\nssl.keystore.location={}\n\
              ssl.truststore.type=PEM\nssl.truststore.location={}\n",
-            self.place(own).display(),
-            self.place("ca").display()
+            self.path_of(keystore).display(),
+            self.path_of("ca").display()
         )
     }
 
-    async fn node(&self, own: &str, more: &str) -> Server {
-        let text = self.properties(own) + more;
+    async fn node(&self, keystore: &str, extra_config: &str) -> Server {
+        let text = self.properties(keystore) + extra_config;
         let settings = Settings::from_given(parse_properties(text.as_bytes()).unwrap()).unwrap();
-        Server::with(settings, leader(3000)).await
+        Server::with_state(settings, leader(3000)).await
     }
 
     /// Whether a client with this certificate may speak as a controller there.
-    async fn is_controller(&self, own: &str, node: &Server) -> bool {
-        let mut stream = self.connect(own, node).await;
-        !ask(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
+    async fn is_controller(&self, keystore: &str, node: &Server) -> bool {
+        let mut stream = self.connect(keystore, node).await;
+        !exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
     }
 
-    async fn connect(&self, own: &str, node: &Server) -> ConnectionStream {
-        let given = parse_properties(self.properties(own).as_bytes()).unwrap();
-        let (listener, keys) = listener_security::of_broker(&given).unwrap();
+    async fn connect(&self, keystore: &str, node: &Server) -> ConnectionStream {
+        let config = parse_properties(self.properties(keystore).as_bytes()).unwrap();
+        let (listener, keys) = listener_security::of_broker(&config).unwrap();
         let endpoint = endpoint(node);
         ConnectionSecurity::to_dial(listener, &keys)
             .unwrap()
-            .connect(&[endpoint], PATIENCE)
+            .connect(&[endpoint], TIMEOUT)
             .await
             .unwrap()
     }
@@ -85,7 +85,7 @@ fn endpoint(node: &Server) -> Endpoint {
     Endpoint { name: "CONTROLLER".to_owned(), host, port: node.address.port() }
 }
 
-fn votes(node: &Server, voters: &[&Server]) {
+fn set_voters(node: &Server, voters: &[&Server]) {
     let voter = |(id, server): (i32, &&Server)| {
         let (id, directory_id) = (BrokerId(id), Uuid::from_u128(id as u128));
         Voter { id, directory_id, endpoints: vec![endpoint(server)] }
@@ -99,7 +99,7 @@ fn votes(node: &Server, voters: &[&Server]) {
 }
 
 #[tokio::test]
-async fn a_controller_is_recognized_by_the_key_of_a_voter_and_not_by_its_names() {
+async fn controller_is_recognized_by_voter_key() {
     let authority = Authority::new();
     for name in ["own", "voter", "other", "app"] {
         authority.sign(name, "node");
@@ -110,40 +110,40 @@ async fn a_controller_is_recognized_by_the_key_of_a_voter_and_not_by_its_names()
         authority.node("voter", "").await,
         authority.node("other", "").await,
     );
-    votes(&node, &[&voter]);
+    set_voters(&node, &[&voter]);
     assert!(authority.is_controller("own", &node).await, "it has the same key");
     assert!(authority.is_controller("voter", &node).await, "it shows the same as a server");
     assert!(authority.is_controller("admin", &node).await, "super.users names it");
     for name in ["app", "other"] {
         assert!(!authority.is_controller(name, &node).await, "{name}");
     }
-    votes(&node, &[&voter, &other]);
+    set_voters(&node, &[&voter, &other]);
     assert!(authority.is_controller("other", &node).await, "it votes by now");
 
     // What it shows is looked at again when it comes with another key.
     authority.sign("next", "node");
     let next = authority.node("next", "").await;
-    votes(&node, &[&next]);
+    set_voters(&node, &[&next]);
     assert!(authority.is_controller("next", &node).await);
     assert!(!authority.is_controller("other", &node).await, "it votes no more");
 }
 
 #[tokio::test]
-async fn only_a_node_that_knows_no_voter_hears_the_servers_that_it_has_to_join() {
+async fn bootstrap_servers_are_trusted_only_without_voters() {
     let authority = Authority::new();
     authority.sign("own", "node");
     authority.sign("server", "balancer");
     let server = authority.node("server", "").await;
-    let known = format!("controller.quorum.bootstrap.servers={}\n", server.address);
-    let node = authority.node("own", &known).await;
+    let bootstrap_config = format!("controller.quorum.bootstrap.servers={}\n", server.address);
+    let node = authority.node("own", &bootstrap_config).await;
     let mut stream = authority.connect("server", &node).await;
-    assert!(!ask(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    assert!(!exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
     let forwarded = yakt::controller::forwarded_request_codec::CALL_KEY;
     let mut other = authority.connect("server", &node).await;
-    assert!(ask(&mut other, forwarded, 0, b"x").await.is_empty(), "it speaks for no client");
+    assert!(exchange(&mut other, forwarded, 0, b"x").await.is_empty(), "it speaks for no client");
 
     authority.sign("voter", "node");
     let voter = authority.node("voter", "").await;
-    votes(&node, &[&voter]);
-    assert!(ask(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    set_voters(&node, &[&voter]);
+    assert!(exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
 }
