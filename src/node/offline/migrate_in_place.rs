@@ -1,5 +1,5 @@
 //! `yakt migrate-in-place`: converts the metadata directory of one voter, together with all others, to YAKt or back to
-//! Kafka. `takeover/in_place/mod.rs` explains the stages.
+//! Kafka. `takeover/in_place.rs` explains the stages.
 //!
 //! Every voter converts its own log before it reports, although only one result is used. So a log that cannot be
 //! converted, or a full disk, shows while the old controllers can still start.

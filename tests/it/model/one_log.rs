@@ -62,7 +62,7 @@ struct World {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
-    /// `node/mod.rs`, `start`.
+    /// `node.rs`, `start`.
     Start(usize),
     Stop(usize),
     /// A disk is replaced, or not mounted, while its node is stopped.

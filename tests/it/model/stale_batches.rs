@@ -120,7 +120,7 @@ enum Outcome {
     Unknown,
 }
 
-/// An event from the quorum to the controller (`controller/mod.rs`, `QuorumEvent`).
+/// An event from the quorum to the controller (`controller.rs`, `QuorumEvent`).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Event {
     Leading(u8, Image),
@@ -206,9 +206,9 @@ enum Action {
     Apply { node: usize },
     /// `controller/quorum_controller.rs`, `step`: the controller handles its oldest event.
     HandleEvent { node: usize },
-    /// `quorum/mod.rs`, `barrier`.
+    /// `quorum.rs`, `barrier`.
     Barrier { node: usize },
-    /// `quorum/mod.rs`, `start`: only the log and a snapshot of so many entries are left.
+    /// `quorum.rs`, `start`: only the log and a snapshot of so many entries are left.
     Restart { node: usize, snapshot: usize },
     /// Without the rule: the log gives an entry up for lost that it still holds.
     Forget { node: usize },

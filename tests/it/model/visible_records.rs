@@ -146,7 +146,7 @@ enum Action {
     Write { leader: usize },
     /// `quorum/snapshot.rs`, `build` on the leader and `install` on the other.
     Install { leader: usize, follower: usize },
-    /// `quorum/mod.rs`, `start`: what was applied is forgotten, but for a snapshot of so many entries. A
+    /// `quorum.rs`, `start`: what was applied is forgotten, but for a snapshot of so many entries. A
     /// node that has lost its directory needs no action: it takes no part any more (`format/lost_log_recovery.rs`).
     Restart { node: usize, snapshot: usize },
     /// `feed/fetch.rs`, `decide`: the observer asks.

@@ -54,7 +54,7 @@ use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use nonblocking_stderr::StderrLog;
 
 /// Written by `tests/it/licenses.rs`.
-const LICENSES: &str = include_str!("../../THIRD-PARTY-LICENSES");
+const LICENSES: &str = include_str!("../THIRD-PARTY-LICENSES");
 
 /// The Kafka control plane as one small binary. Without a command it starts one controller, with its data in
 /// ./yakt-data, and prints the commands that start a broker.
