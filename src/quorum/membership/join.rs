@@ -64,7 +64,7 @@ pub(crate) async fn run(
     let mut wait_reason = WaitReason::new();
     loop {
         time::sleep(CHECK_INTERVAL).await;
-        is_expected &= !identities.is_voter() && !identities.is_removed();
+        is_expected &= !identities.has_been_voter() && !identities.is_removed();
         is_waiting &= !identities.is_member();
         if raft.is_leader() {
             continue;

@@ -21,6 +21,7 @@
 //! does not send a node the entry that removes it, so the node asks (`membership/join.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -62,6 +63,7 @@ struct PeerIdentitiesInner {
     /// The members of the effective membership.
     members: Mutex<BTreeMap<u64, Member>>,
     voters: Mutex<BTreeSet<u64>>,
+    has_been_voter: AtomicBool,
     /// When a leader last sent a request to this node.
     last_leader_contact: Mutex<Instant>,
     /// Whether a leader reported that this node is no longer a member.
@@ -124,6 +126,7 @@ impl PeerIdentities {
             alternate_addresses: Mutex::new(configured.into_iter().collect()),
             members: Mutex::default(),
             voters: Mutex::default(),
+            has_been_voter: AtomicBool::new(false),
             last_leader_contact: Mutex::new(Instant::now()),
             is_removed: watch::Sender::new(false),
             excluded_at: Mutex::default(),
@@ -189,6 +192,12 @@ impl PeerIdentities {
         let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
         *lock(&self.0.members) = members.collect();
         *lock(&self.0.voters) = membership.voter_ids().collect();
+        self.0.has_been_voter.fetch_or(self.is_voter(), Ordering::Relaxed);
+    }
+
+    /// Whether this node has been a voter at any time since its start.
+    pub(crate) fn has_been_voter(&self) -> bool {
+        self.0.has_been_voter.load(Ordering::Relaxed)
     }
 
     /// A member of the effective membership.

@@ -107,6 +107,11 @@ fn removed_leader_cannot_change_voters() {
     // No node informs it of the next term.
     let (runtime, node) = cluster.node(leader);
     runtime.block_on(node.wait_until(|state| !state.quorum.leads()));
+    // It does not join again, even if it was removed before its first check of the membership.
+    let (runtime, node) = cluster.node(other);
+    runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 2));
+    runtime.block_on(async { sleep(Duration::from_secs(3)).await });
+    assert_eq!(node.published.borrow().quorum.voters.len(), 2);
 }
 
 /// This happens when a node is started with another node's id, and keeps asking to join.
