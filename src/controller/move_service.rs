@@ -427,3 +427,51 @@ async fn submit(
     let reply = reply.map_err(|_| refusal::outcome_unknown())?;
     YaktResponse::of(reply.result).map(|_| reply.offset)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{BrokerId, Voter};
+    use crate::records::{ControllerFeature, RegisterControllerRecord};
+    use crate::rules::test_cluster::TestCluster;
+
+    #[test]
+    fn new_operations_are_refused_until_all_voters_are_upgraded() {
+        let mut cluster = TestCluster::new().brokers(1);
+        let local = cluster.quorum.voters[0].clone();
+        cluster.quorum.voters = vec![local.clone(), Voter { id: BrokerId(7), ..local }].into();
+        let actions = [
+            MovesAction::ChangeReplicationFactor {
+                topics: vec!["a".to_owned()],
+                factor: 2,
+                allows_fewer_racks: false,
+                is_forced: true,
+            },
+            MovesAction::LimitedRebalance {
+                topics: vec![],
+                excluded: vec![],
+                is_leaders_only: true,
+            },
+            MovesAction::CancelRebalance,
+        ];
+        let mut reasons_with = |feature: &str| {
+            let features =
+                vec![ControllerFeature { name: feature.to_owned(), ..Default::default() }];
+            let controller_id = BrokerId(7);
+            cluster.write([RegisterControllerRecord {
+                controller_id,
+                features,
+                ..Default::default()
+            }]);
+            let view = cluster.ctx(0).view;
+            actions
+                .each_ref()
+                .map(|action| Some(check_releases(&view, action).err()?.text.into_owned()))
+        };
+        let reason = "Not all controllers have registered with a release that knows this operation. \
+                      Start or upgrade: 7.";
+        let refused = Some(reason.to_owned());
+        assert_eq!(reasons_with("metadata.version"), [refused.clone(), refused, None]);
+        assert_eq!(reasons_with(DEMOTION_FEATURE), [None, None, None]);
+    }
+}

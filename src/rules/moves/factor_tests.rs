@@ -158,6 +158,18 @@ fn removal_requires_healthy_remaining_replicas() {
 }
 
 #[test]
+fn removal_requires_recent_heartbeat_of_remaining_replica() {
+    let mut op = Operation::in_racks(&["a"; 2], &[&[1, 2]]).factor(1);
+    // The leader has read the request. Then its host fails, and its session has not ended.
+    op.cluster.receive_heartbeat(1);
+    op.cluster.advance_ms(op.cluster.settings.broker_session_timeout_ms / 2 + 1);
+    op.cluster.receive_heartbeat(2);
+    op.finish();
+    assert_eq!(op.replicas(0), [1, 2]);
+    assert_eq!((op.complete().state, op.replicas(0)), (MoveState::Idle, vec![1]));
+}
+
+#[test]
 fn last_replica_in_rack_is_awaited_until_timeout() {
     let mut op = Operation::in_racks(&["a", "a", "b"], &[&[1, 2, 3]]).factor(2);
     op.stop(3);
