@@ -89,6 +89,8 @@ public final class YaktController {
                 throw new IllegalStateException("YAKt did not start: " + lines.subList(Math.max(0, lines.size() - 2), lines.size()));
             }
         }
+        // Tests of log levels use this logger as their example. It exists once Apache's controller has logged a line.
+        org.slf4j.LoggerFactory.getLogger(ControllerServer.class);
         ControllerObjects.install(this, !config.getProperty("authorizer.class.name", "").isEmpty());
         server.socketServerFirstBoundPortFuture().complete(port());
     }
