@@ -139,7 +139,7 @@ def what_prometheus_says(folder, program):
     """The page of a node that has been asked for this and that, and the rules over it."""
     promtool = shutil.which("promtool") or shutil.which(PROMTOOL)
     if promtool is None:
-        print("skipped: what Prometheus says, for there is no promtool (scripts/setup)")
+        print("skipped: what Prometheus says, for there is no promtool (scripts/setup --all)")
         return
     must(promtool, "check", "rules", HERE / "alerts.yml")
     must(promtool, "test", "rules", HERE / "alerts.test.yml")

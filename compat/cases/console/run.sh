@@ -2,4 +2,6 @@
 # subjects: yakt
 # stages: offline
 # seconds: 600
+# long: yes
+"$COMPAT/../scripts/setup" --all >&2
 "$PYTHON" "$COMPAT/cases/console/look.py"
