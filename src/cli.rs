@@ -41,10 +41,10 @@ use anyhow::Context;
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 
+use crate::admin::recovery::stopped_node;
 use crate::client::read_kubernetes_secrets;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::ids::base64;
-use crate::node;
 use crate::rules::config_keys;
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
@@ -338,7 +338,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Licenses) => print_line(LICENSES.trim_end())?,
         Some(Command::AcceptLoss { file, config }) => {
             let settings = load(file.or(config).as_deref(), &[])?;
-            print_line(&block_on(node::accept_loss(settings))??)?;
+            print_line(&block_on(stopped_node::accept_loss(settings))??)?;
         }
         Some(Command::Split(args)) => print_line(&split_combined_mode::split(&args)?)?,
         Some(Command::Info { node }) => {
@@ -353,9 +353,9 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
 fn format_directories(args: FormatArgs) -> anyhow::Result<Vec<String>> {
     let settings = load_offline(args.node.path())?;
     let options: FormatOptions = args.into();
-    node::check_log_is_owned(&settings)?;
+    stopped_node::check_log_is_owned(&settings)?;
     if !options.is_unattended
-        && let Some(confirmed) = node::confirm_format(&settings, &options.cluster_id)?
+        && let Some(confirmed) = stopped_node::confirm_format(&settings, &options.cluster_id)?
     {
         return Ok(vec![confirmed]);
     }

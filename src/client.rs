@@ -9,3 +9,5 @@ pub mod kafka_client;
 pub mod read_kubernetes_secrets;
 pub mod log_fetcher;
 pub mod quorum_description;
+pub mod detect_returned_controller;
+pub mod end_quorum_epoch;

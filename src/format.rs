@@ -8,7 +8,7 @@
 //! The Raft log is in the same directory, but this module does not use it.
 
 pub mod bootstrap_checkpoint;
-pub mod files_and_locks;
+pub mod directory_locks;
 pub mod initial_feature_levels;
 pub mod kafka_start_guard;
 pub mod lost_log_recovery;
@@ -29,9 +29,12 @@ use crate::settings::Settings;
 use crate::sockets::{LOCALHOST, host_name, is_this_machine};
 use crate::text_normalization;
 use crate::time_and_random::RandomSource;
-use files_and_locks::LockedDirectory;
+use directory_locks::LockedDirectory;
 use initial_feature_levels::InitialFeatureLevels;
 use meta_properties::MetaProperties;
+
+#[doc(hidden)]
+pub use crate::old_paths::format::files_and_locks;
 
 /// The voters of a new quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -174,16 +177,16 @@ impl FormatContent<'_> {
     fn write(&self, directory: &Path, directory_id: Uuid) -> anyhow::Result<String> {
         let is_metadata = directory == self.settings.metadata_log_dir;
         let voters = self.voters.as_deref().filter(|_| is_metadata);
-        files_and_locks::create_directory(directory)?;
-        files_and_locks::write_durably(
+        directory_locks::create_directory(directory)?;
+        directory_locks::write_durably(
             &directory.join(bootstrap_checkpoint::BOOTSTRAP_FILE),
             &self.bootstrap,
         )?;
         if let Some(voters) = voters {
             let log = directory.join(bootstrap_checkpoint::LOG_DIRECTORY);
             let snapshot = bootstrap_checkpoint::voters(voters, self.now)?;
-            files_and_locks::create_directory(&log)?;
-            files_and_locks::write_durably(
+            directory_locks::create_directory(&log)?;
+            directory_locks::write_durably(
                 &log.join(bootstrap_checkpoint::VOTERS_FILE),
                 &snapshot,
             )?;

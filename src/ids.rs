@@ -26,6 +26,9 @@ pub type PartitionIndex = i32;
 pub type Offset = i64;
 /// A leader epoch: Raft's term; for partitions, the number of their leader changes.
 pub type Epoch = i32;
+/// A migrated or recovered quorum skips this many epochs, so that brokers ignore old controllers that start
+/// again by accident. Old controllers may also have used epochs that are in no copy of the log.
+pub const SKIPPED_EPOCHS: Epoch = 1_000;
 /// A broker's epoch: the base offset of the batch that registered it.
 pub type BrokerEpoch = i64;
 /// Wall-clock time in milliseconds since 1970, as records carry it.

@@ -20,13 +20,14 @@
 //! | [`sasl`] | both sides of a SASL login as state machines without a socket |
 //! | [`security`] | TLS and SASL on sockets; requests to identity providers |
 //! | [`describe`] | changes of metadata as text |
-//! | [`mod@format`] [`replica_dirs`] | data directories: `kafka-storage format`, and the replicas of a stopped broker |
+//! | [`mod@format`] | data directories: `kafka-storage format` |
 //! | [`feed`] | what brokers fetch: committed batches and snapshots |
-//! | [`client`] [`backup`] [`takeover`] | clients of running controllers; backups; logs of Apache's controllers |
+//! | [`client`] | clients of running controllers |
 //! | [`controller`] | the active controller, and the way to it |
 //! | [`quorum`] | openraft and fjall: the Raft log, replication, elections, snapshots |
 //! | [`wire`] [`http`] | the two listeners: Kafka's protocol, and JSON over HTTP |
-//! | [`node`] [`cli`] | start and stop of a node; the command line |
+//! | [`node`] | start and stop of a node |
+//! | [`admin`] [`cli`] | what the commands do, by task; their options and output |
 
 #![allow(
     rustdoc::private_intra_doc_links,
@@ -57,12 +58,9 @@ pub mod api;
 pub mod describe;
 
 pub mod format;
-pub mod replica_dirs;
 
 pub mod feed;
 pub mod client;
-pub mod backup;
-pub mod takeover;
 pub mod controller;
 pub mod quorum;
 
@@ -70,4 +68,9 @@ pub mod wire;
 pub mod http;
 
 pub mod node;
+pub mod admin;
 pub mod cli;
+
+mod old_paths;
+#[doc(hidden)]
+pub use old_paths::{backup, replica_dirs, takeover};

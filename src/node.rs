@@ -7,12 +7,9 @@
 //! failed write, a log that cannot be applied) the process ends at once, because it could lose acknowledged
 //! data.
 
-mod remote;
-mod offline;
 mod broker_sizes;
-mod certificate_reload;
-mod disk_space;
-mod doctor;
+pub(crate) mod certificate_reload;
+pub(crate) mod disk_space;
 mod watch_old_controllers;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
@@ -20,7 +17,6 @@ mod controller_registration;
 mod systemd;
 mod jwks_refresh;
 mod redirect_after_migration;
-mod dump_diff_tail_input;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,8 +25,6 @@ use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 
-pub use super::client::http_client::HttpClient;
-pub use super::client::kafka_client::BootstrapControllers;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::event_loop::ControllerLoop;
 use crate::controller::leader_router::LeaderRouter;
@@ -47,28 +41,11 @@ use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use crate::wire::{self, KafkaListeners, WireContext};
-pub use doctor::{Finding, Severity, examine};
-pub use dump_diff_tail_input::MetadataSource;
-pub use offline::admit_diverged_broker::{AdmissionPlan, admit_diverged_broker};
-pub use offline::export::{Export, export, export_with_warnings};
-pub use offline::log_copies::{LogCopy, MissingTopic};
-pub use offline::migrate_from_kafka::{check_migration_target, migrate_from_kafka};
-pub use offline::migrate_in_place::migrate_in_place;
-pub use offline::recover::{RecoveryPlan, finish_recovery};
-pub use offline::remove_controller_role::{RoleRemovalPlan, restore_controller_role};
-pub use offline::restore_strays::{FoundStray, StrayOptions, StrayReplicas, StrayState};
-pub use offline::stopped_node::{accept_loss, check_log_is_owned, confirm_format};
 use quorum_adapters::{PeerApi, QuorumApi};
-pub use remote::change_moves::change_moves;
-pub use remote::change_policy::change_policy;
-pub(crate) use remote::deleted_topics::DeletedTopics;
-pub(crate) use remote::find_deleted_topic_replicas::RecordsToSave;
-pub use remote::maintain_nodes::{change_demotions, check_stop};
-pub use remote::migrate_to_kafka::{MigrationOutcome, migrate_to_kafka, wait_for_leader};
-pub use remote::restore::{RecordHolder, RestorePlan, RestoreSelection};
-pub use remote::status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
-pub use remote::watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};
 pub use systemd::ServiceManager;
+
+#[doc(hidden)]
+pub use crate::old_paths::node::*;
 
 /// A running node, for the banner.
 #[derive(Clone, Copy, Debug)]

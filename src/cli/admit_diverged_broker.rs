@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{block_on, print_line};
+use crate::admin::recovery::{self, AdmissionPlan};
 use crate::ids::base64;
-use crate::node::{self, AdmissionPlan};
 use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub(super) struct LetGoArgs {
 
 /// Shows the topics. The broker may register if it loses nothing, or if the operator agrees.
 pub(super) fn admit_broker(args: &LetGoArgs) -> anyhow::Result<()> {
-    let plan = block_on(node::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
+    let plan = block_on(recovery::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
     print_line(&format_plan(&plan, &shell_word(args.config.display())))
 }
 

@@ -10,12 +10,12 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
-use crate::backup::backup_directory::{Backup, BackupDirectory};
-use crate::backup::fetch_cluster_state::ClusterState;
+use crate::admin::backup::backup_directory::{Backup, BackupDirectory};
+use crate::admin::backup::fetch_cluster_state::ClusterState;
+use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::many;
 use crate::ids::Millis;
 use crate::input_grammar::parse_duration_ms;
-use crate::node::BootstrapControllers;
 use crate::time_and_random::{Clock, SystemClock};
 
 /// The lowest priority, so that brokers and controllers on the same machine come first.

@@ -8,8 +8,9 @@ use clap::Args;
 
 use super::{block_on, load};
 use crate::client::cluster_address::ClusterAddress;
+use crate::client::http_client::HttpClient;
+use crate::client::kafka_client::BootstrapControllers;
 use crate::locks::lock;
-use crate::node::{BootstrapControllers, HttpClient};
 use crate::settings::Settings;
 
 #[derive(Debug, Args)]

@@ -11,11 +11,12 @@ use super::history_source::{HistorySource, TimeOption, warn};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
 use super::{block_on_multi_thread, load};
+use crate::admin::inspect::MetadataSource;
 use crate::client::http_client;
+use crate::client::http_client::HttpClient;
 use crate::describe::diff_states;
 use crate::http::OffsetOrTime;
 use crate::image::Image;
-use crate::node::{HttpClient, MetadataSource};
 use crate::text_escaping::shell_word;
 use crate::time_and_random::utc;
 

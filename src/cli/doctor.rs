@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use super::{NodeFile, block_on, load, print_line};
-use crate::node::{self, Finding, Severity};
+use crate::admin::inspect::{self, Finding, Severity};
 
 /// Prints the findings, errors first. The exit status is 1 if there are errors.
 pub(super) fn doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
     let settings = load(file.path(), &[])?;
-    let (text, is_valid) = format_findings(block_on(node::examine(&settings, file.path()))?);
+    let (text, is_valid) = format_findings(block_on(inspect::examine(&settings, file.path()))?);
     print_line(&text)?;
     Ok(if is_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::stdout_lines::Lines;
 use super::{block_on_multi_thread, load};
+use crate::admin::inspect::MetadataSource;
 use crate::features::METADATA_VERSION_MIN;
 use crate::ids::{ConfigKind, Offset, base64};
-use crate::node::MetadataSource;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::{FieldValue, Record};

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::hand_back::SCRAM_WARNING;
 use super::{NodeFile, block_on_multi_thread, load, print_line, print_to_stderr};
-use crate::node;
+use crate::admin::inspect;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
@@ -42,18 +42,18 @@ struct ExportChoice {
 pub(super) fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let settings = load(args.node.path(), &[])?;
     let kind = match &args.what {
-        ExportChoice { log: true, .. } => node::Export::Log,
+        ExportChoice { log: true, .. } => inspect::Export::Log,
         ExportChoice { controllers: Some(controllers), .. } => {
             if controllers.contains(',') && settings.logs_in_by_scram() {
                 print_to_stderr(SCRAM_WARNING);
             }
-            node::Export::Controllers(controllers.clone(), args.from.clone())
+            inspect::Export::Controllers(controllers.clone(), args.from.clone())
         }
-        ExportChoice { .. } => node::Export::Snapshot,
+        ExportChoice { .. } => inspect::Export::Snapshot,
     };
     let warn = |warning: &str| print_to_stderr(&format!("Warning: {warning}."));
     for file in
-        block_on_multi_thread(node::export_with_warnings(&settings, kind, &args.output, &warn))??
+        block_on_multi_thread(inspect::export_with_warnings(&settings, kind, &args.output, &warn))??
     {
         print_line(&file.display().to_string())?;
     }

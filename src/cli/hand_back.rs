@@ -7,8 +7,8 @@ use clap::Args;
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line, print_to_stderr};
+use crate::admin::migration;
 use crate::api::yakt_only::NewController;
-use crate::node;
 use crate::rules::policy::MIGRATION_WARNING;
 use crate::settings::listeners::join;
 
@@ -36,7 +36,7 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
         print_to_stderr(SCRAM_WARNING);
     }
     block_on(async {
-        let response = node::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
+        let response = migration::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
         print_line(&format_controllers(&response.successors))?;
         if response.has_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
@@ -58,7 +58,7 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
                 "No obstacles found. With --yes, these controllers become the quorum, and YAKt's never lead again.",
             );
         }
-        let leader = node::wait_for_leader(&controllers, &response.successors).await?;
+        let leader = migration::wait_for_leader(&controllers, &response.successors).await?;
         print_line(&format!(
             "Controller {} leads. The YAKt nodes now only redirect brokers: stop them once no broker names them in \
              controller.quorum.bootstrap.servers.",

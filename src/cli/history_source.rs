@@ -5,11 +5,13 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::{load, print_to_stderr};
+use crate::admin::inspect::MetadataSource;
 use crate::client::cluster_address::ClusterAddress;
+use crate::client::http_client::HttpClient;
+use crate::client::kafka_client::BootstrapControllers;
 use crate::http::OffsetOrTime;
 use crate::ids::{Millis, Offset};
 use crate::input_grammar::{TypedTime, parse_time};
-use crate::node::{BootstrapControllers, HttpClient, MetadataSource};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 use crate::text_normalization::trim;

@@ -10,10 +10,10 @@ use super::backup::parse_time;
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
+use crate::admin::maintenance;
 use crate::api::yakt_only::MaintenanceAction;
 use crate::describe::many;
 use crate::ids::BrokerId;
-use crate::node;
 use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
 use crate::rules::maintenance::demotions::DemotionState;
 use crate::rules::maintenance::stop_check::{
@@ -78,7 +78,7 @@ pub(super) struct DemoteArgs {
 /// The exit status is 0 if the nodes can be stopped, 2 if not, and 1 if no controller answers.
 pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
-    let check = async || node::check_stop(&controllers, &args.nodes).await;
+    let check = async || maintenance::check_stop(&controllers, &args.nodes).await;
     let report = block_on(async {
         let first = check().await?;
         Polling::new(args.wait).repeat(first, check, reasons).await
@@ -100,7 +100,7 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     };
     let is_dry_run = action == MaintenanceAction::Demote && !args.yes;
     let send = async |action| {
-        node::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
+        maintenance::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
     };
     let report = block_on(async {
         let (polling, first) = (Polling::new(args.wait), send(action).await?);

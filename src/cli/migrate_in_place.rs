@@ -3,8 +3,9 @@
 use clap::{Args, ValueEnum};
 
 use super::{NodeFile, block_on_multi_thread, load, print_line};
-use crate::takeover::in_place::MigrationTarget;
-use crate::{node, text_normalization};
+use crate::admin::migration;
+use crate::admin::migration::in_place::stages::MigrationTarget;
+use crate::text_normalization;
 
 #[derive(Debug, Args)]
 pub(super) struct MigrateInPlaceArgs {
@@ -35,5 +36,5 @@ pub(super) fn migrate_in_place(args: &MigrateInPlaceArgs) -> anyhow::Result<()> 
     let print_progress = |text: &str| {
         print_line(text).ok(); // a closed standard output does not stop the migration
     };
-    block_on_multi_thread(Box::pin(node::migrate_in_place(settings, target, &print_progress)))?
+    block_on_multi_thread(Box::pin(migration::migrate_in_place(settings, target, &print_progress)))?
 }

@@ -10,8 +10,8 @@ use clap::Args;
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
+use crate::admin::maintenance;
 use crate::api::yakt_only::{MovesAction, MovesRequest};
-use crate::node;
 use crate::rules::moves::report::{MovesReport, parse_throttle};
 
 /// Most partitions that are listed without `--all`.
@@ -181,7 +181,7 @@ fn send(args: &SharedMoveArgs, action: MovesAction, is_dry_run: bool) -> anyhow:
         is_dry_run,
         is_command: true,
     };
-    let (report, refusal) = block_on(node::change_moves(&controllers, request))??;
+    let (report, refusal) = block_on(maintenance::change_moves(&controllers, request))??;
     if args.wait && refusal.is_none() {
         let (report, code) = block_on(wait::wait_for_completion(&controllers, report))??;
         print_report(args, &MovesAction::Show, &report, false)?;

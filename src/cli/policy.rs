@@ -9,9 +9,9 @@ use clap::Args;
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{MultilineError, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
+use crate::admin::maintenance;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::describe::many;
-use crate::node;
 use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport, ProtectedTopic};
 use crate::rules::policy::{PolicyMode, file};
 use crate::text_normalization::trim;
@@ -79,7 +79,8 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
     let listing =
         PolicyListing { topic: None, skip: 0, limit: if is_long { LISTED_MAX } else { SHOWN_MAX } };
     let request = PolicyRequest { action: action.clone(), is_dry_run, listing: Some(listing) };
-    let report = block_on(node::change_policy(&args.cluster.bootstrap_controllers()?, request))??;
+    let report =
+        block_on(maintenance::change_policy(&args.cluster.bootstrap_controllers()?, request))??;
     if args.json {
         return print_line(&serde_json::to_string_pretty(&report)?);
     }

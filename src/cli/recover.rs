@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{NodeFile, block_on, load, print_line};
+use crate::admin::log_files::{LogCopy, MissingTopic};
+use crate::admin::recovery::{self, RecoveryPlan};
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
-use crate::node::{self, LogCopy, MissingTopic, RecoveryPlan};
 use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
@@ -30,7 +31,7 @@ pub(super) struct RecoverArgs {
 /// Shows the copies and the plan, and carries it out if the code of exactly this plan is given.
 pub(super) fn recover(args: &RecoverArgs) -> anyhow::Result<()> {
     let settings = load(args.node.path(), &[])?;
-    if node::finish_recovery(&settings)? {
+    if recovery::finish_recovery(&settings)? {
         return print_line(
             "Interrupted recovery completed: this node is the only controller now. Start it.",
         );

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{block_on, print_line};
+use crate::admin::migration::{self, RoleRemovalPlan};
 use crate::ids::listed;
-use crate::node::{self, RoleRemovalPlan};
 use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ pub(super) struct BrokerOnlyArgs {
 /// Shows what changes in the server's metadata directory, and changes it with `--yes`.
 pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
     if args.undo {
-        let folder = node::restore_controller_role(&args.config)?;
+        let folder = migration::restore_controller_role(&args.config)?;
         return print_line(&format!(
             "{} has its old files again. Stop YAKt before you start the combined server.",
             folder.display()

@@ -14,6 +14,7 @@ use tracing_subscriber::EnvFilter;
 use super::nonblocking_stderr::StderrLog;
 use super::startup_banner::{banner, bootstrap_servers};
 use super::{format_options, load, local_broker, print_line};
+use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
 use crate::node::{ProcessHooks, ServiceManager, StartedNode};
@@ -88,7 +89,7 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         cluster_id.as_deref().map(text_normalization::trim).filter(|id| !id.is_empty());
     let now = SystemClock::new().now();
     let random = RandomSource::from_entropy();
-    node::check_log_is_owned(&settings)?;
+    stopped_node::check_log_is_owned(&settings)?;
     if args.mounted.is_some() && MetaProperties::read(&settings.metadata_log_dir)?.is_none() {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
         format_with_options(&settings, cluster_id, &options, now, &random)?;

@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
+use crate::admin::inspect::{self, ClusterStatus, QuorumStatus, VoterStatus};
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
-use crate::node::{self, ClusterStatus, QuorumStatus, VoterStatus};
 use crate::rules::health::HealthProblem;
 
 /// Exit status if there are problems; 1 means that no controller answered.
@@ -30,8 +30,8 @@ pub(super) struct StatusArgs {
 /// answers.
 pub(super) fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let status = match args.cluster_options.http_client()? {
-        Some(client) => block_on(node::status_over_http(&client))??,
-        None => block_on(node::status(&args.cluster_options.bootstrap_controllers()?))??,
+        Some(client) => block_on(inspect::status_over_http(&client))??,
+        None => block_on(inspect::status(&args.cluster_options.bootstrap_controllers()?))??,
     };
     print_line(&if args.json { format_json(&status)? } else { format_status(&status) })?;
     let is_healthy = status.health.problems.is_empty();

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{block_on, print_line};
+use crate::admin::recovery::{FoundStray, StrayOptions, StrayReplicas, StrayState};
+use crate::admin::replica_dirs::replica_dir_on_disk::end_offset;
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
-use crate::node::{FoundStray, StrayOptions, StrayReplicas, StrayState};
-use crate::replica_dirs::replica_dir_on_disk::end_offset;
 use crate::text_escaping::shell_word;
 
 #[derive(Debug, Args)]

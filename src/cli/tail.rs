@@ -8,10 +8,11 @@ use serde_json::Value;
 use super::block_on_multi_thread;
 use super::history_source::{HistorySource, TimeOption, warn};
 use super::stdout_lines::{Lines, wait_until_closed};
+use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
+use crate::client::http_client::HttpClient;
 use crate::describe::ResourceNames;
 use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
 use crate::ids::Stamp;
-use crate::node::{ChangeQuery, ChangesEnd, HttpClient, MetadataSource, WatchEvent};
 use crate::records::batch::Batch;
 use crate::time_and_random::utc;
 

@@ -7,16 +7,16 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use super::{NodeFile, block_on_multi_thread, load, print_line};
+use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::admin::migration;
+use crate::admin::migration::checks::{MigrationFindings, check_migration};
+use crate::admin::migration::log_copy_writer::LogCopyWriter;
+use crate::admin::migration::log_follower::LogFollower;
 use crate::features;
 use crate::input_grammar::parse_addresses;
-use crate::node;
 use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
-use crate::takeover::KafkaQuorumCopies;
-use crate::takeover::log_copy_writer::LogCopyWriter;
-use crate::takeover::log_follower::LogFollower;
-use crate::takeover::migration_checks::{MigrationFindings, check_migration};
 
 /// Name of the folder for a follower's copy, in the metadata directory.
 const LOG_COPY_DIRECTORY: &str = "followed";
@@ -104,7 +104,7 @@ fn migration_findings(
         print_line(&format!("Warning: {warning}."))?;
     }
     ensure!(findings.obstacles.is_empty(), "{}", findings.obstacles.join("; "));
-    node::check_migration_target(settings, &copies.best().owner.cluster_id)?;
+    migration::check_migration_target(settings, &copies.best().owner.cluster_id)?;
     Ok(findings)
 }
 
@@ -116,7 +116,7 @@ async fn finish(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Resul
         settings.node_id.0,
         copies.next_epoch()
     );
-    node::migrate_from_kafka(settings, copies).await?;
+    migration::migrate_from_kafka(settings, copies).await?;
     print_line(&message)
 }
 

@@ -20,7 +20,7 @@ use crate::tls::StoreEvent;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const DAY_MS: Millis = 24 * 3_600_000;
 /// A certificate that expires within this time is logged once a day.
-pub(super) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
+pub(crate) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
 
 /// Runs until the node stops.
 pub(super) async fn watch(
@@ -100,7 +100,7 @@ fn dynamic_tls_config(image: &Image, node: BrokerId) -> BTreeMap<String, String>
         .collect()
 }
 
-pub(super) fn expiry_warning(listener: &str, remaining_ms: Millis) -> String {
+pub(crate) fn expiry_warning(listener: &str, remaining_ms: Millis) -> String {
     let subject = format!("the certificate of listener {listener}");
     match remaining_ms / DAY_MS {
         _ if remaining_ms <= 0 => {

@@ -18,7 +18,7 @@ const FULL_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Refuses to start on a full disk.
-pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
+pub(crate) fn check(directory: &Path) -> anyhow::Result<()> {
     if let Some(DiskSpace { free, .. }) = DiskSpace::from_directory(directory) {
         ensure!(
             free >= FULL_BYTES,
@@ -31,7 +31,7 @@ pub(super) fn check(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// The free bytes on the disk of this directory, if it is nearly full.
-pub(super) fn free_if_low(directory: &Path) -> Option<u64> {
+pub(crate) fn free_if_low(directory: &Path) -> Option<u64> {
     let DiskSpace { free, size } = DiskSpace::from_directory(directory)?;
     (free < low_disk_bytes(Some(size))).then_some(free)
 }

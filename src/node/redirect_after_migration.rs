@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::client::end_quorum_epoch;
 use crate::feed::{PublishedState, SuccessorQuorum};
 use crate::ids::Voter;
 use crate::quorum::Quorum;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
-use crate::takeover::end_quorum_epoch;
 
 /// Within this time all followers have fetched the record that names the new controllers.
 const FOLLOWER_FETCH_WAIT: Duration = Duration::from_millis(100);

@@ -8,12 +8,12 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::client::detect_returned_controller::leader_at;
 use crate::feed::PublishedState;
 use crate::metrics::Metrics;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
-use crate::takeover::detect_returned_controller::leader_at;
 
 /// Interval between requests to each address.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

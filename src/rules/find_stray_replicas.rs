@@ -2,7 +2,7 @@
 //!
 //! A broker that starts renames the directory of a replica to `-stray` and no longer serves it, if the topic id or the
 //! partition is unknown, or if the replicas of the partition do not include the broker (`LogManager.isStrayReplica`,
-//! 4.3.1). Only the broker's disks tell which replicas it holds: see `replica_dirs/replicas_on_disk.rs`.
+//! 4.3.1). Only the broker's disks tell which replicas it holds: see `admin/replica_dirs/replicas_on_disk.rs`.
 
 use serde::{Deserialize, Serialize};
 

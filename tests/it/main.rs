@@ -22,6 +22,7 @@ mod migrate_in_place;
 mod maintenance;
 mod manual;
 mod model;
+mod old_paths;
 #[path = "../../benches/load/ports.rs"]
 mod ports;
 mod policy;

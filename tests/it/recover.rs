@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
+use yakt::admin::log_files::kafka_quorum_state;
 use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::records::batch::{Batch, CutTail};
-use yakt::takeover::kafka_quorum_state;
 
 use crate::bad_brokers::registration;
 use crate::cli::{assert_refused, directory, stdout_of, yakt};

@@ -33,10 +33,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("clap_mangen", &["cli"]),
     ("tracing_subscriber", &["cli"]),
     ("prometheus_client", &["metrics", "http"]),
-    (
-        "serde_json",
-        &["sasl", "client", "backup", "takeover", "controller", "http", "quorum", "cli"],
-    ),
+    ("serde_json", &["sasl", "client", "controller", "http", "quorum", "admin", "cli"]),
     (
         "tokio",
         &[
@@ -44,13 +41,12 @@ const RESERVED: &[(&str, &[&str])] = &[
             "security",
             "feed",
             "client",
-            "backup",
-            "takeover",
             "controller",
             "quorum",
             "wire",
             "http",
             "node",
+            "admin",
             "cli",
         ],
     ),
@@ -58,19 +54,8 @@ const RESERVED: &[(&str, &[&str])] = &[
         "std::fs",
         // http reads /proc and how large files are, for the metrics page; security, what identity providers leave.
         &[
-            "settings",
-            "tls",
-            "security",
-            "format",
-            "replica_dirs",
-            "feed",
-            "client",
-            "backup",
-            "takeover",
-            "quorum",
-            "http",
-            "node",
-            "cli",
+            "settings", "tls", "security", "format", "feed", "client", "quorum", "http", "node",
+            "admin", "cli",
         ],
     ),
     (
@@ -81,13 +66,12 @@ const RESERVED: &[(&str, &[&str])] = &[
             "security",
             "feed",
             "client",
-            "backup",
-            "takeover",
             "controller",
             "quorum",
             "wire",
             "http",
             "node",
+            "admin",
             "cli",
         ],
     ),
@@ -118,12 +102,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("security", &["tls", "sasl"]),
     ("api", &["rules", "image", "records"]),
     ("describe", &["rules", "image", "records"]),
-    ("format", &["rules", "records"]),
-    ("replica_dirs", &["format", "rules"]),
+    // old_paths: only for the re-exports at released paths, here and in node.
+    ("format", &["rules", "records", "old_paths"]),
     ("feed", &["image", "records"]),
     ("client", &["feed", "security", "records"]),
-    ("backup", &["client", "feed", "format", "security", "image", "records"]),
-    ("takeover", &["backup", "client", "feed", "format", "security", "image", "records"]),
     // The trait by which the controller asks for replication is the controller's own.
     ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
     ("quorum", &["controller", "feed", "security", "image", "records"]),
@@ -142,10 +124,49 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "records",
         ],
     ),
+    // Not admin: a running node uses no command.
+    (
+        "node",
+        &[
+            "http",
+            "wire",
+            "quorum",
+            "controller",
+            "client",
+            "feed",
+            "format",
+            "api",
+            "security",
+            "sasl",
+            "rules",
+            "image",
+            "records",
+            "tls",
+            "old_paths",
+        ],
+    ),
+    // node: yakt doctor makes the node's checks of disk space and certificates.
+    (
+        "admin",
+        &[
+            "node",
+            "quorum",
+            "controller",
+            "client",
+            "feed",
+            "format",
+            "describe",
+            "api",
+            "security",
+            "rules",
+            "image",
+            "records",
+        ],
+    ),
 ];
 
 /// These modules connect the others, so they may import everything.
-const WIRING_MODULES: &[&str] = &["node", "cli", "main", "lib"];
+const WIRING_MODULES: &[&str] = &["cli", "main", "lib", "old_paths"];
 
 #[test]
 fn modules_import_only_allowed_modules() {

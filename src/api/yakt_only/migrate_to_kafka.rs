@@ -1,5 +1,5 @@
 //! `yakt hand-back`: transfers the quorum to Apache's controllers that follow it as observers. The transfer is final;
-//! the way back is another migration (`node/offline/migrate_from_kafka.rs`).
+//! the way back is another migration (`admin/migration/from_kafka.rs`).
 //!
 //! One batch of control records names the voters that give the quorum and the voters that get it. It is the last batch
 //! of this log:

@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::report_text::format_totals;
+use crate::admin::maintenance;
 use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::cli::print_to_stderr;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::node;
 use crate::rules::moves::report::{MoveState, MovesReport};
 
 /// Exit status if the moves have not reached their goal; 1 means that no controller answered.
@@ -66,7 +66,7 @@ async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<Moves
     let mut failures = 0;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        match node::change_moves(controllers, request.clone()).await {
+        match maintenance::change_moves(controllers, request.clone()).await {
             Ok((report, _)) => return Ok(report),
             Err(_) if failures < FAILURES_MAX => failures += 1,
             Err(error) => {

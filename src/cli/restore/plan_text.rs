@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::admin::backup::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
 use crate::api::yakt_only::RestoreTopic;
 use crate::describe::{ChangeDescription, diff_states, many};
 use crate::ids::{self, BrokerId, Millis, base64};
 use crate::image::Image;
-use crate::node::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
 use crate::text_escaping::escape_line;
 
 /// Maximum number of objects of one kind to list.

@@ -22,6 +22,7 @@ use kafka_protocol::messages::{
     AddRaftVoterRequest, DescribeQuorumRequest, FetchRequest, FetchSnapshotRequest,
     RemoveRaftVoterRequest, UpdateRaftVoterRequest,
 };
+use yakt::admin::log_files::kafka_quorum_state::KafkaQuorumState;
 use yakt::api::{self, AnyResponse, ApiHandler, message_schemas};
 use yakt::controller::forwarded_request_codec;
 use yakt::controller::leader_router::KafkaRequest;
@@ -34,7 +35,6 @@ use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
 use yakt::settings::split_combined_mode::NewNodeId;
 use yakt::settings::tls::principal_mapping::PrincipalMappingRules;
 use yakt::settings::{self, Settings, config_providers};
-use yakt::takeover::kafka_quorum_state::KafkaQuorumState;
 use yakt::time_and_random::{RandomSource, Ticks};
 use yakt::tls::x509::CertificateInfo;
 use yakt::tls::{jks, pem};

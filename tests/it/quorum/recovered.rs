@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use tokio::runtime::Runtime;
+use yakt::admin::recovery::RecoveryPlan;
 use yakt::controller::RaftClient;
 use yakt::format::meta_properties::MetaProperties;
-use yakt::node::RecoveryPlan;
 use yakt::records::FeatureLevelRecord;
 use yakt::settings::Settings;
 

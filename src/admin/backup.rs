@@ -1,0 +1,12 @@
+//! Backups: the metadata of a cluster read over the network, as snapshots in a directory. A restore writes what
+//! the cluster lacks of an earlier state.
+
+pub mod backup_directory;
+pub mod fetch_cluster_state;
+pub(super) mod deleted_topics;
+pub(super) mod remaining_replicas;
+mod restore;
+
+pub(crate) use deleted_topics::DeletedTopics;
+pub(crate) use remaining_replicas::RecordsToSave;
+pub use restore::{RecordHolder, RestorePlan, RestoreSelection};

@@ -1,0 +1,469 @@
+//! Backups: each is a snapshot of all metadata in Kafka's format, in a directory with a manifest that has the cluster
+//! id, the time and checksums.
+//!
+//! A backup is written under a temporary name, read back, and renamed only then. It holds credentials of users, so only
+//! its owner can read it.
+//!
+//! Each manifest says whether objects of the backup before it were deleted since. So the last backup that has a deleted
+//! object is found without reading the snapshots, and kept longer than others.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+
+use super::fetch_cluster_state::ClusterState;
+use crate::feed::snapshot_file;
+use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
+use crate::format::directory_locks::{LockedDirectory, write_durably};
+use crate::format::meta_properties::compact;
+use crate::ids::{Epoch, Millis};
+use crate::image::Image;
+use crate::settings::parse_properties;
+use crate::settings::properties::escape;
+
+/// Name of a backup's manifest.
+const MANIFEST: &str = "backup.properties";
+/// Version of the manifest's format.
+const VERSION: &str = "1";
+/// Key of the manifest's last line, the checksum of all lines above it.
+const CHECKSUM_KEY: &str = "manifest.crc32c=";
+/// Key of a manifest: see [`Backup::lacks_deleted`].
+const LACKS_DELETED: &str = "lacks.deleted";
+/// Suffix of a backup that is not complete yet, or is being deleted.
+const UNFINISHED: &str = ".unfinished";
+/// How much of a file is read at once.
+const READ_BYTES: usize = 1024 * 1024;
+/// Exists in each new file system.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// A finished backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    /// Its directory.
+    pub directory: PathBuf,
+    /// The id of the cluster.
+    pub cluster_id: String,
+    /// The end offset of the state, and the epoch of its last batch.
+    pub end: SnapshotId,
+    /// When it was taken.
+    pub taken: Millis,
+    /// The epoch of the controllers at that time.
+    pub epoch: Epoch,
+    /// Whether the backup before this one has objects that are missing here; `None` if they were not compared.
+    pub lacks_deleted: Option<bool>,
+    /// Size and checksum of the snapshot.
+    checksum: FileChecksum,
+}
+
+impl Backup {
+    /// The backup in this directory, or the newest of several in it; `None`: there is none.
+    pub fn find(directory: &Path) -> Result<Option<Self>> {
+        Ok(Self::find_all(directory)?.0.into_iter().next())
+    }
+
+    /// The backup in this directory, or all of several in it, the newest first. Also returns why others cannot be used.
+    pub fn find_all(directory: &Path) -> Result<(Vec<Self>, Vec<String>)> {
+        if let Some(backup) = Self::read_manifest(directory)? {
+            return Ok((vec![backup], Vec::new()));
+        }
+        let Listing { mut backups, unusable, .. } = Listing::read(directory)?;
+        backups.reverse();
+        Ok((backups, unusable))
+    }
+
+    /// Reads a manifest; `None`: there is none.
+    fn read_manifest(directory: &Path) -> Result<Option<Self>> {
+        let path = directory.join(MANIFEST);
+        let text = match fs::read(&path) {
+            Ok(text) => text,
+            Err(error)
+                if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory]
+                    .contains(&error.kind()) =>
+            {
+                return Ok(None);
+            }
+            Err(error) => {
+                return Err(error).with_context(|| format!("cannot read {}", path.display()));
+            }
+        };
+        let backup = Self::parse(&text).with_context(|| path.display().to_string())?;
+        Ok(Some(Self { directory: directory.to_owned(), ..backup }))
+    }
+
+    fn parse(text: &[u8]) -> Result<Self> {
+        let damaged = "it is damaged: take another backup";
+        let text = std::str::from_utf8(text).context(damaged)?;
+        let (body, checksum) = text.rsplit_once(CHECKSUM_KEY).context(damaged)?;
+        ensure!(checksum == format!("{:08x}\n", crc32c::crc32c(body.as_bytes())), damaged);
+        let properties = parse_properties(body.as_bytes())?;
+        let get = |key: &str| properties.get(key).map(String::as_str).context("a line is missing");
+        ensure!(
+            get("version")? == VERSION,
+            "it was created by a newer version of YAKt: use that version"
+        );
+        let number = |key: &str| get(key)?.parse::<i64>().context(damaged);
+        let epoch = |key: &str| Ok::<_, anyhow::Error>(Epoch::try_from(number(key)?)?);
+        let crc = u32::from_str_radix(get("snapshot.crc32c")?, 16).context(damaged)?;
+        Ok(Self {
+            directory: PathBuf::new(),
+            cluster_id: get("cluster.id")?.to_owned(),
+            end: SnapshotId { epoch: epoch("end.epoch")?, end_offset: number("end.offset")? },
+            epoch: epoch("epoch")?,
+            taken: number("taken.ms")?,
+            lacks_deleted: properties.get(LACKS_DELETED).map(|value| value == "true"),
+            checksum: FileChecksum { bytes: u64::try_from(number("snapshot.bytes")?)?, crc },
+        })
+    }
+
+    fn text(&self) -> String {
+        let Self { cluster_id, end, epoch, taken, lacks_deleted, checksum, directory: _ } = self;
+        let mut text = format!(
+            "# Metadata of a Kafka cluster, by yakt backup.\nversion={VERSION}\ncluster.id={}\nend.offset={}\n\
+             end.epoch={}\nepoch={epoch}\ntaken.ms={taken}\nsnapshot.bytes={}\nsnapshot.crc32c={:08x}\n",
+            escape(cluster_id),
+            end.end_offset,
+            end.epoch,
+            checksum.bytes,
+            checksum.crc
+        );
+        if let Some(lacks_deleted) = lacks_deleted {
+            text += &format!("{LACKS_DELETED}={lacks_deleted}\n");
+        }
+        let checksum = crc32c::crc32c(text.as_bytes());
+        text + &format!("{CHECKSUM_KEY}{checksum:08x}\n")
+    }
+
+    /// Reads the whole state. Blocks.
+    pub fn state(&self) -> Result<ClusterState> {
+        let path = self.directory.join(self.end.file_name());
+        let actual =
+            file_checksum(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        ensure!(
+            actual == self.checksum,
+            "{} does not match its checksum: this backup is damaged, or was copied incompletely",
+            path.display()
+        );
+        let image = snapshot_file::load(&path, self.end, None)?;
+        Ok(ClusterState { cluster_id: self.cluster_id.clone(), epoch: self.epoch, image })
+    }
+}
+
+/// A directory with backups of one cluster, locked by this process.
+#[derive(Debug)]
+pub struct BackupDirectory {
+    directory: PathBuf,
+    /// Oldest first.
+    backups: Vec<Backup>,
+    /// Backups that cannot be used, and interrupted ones that were removed.
+    pub notes: Vec<String>,
+    _lock: LockedDirectory,
+}
+
+impl BackupDirectory {
+    /// Opens a directory, and creates it if necessary. One that holds anything else is refused.
+    pub fn open(directory: &Path) -> Result<Self> {
+        let Listing { backups, unfinished, mut unusable, others } = match directory.exists() {
+            true => Listing::read(directory)?,
+            false => Listing::default(),
+        };
+        ensure!(
+            !backups.is_empty() || others.is_empty(),
+            "{} holds {}, but no backup: name an empty directory",
+            directory.display(),
+            others.join(", ")
+        );
+        let _lock = LockedDirectory::take(directory)?;
+        for path in unfinished {
+            remove(&path)?;
+            unusable.push(format!("removed {}, an interrupted backup", path.display()));
+        }
+        Ok(Self { directory: directory.to_owned(), backups, notes: unusable, _lock })
+    }
+
+    /// Adds a backup of this state, and reads it back. `previous` is the state of the newest backup, if it is known.
+    /// Blocks.
+    pub fn add(
+        &mut self,
+        state: &ClusterState,
+        previous: Option<&ClusterState>,
+        now: Millis,
+    ) -> Result<&Backup> {
+        let is_newest = |candidate: &&ClusterState| {
+            self.backups.last().is_some_and(|newest| newest.end == snapshot_id_of(&candidate.image))
+        };
+        let previous = previous.filter(is_newest);
+        let lacks_deleted = previous.map(|previous| is_any_deleted(&previous.image, &state.image));
+        let path_for = |ms| self.directory.join(compact(ms));
+        // Names sort by time, even if the clock was set back.
+        let timestamp = self.backups.last().map_or(now, |newest| now.max(newest.taken + 1_000));
+        let directory = path_for(timestamp);
+        let unfinished = with_suffix(&directory, UNFINISHED);
+        let written = write(state, lacks_deleted, timestamp, &unfinished);
+        let backup = written.and_then(|backup| {
+            let same = backup.state()?.image.records().eq(state.image.records());
+            ensure!(
+                same,
+                "{} differs from the cluster metadata after writing",
+                unfinished.display()
+            );
+            fs::rename(&unfinished, &directory)
+                .and_then(|()| File::open(&self.directory)?.sync_all())
+                .with_context(|| format!("cannot create {}", directory.display()))?;
+            Ok(Backup { directory, ..backup })
+        });
+        if backup.is_err() {
+            fs::remove_dir_all(&unfinished).ok();
+        }
+        self.backups.push(backup?);
+        Ok(&self.backups[self.backups.len() - 1])
+    }
+
+    /// Deletes the oldest backups beyond this number. The last one that has a deleted object stays until `deleted_ms`
+    /// after the deletion, and so does the one after it, whose manifest says so.
+    pub fn delete_older(&mut self, count: usize, deleted_ms: Millis, now: Millis) -> Result<()> {
+        let mut oldest = 0;
+        while self.backups.len() - oldest > count.max(1) {
+            let is_needed = |index: usize| {
+                now - self.backups[index].taken < deleted_ms && self.lacks_deleted(index)
+            };
+            if is_needed(oldest + 1) || (oldest > 0 && is_needed(oldest)) {
+                oldest += 1;
+                continue;
+            }
+            let directory = &self.backups[oldest].directory;
+            // A partly deleted backup would look like a damaged one.
+            let renamed_path = with_suffix(directory, UNFINISHED);
+            let renamed = fs::rename(directory, &renamed_path);
+            renamed.with_context(|| format!("cannot remove {}", directory.display()))?;
+            remove(&renamed_path)?;
+            self.backups.remove(oldest);
+        }
+        Ok(())
+    }
+
+    /// Whether objects of the backup before this one are missing in it.
+    fn lacks_deleted(&self, index: usize) -> bool {
+        let (before, backup) = (&self.backups[index - 1], &self.backups[index]);
+        // Without the answer, it is of an earlier release, or another process took the one before it.
+        backup.lacks_deleted.unwrap_or_else(|| match (before.state(), backup.state()) {
+            (Ok(before), Ok(backup)) => is_any_deleted(&before.image, &backup.image),
+            (before, _) => before.is_ok(),
+        })
+    }
+}
+
+/// The contents of a directory.
+#[derive(Debug, Default)]
+struct Listing {
+    /// Oldest first.
+    backups: Vec<Backup>,
+    /// Directories of interrupted backups.
+    unfinished: Vec<PathBuf>,
+    /// Why other backups cannot be used.
+    unusable: Vec<String>,
+    /// The names of everything else.
+    others: Vec<String>,
+}
+
+impl Listing {
+    fn read(directory: &Path) -> Result<Self> {
+        let mut listing = Self::default();
+        let entries = fs::read_dir(directory);
+        for entry in entries.with_context(|| format!("cannot list {}", directory.display()))? {
+            let entry = entry.with_context(|| format!("cannot list {}", directory.display()))?;
+            let path = entry.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            if name.starts_with('.') || name == LOST_AND_FOUND {
+                continue;
+            }
+            if name.ends_with(UNFINISHED) {
+                listing.unfinished.push(path);
+                continue;
+            }
+            match Backup::read_manifest(&path) {
+                Ok(Some(backup)) => listing.backups.push(backup),
+                Ok(None) => listing.others.push(name),
+                Err(error) => listing.unusable.push(format!("skipped a backup: {error:#}")),
+            }
+        }
+        listing.backups.sort_by_key(|backup| backup.taken);
+        Ok(listing)
+    }
+}
+
+/// Whether the second state lacks objects of the first that `yakt restore` can bring back.
+fn is_any_deleted(previous: &Image, current: &Image) -> bool {
+    previous.topics().any(|topic| current.topic(topic.id()).is_none())
+        || previous.acls().any(|acl| !current.has_acl(acl))
+        || previous.quotas().any(|(entity, _)| current.quota(entity).is_none())
+        || previous.configs().any(|(resource, _)| current.config(resource).is_none())
+        || { previous.scram_credentials() }.any(|credential| {
+            current.scram_credential(credential.mechanism, &credential.name).is_none()
+        })
+}
+
+fn snapshot_id_of(image: &Image) -> SnapshotId {
+    SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() }
+}
+
+fn write(
+    state: &ClusterState,
+    lacks_deleted: Option<bool>,
+    taken: Millis,
+    directory: &Path,
+) -> Result<Backup> {
+    let ClusterState { cluster_id, epoch, image } = state;
+    let metadata_version = image.features().metadata_version();
+    let metadata_version = metadata_version.context("the cluster has no metadata yet")?;
+    let created = DirBuilder::new().mode(0o700).create(directory);
+    created.with_context(|| format!("cannot create {}", directory.display()))?;
+    let end = snapshot_id_of(image);
+    let snapshot = directory.join(end.file_name());
+    let header = SnapshotHeader::of(image);
+    let checksum =
+        snapshot_file::write(&snapshot, end, &header, metadata_version, image.records())?;
+    let (cluster_id, epoch) = (cluster_id.clone(), *epoch);
+    let directory = directory.to_owned();
+    let backup = Backup { directory, cluster_id, end, epoch, taken, lacks_deleted, checksum };
+    let manifest = backup.directory.join(MANIFEST);
+    write_durably(&manifest, backup.text().as_bytes())?;
+    for path in [snapshot, manifest] {
+        fs::set_permissions(&path, Permissions::from_mode(0o600))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    Ok(backup)
+}
+
+/// Size and checksum of a file.
+fn file_checksum(path: &Path) -> io::Result<FileChecksum> {
+    let mut file = File::open(path)?;
+    let mut buffer = vec![0; READ_BYTES];
+    let (mut bytes, mut crc) = (0, 0);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(FileChecksum { bytes, crc }),
+            read => {
+                crc = crc32c::crc32c_append(crc, &buffer[..read]);
+                bytes += read as u64;
+            }
+        }
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
+}
+
+fn remove(directory: &Path) -> Result<()> {
+    fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::Uuid;
+    use crate::records::{FeatureLevelRecord, Record, TopicRecord};
+
+    fn state(topics: u128) -> ClusterState {
+        let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
+        let mut records = vec![Record::from(level)];
+        records.extend((1..=topics).map(|id| {
+            TopicRecord { name: format!("t{id}"), topic_id: Uuid::from_u128(1_000 + id) }.into()
+        }));
+        let mut image = Image::default();
+        image.apply_records(0, 3, 1_700_000_000_000, &records, &[]).expect("valid");
+        ClusterState { cluster_id: "c".to_owned(), epoch: 4, image }
+    }
+
+    #[test]
+    fn backups_are_retained_by_count_and_readable() {
+        let root = tempfile::tempdir().expect("a directory");
+        let path = root.path().join("backups");
+        let mut backup_dir = BackupDirectory::open(&path).expect("made");
+        let error = BackupDirectory::open(&path).expect_err("one at a time").to_string();
+        assert!(error.contains("in use by process"), "{error}");
+        // The clock is set back.
+        for (topics, now) in [(1, 9_000), (2, 5_000), (3, 20_000)] {
+            backup_dir.add(&state(topics), None, now).expect("written");
+        }
+        backup_dir.delete_older(2, 0, 20_000).expect("removed");
+        drop(backup_dir);
+        fs::create_dir(path.join("x.unfinished")).expect("made");
+        let backup_dir = BackupDirectory::open(&path).expect("there");
+        let taken: Vec<_> = backup_dir.backups.iter().map(|backup| backup.taken).collect();
+        assert_eq!(taken, [10_000, 20_000]);
+        assert_eq!(fs::read_dir(&path).expect("there").count(), 3, "two, and the lock");
+        let newest = Backup::find(&path).expect("readable").expect("there");
+        assert_eq!(Some(&newest), backup_dir.backups.last());
+        assert_eq!(newest.state().expect("whole").image.counts().topics, 3);
+        let mode = |path: &Path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
+        assert_eq!(mode(&newest.directory), 0o700);
+        let files = [MANIFEST.to_owned(), newest.end.file_name()];
+        assert_eq!(files.map(|name| mode(&newest.directory.join(name))), [0o600; 2]);
+    }
+
+    #[test]
+    fn last_backup_with_deleted_object_is_retained() {
+        let root = tempfile::tempdir().expect("a directory");
+        // Topics at each time. Nobody compared the first three, as in earlier releases.
+        let topic_counts = [3, 3, 2, 2, 2, 1, 1, 1, 1];
+        let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
+        let mut previous = None;
+        for (index, topics) in topic_counts.into_iter().enumerate() {
+            let now = 10_000 * index as Millis;
+            let (current, base) = (state(topics), previous.as_ref().filter(|_| index > 2));
+            backup_dir.add(&current, base, now).expect("written");
+            previous = Some(current);
+            backup_dir.delete_older(2, 50_000, now).expect("removed");
+        }
+        let remaining: Vec<_> =
+            backup_dir.backups.iter().map(|backup| backup.taken / 10_000).collect();
+        // The deletion that 2 shows is 60 seconds ago, and the one that 5 shows 30 seconds.
+        assert_eq!(remaining, [4, 5, 7, 8]);
+        backup_dir.delete_older(2, 0, 80_000).expect("removed");
+        assert_eq!(backup_dir.backups.len(), 2);
+    }
+
+    #[test]
+    fn any_corrupted_byte_is_detected() {
+        let root = tempfile::tempdir().expect("a directory");
+        let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
+        let backup = backup_dir.add(&state(1), None, 0).expect("written").clone();
+        for name in [MANIFEST.to_owned(), backup.end.file_name()] {
+            let path = backup.directory.join(&name);
+            let original = fs::read(&path).expect("readable");
+            for index in 0..original.len() {
+                let mut changed = original.clone();
+                changed[index] ^= 1;
+                fs::write(&path, &changed).expect("written");
+                let read = Backup::read_manifest(&backup.directory)
+                    .and_then(|backup| backup.expect("there").state());
+                assert!(read.is_err(), "{name}, byte {index}");
+            }
+            fs::write(&path, &original[..original.len() - 1]).expect("written");
+            let read = Backup::read_manifest(&backup.directory)
+                .and_then(|backup| backup.expect("there").state());
+            assert!(read.is_err(), "{name} is truncated");
+            fs::write(&path, &original).expect("written");
+        }
+        Backup::read_manifest(&backup.directory).unwrap().unwrap().state().expect("whole again");
+    }
+
+    #[test]
+    fn other_directories_and_newer_backups_are_refused() {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::write(root.path().join("a"), "").expect("written");
+        let error = BackupDirectory::open(root.path()).expect_err("something else").to_string();
+        assert!(error.ends_with("holds a, but no backup: name an empty directory"), "{error}");
+        assert!(!root.path().join(".lock").exists());
+        let body = "version=2\n";
+        let newer = format!("{body}{CHECKSUM_KEY}{:08x}\n", crc32c::crc32c(body.as_bytes()));
+        let error = Backup::parse(newer.as_bytes()).expect_err("newer").to_string();
+        assert!(error.contains("newer version"), "{error}");
+    }
+}

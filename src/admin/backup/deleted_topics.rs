@@ -1,0 +1,188 @@
+//! The deleted topics in the metadata log, each in its last state, and the stops and starts of brokers since.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+
+use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
+use crate::client::kafka_client::BootstrapControllers;
+use crate::ids::{BrokerId, ConfigResource, PartitionIndex, Stamp, TopicId, base64};
+use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds, Partition, TopicView};
+use crate::rules::moves::ConfigsWithoutMoves;
+
+/// A topic before its deletion.
+#[derive(Clone, Debug)]
+pub(crate) struct DeletedTopic {
+    pub(crate) name: String,
+    pub(crate) id: TopicId,
+    pub(crate) configs: BTreeMap<String, String>,
+    pub(crate) partitions: BTreeMap<PartitionIndex, Partition>,
+    /// `None`: the topic is known from a backup only.
+    pub(crate) deleted: Option<Stamp>,
+    /// The brokers that were not fenced at the deletion.
+    pub(crate) unfenced: BTreeSet<BrokerId>,
+}
+
+impl DeletedTopic {
+    /// The topic as it is in a backup.
+    pub(crate) fn from_view(topic: TopicView<'_>, configs: &ConfigsWithoutMoves<'_>) -> Self {
+        Self {
+            name: topic.name().to_owned(),
+            id: topic.id(),
+            configs: configs.get(&ConfigResource::topic(topic.name())),
+            partitions: topic
+                .partitions()
+                .map(|partition| (partition.index(), partition.to_owned()))
+                .collect(),
+            deleted: None,
+            unfenced: BTreeSet::new(),
+        }
+    }
+}
+
+/// A change of a broker's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BrokerTransition {
+    /// A new process has registered.
+    Registered,
+    Unfenced,
+    Fenced,
+}
+
+/// What the log has shown so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DeletedTopics {
+    /// The names or ids of the topics to look for; `None`: all.
+    selected: Option<BTreeSet<String>>,
+    /// The last deletion of each topic id.
+    topics: BTreeMap<TopicId, DeletedTopic>,
+    /// Since the first deletion, in the order of the log.
+    transitions: Vec<(Stamp, BrokerId, BrokerTransition)>,
+}
+
+/// Whether these values of `--topic` name the topic or its id.
+pub(crate) fn is_selected(selected: &BTreeSet<String>, name: &str, id: TopicId) -> bool {
+    selected.contains(name) || selected.contains(&base64(id).to_string())
+}
+
+impl DeletedTopics {
+    /// Reads the current state, and the deletions of these topics. It reads the log after the newest snapshot, and
+    /// the whole history only if that is not enough.
+    pub(crate) async fn read(
+        controllers: &BootstrapControllers,
+        selected: BTreeSet<String>,
+        is_enough: impl Fn(&Image, &Self) -> bool,
+    ) -> Result<(ClusterState, Self)> {
+        let read = Self::read_from(controllers, Some(selected.clone()), ReadFrom::Newest).await?;
+        match is_enough(&read.0.image, &read.1) {
+            true => Ok(read),
+            false => Self::read_from(controllers, Some(selected), ReadFrom::Oldest).await,
+        }
+    }
+
+    /// Reads the current state, and all deletions since a backup.
+    pub(crate) async fn read_since(
+        controllers: &BootstrapControllers,
+        backup: &ClusterState,
+    ) -> Result<(ClusterState, Self)> {
+        Self::read_from(controllers, None, ReadFrom::Known(backup)).await
+    }
+
+    async fn read_from(
+        BootstrapControllers { servers, security }: &BootstrapControllers,
+        selected: Option<BTreeSet<String>>,
+        from: ReadFrom<'_>,
+    ) -> Result<(ClusterState, Self)> {
+        let mut deleted = Self { selected, ..Self::default() };
+        let state = ClusterState::read_from(security, servers, from, Some(&mut deleted)).await;
+        Ok((state.context("cannot read the cluster metadata")?, deleted))
+    }
+
+    /// The last deletion of this topic. It may have been restored since.
+    pub(crate) fn get(&self, id: TopicId) -> Option<&DeletedTopic> {
+        self.topics.get(&id)
+    }
+
+    /// The topics with this name or id, in the order of their deletion.
+    pub(crate) fn find(&self, name_or_id: &str) -> Vec<&DeletedTopic> {
+        let selected = BTreeSet::from([name_or_id.to_owned()]);
+        let topics =
+            self.topics.values().filter(|topic| is_selected(&selected, &topic.name, topic.id));
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_by_key(|topic| topic.deleted.map(|topic| topic.offset));
+        topics
+    }
+
+    /// What a broker did after this record.
+    pub(crate) fn transitions(
+        &self,
+        broker: BrokerId,
+        after: Stamp,
+    ) -> impl Iterator<Item = (Stamp, BrokerTransition)> {
+        let later =
+            self.transitions.iter().filter(move |transition| transition.0.offset > after.offset);
+        later
+            .filter(move |transition| transition.1 == broker)
+            .map(|(stamp, _, transition)| (*stamp, *transition))
+    }
+
+    fn add_deletions(&mut self, before: &Image, after: &Image) {
+        let since = before.end_offset() - 1;
+        let tombstones = after.deleted_since(since, ObjectKinds::TOPIC);
+        let tombstones = tombstones.filter_map(|tombstone| match tombstone.what {
+            ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => before.topic(*id),
+            _ => None,
+        });
+        // One batch can delete more objects than there are tombstones.
+        let mut deleted: Vec<_> = match after.complete_since() <= since {
+            true => tombstones.collect(),
+            false => before.topics().filter(|topic| after.topic(topic.id()).is_none()).collect(),
+        };
+        let selected = self.selected.as_ref();
+        deleted.retain(|topic| {
+            selected.is_none_or(|names| is_selected(names, topic.name(), topic.id()))
+        });
+        if deleted.is_empty() {
+            return;
+        }
+        let configs = ConfigsWithoutMoves::of(before);
+        // All transitions of brokers in the same batch count as later.
+        let stamp = Stamp { offset: since, time: after.last_time() };
+        for topic in deleted {
+            let unfenced =
+                before.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect();
+            let topic = DeletedTopic::from_view(topic, &configs);
+            self.topics.insert(topic.id, DeletedTopic { deleted: Some(stamp), unfenced, ..topic });
+        }
+    }
+
+    fn add_transitions(&mut self, before: &Image, after: &Image) {
+        for current in after.brokers().filter(|broker| broker.stamp.offset >= before.end_offset()) {
+            let same_process =
+                before.broker(current.id).filter(|broker| broker.epoch == current.epoch);
+            let was_fenced = same_process.is_none_or(|broker| broker.fenced);
+            let transitions = [
+                (same_process.is_none(), BrokerTransition::Registered),
+                (was_fenced && !current.fenced, BrokerTransition::Unfenced),
+                (!was_fenced && current.fenced, BrokerTransition::Fenced),
+            ];
+            let applicable = transitions.into_iter().filter(|(applies, _)| *applies);
+            self.transitions
+                .extend(applicable.map(|(_, transition)| (current.stamp, current.id, transition)));
+        }
+    }
+}
+
+impl ChangeObserver for DeletedTopics {
+    fn observe(&mut self, before: &Image, after: &Image) {
+        self.add_deletions(before, after);
+        if !self.topics.is_empty() {
+            self.add_transitions(before, after);
+        }
+    }
+
+    fn reset(&mut self) {
+        self.topics.clear();
+        self.transitions.clear();
+    }
+}

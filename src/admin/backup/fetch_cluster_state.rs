@@ -1,0 +1,242 @@
+//! Reads the metadata of a running quorum into memory, with the requests that brokers use: Fetch and FetchSnapshot.
+//!
+//! There is one request at a time. A caller that has an earlier state gets only what was written since.
+
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::time::{Instant, sleep};
+
+use crate::client::log_fetcher;
+use crate::client::log_fetcher::{FetchedNext, LeaderConnection};
+use crate::feed::fetch::HISTORY_READER;
+use crate::feed::snapshot_file;
+use crate::feed::snapshot_file::SnapshotId;
+use crate::ids::{Epoch, NO_BROKER, Offset};
+use crate::image::Image;
+use crate::records::batch::Batch;
+use crate::security::ConnectionSecurity;
+
+/// Longest wait for a leader that knows its high watermark. Elections take a second or two.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between searches for a leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A leader that sends nothing new this many times in a row does not have the state that was read so far.
+const EMPTY_RESPONSES_MAX: usize = 3;
+
+/// A committed state.
+#[derive(Clone, Debug)]
+pub struct ClusterState {
+    /// The id of the cluster.
+    pub cluster_id: String,
+    /// The epoch of its controllers.
+    pub epoch: Epoch,
+    /// The metadata.
+    pub image: Image,
+}
+
+/// Where reading begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ReadFrom<'a> {
+    /// The newest snapshot.
+    Newest,
+    /// The oldest state of the history. Kafka's controllers and YAKt 0.2.0 send the newest snapshot instead.
+    Oldest,
+    /// An earlier state of the same cluster.
+    Known(&'a ClusterState),
+}
+
+/// Receives the changes that are read.
+pub(crate) trait ChangeObserver {
+    /// One batch has led from `before` to `after`.
+    fn observe(&mut self, before: &Image, after: &Image);
+    /// The next change does not follow the last one.
+    fn reset(&mut self);
+}
+
+impl ClusterState {
+    /// Reads what the quorum of these controllers has committed. It continues from `known` if that is an
+    /// earlier state of the same cluster.
+    pub async fn read(
+        security: &ConnectionSecurity,
+        servers: &[(String, u16)],
+        known: Option<Self>,
+    ) -> Result<Self> {
+        let from = known.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
+        Self::read_from(security, servers, from, None).await
+    }
+
+    /// The same, with an observer of the changes.
+    pub(crate) async fn read_from(
+        security: &ConnectionSecurity,
+        servers: &[(String, u16)],
+        from: ReadFrom<'_>,
+        mut observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
+    ) -> Result<Self> {
+        let start = Instant::now();
+        loop {
+            let last_error = match LeaderConnection::find(security, servers).await {
+                Ok(Some(leader)) => {
+                    match ClusterStateReader::read_committed(leader, from, observer.as_deref_mut())
+                        .await
+                    {
+                        Ok(state) => return Ok(state),
+                        Err(error) => error,
+                    }
+                }
+                Ok(None) => anyhow!("no controller leads"),
+                // No controller answers at all, so this is no election.
+                Err(error) => return Err(error),
+            };
+            if start.elapsed() >= WAIT_TIMEOUT || last_error.is::<FatalError>() {
+                return Err(last_error);
+            }
+            sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// An error that any other leader would return as well.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct FatalError(String);
+
+/// The state that was read from a leader so far.
+struct ClusterStateReader<'a> {
+    observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
+    image: Image,
+    /// The first known high watermark. Reading ends there.
+    target_offset: Option<Offset>,
+    /// Number of responses in a row without new records.
+    empty_responses: usize,
+}
+
+impl<'a> ClusterStateReader<'a> {
+    /// Reads what this leader has committed.
+    async fn read_committed(
+        mut leader: LeaderConnection,
+        from: ReadFrom<'_>,
+        observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
+    ) -> Result<ClusterState> {
+        let (consumer, known) = match from {
+            ReadFrom::Newest => (NO_BROKER, None),
+            ReadFrom::Oldest => (HISTORY_READER, None),
+            ReadFrom::Known(known) => (NO_BROKER, Some(known)),
+        };
+        let cluster_id = leader.cluster_id().await?;
+        if let Some(other) = known.filter(|known| known.cluster_id != cluster_id) {
+            return Err(FatalError(format!(
+                "it is cluster {cluster_id}, not {}",
+                other.cluster_id
+            ))
+            .into());
+        }
+        let mut reader =
+            Self { observer, image: Image::default(), target_offset: None, empty_responses: 0 };
+        reader.continue_from(known.map(|known| known.image.clone()).unwrap_or_default());
+        let epoch = leader.epoch;
+        loop {
+            let Self { image, .. } = &reader;
+            let end = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
+            let response =
+                log_fetcher::fetch_as(consumer, &mut leader.connection, epoch, end).await?;
+            match response.next {
+                FetchedNext::Diverging => reader.continue_from(Image::default()),
+                FetchedNext::Snapshot(id) => {
+                    let image = load(&mut leader, id).await.context("the leader's snapshot")?;
+                    reader.continue_from(image);
+                }
+                FetchedNext::Batches(batches) => {
+                    if reader.apply_committed(response.high_watermark, &batches)? {
+                        // An unfinished metadata transaction is left out.
+                        let image = reader.image.visible().clone();
+                        return Ok(ClusterState { cluster_id, epoch, image });
+                    }
+                }
+            }
+        }
+    }
+
+    fn continue_from(&mut self, image: Image) {
+        self.image = image;
+        if let Some(observer) = &mut self.observer {
+            observer.reset();
+        }
+    }
+
+    /// Applies those of these batches that are committed. Returns whether the state is complete.
+    fn apply_committed(&mut self, high_watermark: Offset, batches: &[Batch]) -> Result<bool> {
+        let before = self.image.end_offset();
+        for batch in batches.iter().take_while(|batch| batch.next_offset() <= high_watermark) {
+            let observed = self.observer.as_mut().map(|observer| (observer, self.image.clone()));
+            let applied = self.image.apply_batch(batch, &[]);
+            applied.with_context(|| format!("the batch at {}", batch.base_offset()))?;
+            if let Some((observer, before)) = observed {
+                observer.observe(&before, &self.image);
+            }
+        }
+        let end = self.image.end_offset();
+        if high_watermark >= 0 && end >= *self.target_offset.get_or_insert(high_watermark) {
+            return Ok(true);
+        }
+        self.empty_responses = if end > before { 0 } else { self.empty_responses + 1 };
+        if self.empty_responses >= EMPTY_RESPONSES_MAX {
+            // A new leader answers like this, and one whose log lacks the state that was read so far.
+            ensure!(end > 0, "it returned no high watermark");
+            self.empty_responses = 0;
+            self.continue_from(Image::default());
+        }
+        Ok(false)
+    }
+}
+
+/// Reads a snapshot of the leader. It is kept in memory only, because it holds secrets.
+async fn load(leader: &mut LeaderConnection, id: SnapshotId) -> Result<Image> {
+    let mut file = File::from(memfd_create("snapshot", MemfdFlags::CLOEXEC)?);
+    log_fetcher::download(&mut leader.connection, leader.epoch, id, &mut file).await?;
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    snapshot_file::load(Path::new(&path), id, None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::{FeatureLevelRecord, Record};
+
+    #[test]
+    fn only_committed_batches_are_applied() {
+        let batch = |offset| {
+            let level =
+                FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
+            Batch::build(offset, 1, 0, 25, &[Record::from(level)]).expect("a batch")
+        };
+        let new_reader = || ClusterStateReader {
+            observer: None,
+            image: Image::default(),
+            target_offset: None,
+            empty_responses: 0,
+        };
+        let mut reader = new_reader();
+        assert!(reader.apply_committed(1, &[batch(0), batch(1)]).expect("valid"));
+        assert_eq!(reader.image.end_offset(), 1);
+        // A new leader sends records before it knows the high watermark.
+        let mut reader = new_reader();
+        assert!(!reader.apply_committed(-1, &[batch(0)]).expect("valid"));
+        assert!(!reader.apply_committed(2, &[batch(0)]).expect("valid"));
+        assert!(reader.apply_committed(3, &[batch(1), batch(2)]).expect("valid"));
+        // A leader that has nothing after the known state has a different log.
+        assert!(
+            !reader.apply_committed(-1, &[]).expect("valid")
+                && !reader.apply_committed(-1, &[]).expect("valid")
+        );
+        assert!(!reader.apply_committed(-1, &[]).expect("valid"));
+        assert_eq!(reader.image.end_offset(), 0);
+        let error =
+            (0..EMPTY_RESPONSES_MAX).map(|_| reader.apply_committed(-1, &[])).find_map(Result::err);
+        assert!(error.is_some());
+    }
+}

@@ -1,0 +1,487 @@
+//! `yakt restore`: compares an earlier state with the current one and writes what is missing as new records.
+//!
+//! The log never goes back: later changes stay, and all counters only increase. A deleted topic returns under its old
+//! topic id (`api/yakt_only/restore_topic.rs`). `remaining_replicas.rs` finds the brokers that still have its records.
+//!
+//! A topic is not restored while a broker may have its records in renamed directories: the broker would begin an empty
+//! log, and remove them. `yakt strays` restores such a topic (`admin/recovery/restore_strays.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail, ensure};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, CreateAclsRequest, IncrementalAlterConfigsRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::deleted_topics::{DeletedTopic, DeletedTopics};
+use super::remaining_replicas::{RecordsToSave, RemainingReplicas, restore_request};
+use crate::admin::send_to_leader::send_to_leader;
+use crate::api::yakt_only::{PolicyRequest, RestoreScramCredential, RestoreTopic, YaktRequest};
+use crate::client::kafka_client::BootstrapControllers;
+use crate::format::meta_properties::date;
+use crate::ids::{BrokerId, ConfigKind, ConfigResource, Millis, base64};
+use crate::image::acls::LITERAL;
+use crate::image::{Image, TopicView};
+use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
+use crate::rules::config_keys::is_policy_key;
+use crate::rules::maintenance::demotions::broker_of_key;
+use crate::rules::moves::ConfigsWithoutMoves;
+
+/// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
+const REQUEST_ENTRIES_MAX: usize = 5_000;
+
+/// Kafka's resource type of topics in ACLs.
+const TOPIC_RESOURCE: i8 = 2;
+
+/// Which parts of the earlier state to restore.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreSelection {
+    /// Deleted topics; `None`: all of them. If any are named, only their ACLs and configurations are restored.
+    pub topics: Option<BTreeSet<String>>,
+    /// Deleted access control entries.
+    pub acls: bool,
+    /// Deleted or changed configurations.
+    pub configs: bool,
+    /// Deleted or changed SCRAM credentials and quotas of users.
+    pub users: bool,
+    /// Restore topics without records, even if a broker still has some.
+    pub is_empty_accepted: bool,
+}
+
+impl RestoreSelection {
+    /// Whether an object of this topic, or with `None` of no topic, is within the named topics.
+    pub(crate) fn covers(&self, topic: Option<&str>) -> bool {
+        let names = self.topics.as_ref().filter(|names| !names.is_empty());
+        names.is_none_or(|names| topic.is_some_and(|name| names.contains(name)))
+    }
+
+    /// Whether this ACL is to be restored. One with a prefix concerns other topics, too.
+    pub(crate) fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
+        let is_of_one_topic =
+            entry.resource_type == TOPIC_RESOURCE && entry.pattern_type == LITERAL;
+        self.acls && self.covers(is_of_one_topic.then_some(&entry.resource_name))
+    }
+}
+
+/// What a restore writes.
+#[derive(Debug, Default)]
+pub struct RestorePlan {
+    /// Topics, each under its old id.
+    pub topics: Vec<RestoreTopic>,
+    acls: Vec<AccessControlEntryRecord>,
+    configs: BTreeMap<ConfigResource, BTreeMap<String, String>>,
+    quotas: Vec<EntryData>,
+    users: Vec<UserScramCredentialRecord>,
+    /// What cannot be restored, and why.
+    pub obstacles: Vec<String>,
+    /// Brokers that still have records of restored topics. They lead as soon as they start.
+    pub holders: BTreeMap<BrokerId, RecordHolder>,
+    /// Topics that are not restored, because their records would be lost.
+    pub(crate) to_save: Vec<RecordsToSave>,
+}
+
+/// A stopped broker that still has records of restored topics.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RecordHolder {
+    /// The names of these topics.
+    pub topics: BTreeSet<String>,
+    /// Whether the broker may have renamed the directories of its replicas already: `yakt strays` must name them
+    /// back before it starts.
+    pub has_strays: bool,
+}
+
+impl RestorePlan {
+    /// Compares both states, without the log between them.
+    pub fn plan(backup: &Image, current: &Image, selection: &RestoreSelection) -> Result<Self> {
+        Self::from_backup(
+            backup,
+            current,
+            &DeletedTopics::default(),
+            selection,
+            current.last_time(),
+        )
+    }
+
+    /// Restores these topics, by name or id, as they were before their deletion.
+    pub(crate) fn from_history(
+        current: &Image,
+        history: &DeletedTopics,
+        selection: &RestoreSelection,
+        time: Millis,
+    ) -> Result<Self> {
+        let mut plan = Self::default();
+        for name in selection.topics.iter().flatten() {
+            let mut candidates = history.find(name);
+            if candidates.iter().any(|topic| current.topic(topic.id).is_some()) {
+                candidates.retain(|topic| current.topic(topic.id).is_some());
+            }
+            match candidates[..] {
+                [] if current.topic_by_name(name).is_some() => {}
+                [] => bail!("the history has no deleted topic {name}: name a backup with --from"),
+                [topic] => {
+                    plan.add_topic(topic, current, history, selection.is_empty_accepted, time)
+                }
+                _ => {
+                    let mut ids = Vec::new();
+                    for topic in candidates {
+                        let partitions: Vec<_> = topic.partitions.values().collect();
+                        let remaining = RemainingReplicas::new(topic, history, current, time, None);
+                        plan.to_save.extend(remaining.records_to_save(&partitions, time));
+                        let deleted = date(topic.deleted.map_or(0, |stamp| stamp.time));
+                        ids.push(format!("--topic {} (deleted {deleted})", base64(topic.id)));
+                    }
+                    plan.obstacles.push(format!(
+                        "several deleted topics had the name {name}: select one with {}",
+                        ids.join(" or ")
+                    ));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Compares a backup with the current state. `history` has the deletions between them.
+    pub(crate) fn from_backup(
+        backup: &Image,
+        current: &Image,
+        history: &DeletedTopics,
+        selection: &RestoreSelection,
+        time: Millis,
+    ) -> Result<Self> {
+        let mut plan = Self::default();
+        if let Some(unknown) =
+            selection.topics.iter().flatten().find(|name| backup.topic_by_name(name).is_none())
+        {
+            bail!("the backup has no topic {unknown}");
+        }
+        let is_selected =
+            |name: &str| selection.topics.as_ref().is_none_or(|names| names.contains(name));
+        let configs = ConfigsWithoutMoves::of(backup);
+        for topic in backup.topics().filter(|topic| is_selected(topic.name())) {
+            let mut topic = DeletedTopic::from_view(topic, &configs);
+            // The records are where the replicas were at the deletion.
+            if let Some(last) = history.get(topic.id).cloned() {
+                topic.partitions.extend(last.partitions);
+                (topic.deleted, topic.unfenced) = (last.deleted, last.unfenced);
+            }
+            plan.add_topic(&topic, current, history, selection.is_empty_accepted, time);
+        }
+        let acls = backup.acls().filter(|acl| selection.has_acl(acl) && !current.has_acl(acl));
+        plan.acls.extend(acls.map(|acl| acl.value.clone()));
+        if selection.configs {
+            plan.add_configs(backup, &configs, current, selection);
+        }
+        if selection.users {
+            plan.add_users(backup, current);
+        }
+        Ok(plan)
+    }
+
+    /// Whether there is nothing to do.
+    pub fn is_empty(&self) -> bool {
+        let Self { topics, acls, configs, quotas, users, obstacles: _, holders: _, to_save: _ } =
+            self;
+        topics.is_empty()
+            && acls.is_empty()
+            && configs.is_empty()
+            && quotas.is_empty()
+            && users.is_empty()
+    }
+
+    /// Whether the restored configurations may make brokers delete records.
+    pub fn may_delete_records(&self) -> bool {
+        let keys = self.configs.values().flat_map(BTreeMap::keys);
+        { keys }.any(|key| key.contains("retention") || key.contains("cleanup"))
+    }
+
+    /// Adds the partitions that are missing now: all of a deleted topic, or those that an interrupted restore
+    /// did not reach.
+    fn add_topic(
+        &mut self,
+        topic: &DeletedTopic,
+        current: &Image,
+        history: &DeletedTopics,
+        is_empty_accepted: bool,
+        time: Millis,
+    ) {
+        let (name, exists) = (&topic.name, current.topic(topic.id).is_some());
+        let missing = topic
+            .partitions
+            .values()
+            .filter(|partition| current.partition(topic.id, partition.index).is_none());
+        let missing: Vec<_> = missing.collect();
+        if missing.is_empty() && exists {
+            return;
+        }
+        let remaining = RemainingReplicas::new(topic, history, current, time, None);
+        let holder_of = |partition| {
+            remaining.best_holder(partition, &BTreeSet::new()).filter(|_| !is_empty_accepted)
+        };
+        // Without the log, `yakt strays` would know neither the replicas nor the configuration.
+        let needs_strays = |partition| {
+            topic.deleted.is_some()
+                && holder_of(partition)
+                    .is_some_and(|holder| !remaining.is_served_on_start(partition, holder))
+        };
+        let is_postponed = missing.iter().copied().any(needs_strays);
+        if is_postponed {
+            self.to_save.extend(remaining.records_to_save(&missing, time));
+        }
+        if !exists && current.topic_by_name(name).is_some() {
+            self.obstacles.push(format!("another topic has the name {name} now: delete it first"));
+            return;
+        }
+        if is_postponed {
+            return;
+        }
+        let restored = missing
+            .iter()
+            .map(|partition| remaining.restored(partition, holder_of(partition), false));
+        let partitions: Vec<_> = restored.collect();
+        if partitions.iter().any(|partition| partition.replicas.is_empty()) {
+            self.obstacles.push(format!("no broker of {name} is available: start one"));
+            return;
+        }
+        for broker in partitions.iter().flat_map(|partition| &partition.holders) {
+            let holder = self.holders.entry(BrokerId(*broker)).or_default();
+            holder.topics.insert(name.clone());
+            holder.has_strays |= topic.deleted.is_none();
+        }
+        self.topics.push(restore_request(name, topic.id, topic.configs.clone(), partitions));
+    }
+
+    fn add_configs(
+        &mut self,
+        backup: &Image,
+        configs: &ConfigsWithoutMoves<'_>,
+        current: &Image,
+        selection: &RestoreSelection,
+    ) {
+        for (resource, _) in backup.configs() {
+            if !selection.covers((resource.kind == ConfigKind::Topic).then_some(&resource.name)) {
+                continue;
+            }
+            // A restored topic brings its own configuration. A new topic of the same name keeps the one that
+            // it has.
+            let id = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
+            if resource.kind == ConfigKind::Topic
+                && (id(current).is_none() || id(current) != id(backup))
+            {
+                continue;
+            }
+            let current_value = current.config(resource);
+            let mut keys = configs.get(resource);
+            // A demotion belongs to a maintenance at the time of the backup.
+            keys.retain(|key, _| broker_of_key(resource, key).is_none());
+            keys.retain(|key, value| {
+                current_value.and_then(|current_value| current_value.get(key)) != Some(value)
+            });
+            if !keys.is_empty() {
+                self.configs.insert(resource.clone(), keys);
+            }
+        }
+    }
+
+    fn add_users(&mut self, backup: &Image, current: &Image) {
+        for (entity, quotas) in backup.quotas() {
+            let current_value = current.quota(entity);
+            let differs = |key: &str, value: f64| {
+                current_value.and_then(|quota| quota.value.get(key)) != Some(&value)
+            };
+            let ops = quotas.value.iter().filter(|(key, value)| differs(key, **value));
+            let ops =
+                ops.map(|(key, value)| OpData::default().with_key(text(key)).with_value(*value));
+            let ops: Vec<_> = ops.collect();
+            if !ops.is_empty() {
+                let parts = entity.to_data().into_iter().map(|part| {
+                    EntityData::default()
+                        .with_entity_type(text(&part.entity_type))
+                        .with_entity_name(part.entity_name.as_deref().map(text))
+                });
+                let entry = EntryData::default().with_entity(parts.collect()).with_ops(ops);
+                self.quotas.push(entry);
+            }
+        }
+        let users = backup.scram_credentials().filter(|before| {
+            let current_value = current.scram_credential(before.mechanism, &before.name);
+            current_value.is_none_or(|current_value| current_value.value != before.value)
+        });
+        self.users.extend(users.map(|credential| credential.value.clone()));
+    }
+
+    /// Writes everything in order. What was written before an error stays.
+    pub async fn execute(self, controllers: &BootstrapControllers, cluster_id: &str) -> Result<()> {
+        for topic in self.topics {
+            // A topic that was created over HTTP may have no partitions.
+            let mut parts = topic.partitions.chunks(REQUEST_ENTRIES_MAX);
+            let mut part = parts.next();
+            loop {
+                let partitions = part.unwrap_or_default().to_vec();
+                let request = RestoreTopic { partitions, ..topic.clone() };
+                send_to_leader(controllers, cluster_id, &YaktRequest::RestoreTopic(request))
+                    .await?;
+                part = parts.next();
+                if part.is_none() {
+                    break;
+                }
+            }
+        }
+        for user in self.users {
+            send_to_leader(
+                controllers,
+                cluster_id,
+                &YaktRequest::RestoreScramCredential(RestoreScramCredential::from(user)),
+            )
+            .await?;
+        }
+        if self.acls.is_empty() && self.configs.is_empty() && self.quotas.is_empty() {
+            return Ok(());
+        }
+        let mut client = controllers.send_to_any(async |client| Ok(client)).await?;
+        for acls in self.acls.chunks(REQUEST_ENTRIES_MAX) {
+            let creations = acls.iter().map(acl_creation).collect();
+            let request = CreateAclsRequest::default().with_creations(creations);
+            let response = client.send(3, &request).await?;
+            for result in response.results {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
+            }
+        }
+        for (resource, keys) in self.configs {
+            let (policy, keys): (BTreeMap<_, _>, BTreeMap<_, _>) =
+                keys.into_iter().partition(|(key, _)| is_policy_key(&resource, key));
+            let configs = keys.iter().map(|(key, value)| {
+                AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+            });
+            let resource = AlterConfigsResource::default()
+                .with_resource_type(resource.kind as i8)
+                .with_resource_name(text(&resource.name))
+                .with_configs(configs.collect());
+            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+            let response = client.send(1, &request).await?;
+            for result in response.responses {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
+            }
+            if !policy.is_empty() {
+                let request = YaktRequest::Policy(PolicyRequest::restore(policy));
+                send_to_leader(controllers, cluster_id, &request).await?;
+            }
+        }
+        for quotas in self.quotas.chunks(REQUEST_ENTRIES_MAX) {
+            let request = AlterClientQuotasRequest::default().with_entries(quotas.to_vec());
+            let response = client.send(1, &request).await?;
+            for result in response.entries {
+                check_error_code(result.error_code, result.error_message.as_ref())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_error_code(code: i16, message: Option<&StrBytes>) -> Result<()> {
+    let error = ResponseError::try_from_code(code);
+    ensure!(
+        error.is_none(),
+        "{}",
+        message.map_or_else(|| format!("{error:?}"), ToString::to_string)
+    );
+    Ok(())
+}
+
+fn acl_creation(entry: &AccessControlEntryRecord) -> AclCreation {
+    AclCreation::default()
+        .with_resource_type(entry.resource_type)
+        .with_resource_name(text(&entry.resource_name))
+        .with_resource_pattern_type(entry.pattern_type)
+        .with_principal(text(&entry.principal))
+        .with_host(text(&entry.host))
+        .with_operation(entry.operation)
+        .with_permission_type(entry.permission_type)
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::RemoveTopicRecord;
+    use crate::rules::leader_eligibility::LeaderEligibility;
+    use crate::rules::test_cluster::{TestCluster, topic_id};
+
+    #[test]
+    fn deleted_topics_are_restored_and_new_ones_kept() {
+        let config = ConfigResource::topic;
+        let fixture = || {
+            TestCluster::new().brokers(3).topic("gone", &[&[1, 2], &[2, 3]]).topic("kept", &[&[1]])
+        };
+        let backup =
+            fixture().topic("renewed", &[&[3]]).config(config("gone"), "retention.ms", "5");
+        let backup = backup.config(config("kept"), "retention.ms", "5").image;
+        let mut current = fixture().config(config("kept"), "retention.ms", "6");
+        current.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
+        let id = crate::ids::Uuid::from_u128(9_999);
+        current.write([crate::records::TopicRecord { name: "renewed".to_owned(), topic_id: id }]);
+        let plan =
+            |selection: &RestoreSelection| RestorePlan::plan(&backup, &current.image, selection);
+
+        let full_plan = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() })
+            .expect("there");
+        let [restored] = &full_plan.topics[..] else { panic!("{full_plan:?}") };
+        assert_eq!(
+            (&*restored.name, restored.topic_id, restored.partitions.len()),
+            ("gone", topic_id("gone"), 2)
+        );
+        assert_eq!(restored.partitions[1].replicas, [2, 3]);
+        assert_eq!(restored.configs["retention.ms"], "5");
+        assert_eq!(
+            full_plan.obstacles,
+            ["another topic has the name renewed now: delete it first"]
+        );
+        assert_eq!(full_plan.configs.keys().collect::<Vec<_>>(), [&config("kept")]);
+
+        let select_topic = |name: &str| RestoreSelection {
+            topics: Some([name.to_owned()].into()),
+            ..RestoreSelection::default()
+        };
+        assert!(plan(&select_topic("kept")).expect("there").is_empty());
+        let error = plan(&select_topic("other")).expect_err("unknown").to_string();
+        assert_eq!(error, "the backup has no topic other");
+    }
+
+    #[test]
+    fn without_history_stopped_brokers_may_hold_records() {
+        let backup = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]).image;
+        let current = TestCluster::new().brokers(2).fenced(&[1]).image;
+        let plan = RestorePlan::plan(&backup, &current, &RestoreSelection::default()).unwrap();
+        assert_eq!(plan.topics[0].partitions[0].holders, [1]);
+        assert!(plan.holders[&BrokerId(1)].has_strays);
+    }
+
+    #[test]
+    fn reassigning_partition_keeps_replication_factor() {
+        let mut cluster = TestCluster::new().brokers(3).topic("t", &[&[1, 2]]);
+        let partition = cluster.image.partition(topic_id("t"), 0).unwrap();
+        let move_to = |replicas| {
+            LeaderEligibility::of(&cluster.ctx(0)).reassign(
+                partition.topic(),
+                &partition.to_owned(),
+                replicas,
+            )
+        };
+        let record = move_to(&[BrokerId(3), BrokerId(2)]).unwrap();
+        cluster.write([record]);
+        let backup = cluster.image.clone();
+        cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]);
+        let plan =
+            RestorePlan::plan(&backup, &cluster.image, &RestoreSelection::default()).unwrap();
+        assert_eq!(plan.topics[0].partitions[0].replicas, [3, 2]);
+    }
+}

@@ -1,0 +1,13 @@
+//! Commands that read a cluster, a configuration or a log, and change none of them.
+
+mod status;
+mod doctor;
+mod metadata_source;
+mod watch_changes;
+pub(super) mod export;
+
+pub use doctor::{Finding, Severity, examine};
+pub use export::{Export, export, export_with_warnings};
+pub use metadata_source::MetadataSource;
+pub use status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
+pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

@@ -1,0 +1,455 @@
+//! What will not work under a configuration, found before it does not: by looks alone, at this machine and at the
+//! other controllers. Nothing is written, and a node that runs is not disturbed.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access, statfs};
+use rustix::process::{Resource, geteuid, getrlimit};
+use tokio::net::lookup_host;
+
+use super::status;
+use crate::client::kafka_client;
+use crate::client::kafka_client::KafkaClient;
+use crate::format::meta_properties::MetaProperties;
+use crate::format::{check_owner, directories, directory_locks, kafka_start_guard};
+use crate::ids::{Millis, is_loopback};
+use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
+use crate::node::disk_space;
+use crate::quorum::Quorum;
+use crate::security::ConnectionSecurity;
+use crate::settings::Settings;
+use crate::settings::listeners::join;
+use crate::settings::tls::StoreLocation;
+use crate::sockets::BoundPort;
+use crate::time_and_random::{Clock, SystemClock};
+
+/// The file with which the systemd unit of the package starts the node.
+const SERVICE_FILE: &str = "/etc/yakt/controller.properties";
+/// The unit has directories of its own in place of these (`PrivateTmp`).
+const HIDDEN_FROM_SERVICE: [&str; 2] = ["/tmp", "/var/tmp"];
+/// Connections of a few hundred brokers and clients, and the store's own files.
+const OPEN_FILES_MIN: u64 = 10_000;
+/// Clocks that differ by more make logs hard to compare, and certificates and tokens expire early or late.
+const CLOCK_SKEW_MS_MAX: Millis = 1_000;
+const CLOCK: &str = "clock";
+/// Elections fail by chance where the round trip is longer than this part of their time-out.
+const ROUND_TRIPS_MIN: u64 = 10;
+/// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
+const VOLATILE_FILE_SYSTEMS: [(u64, &str); 3] = [
+    (0x0102_1994, "memory (tmpfs), and is lost when the host restarts"),
+    (0x8584_58f6, "memory (ramfs), and is lost when the host restarts"),
+    (0x794c_7630, "a container's own layer, and is lost with the container: mount a volume"),
+];
+
+/// How bad something is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// It is as it should be.
+    Passed,
+    /// The node can start, but an operator should check this.
+    Warning,
+    /// It will not work.
+    Error,
+}
+
+/// Something that was looked at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// How bad it is.
+    pub severity: Severity,
+    /// What was looked at, in a word.
+    pub about: &'static str,
+    /// A sentence without an end.
+    pub text: String,
+}
+
+/// All that was found so far.
+#[derive(Default)]
+struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, severity: Severity, category: &'static str, text: impl Into<String>) {
+        self.0.push(Finding { severity, about: category, text: text.into() });
+    }
+
+    fn add_passed(&mut self, category: &'static str, text: impl Into<String>) {
+        self.add(Severity::Passed, category, text);
+    }
+
+    fn add_warning(&mut self, category: &'static str, text: impl Into<String>) {
+        self.add(Severity::Warning, category, text);
+    }
+
+    fn add_error(&mut self, category: &'static str, text: impl Into<String>) {
+        self.add(Severity::Error, category, text);
+    }
+}
+
+/// Looks at everything that a node with these settings needs. They are from this file.
+pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
+    let mut findings = Findings::default();
+    let formatted = MetaProperties::read(&settings.metadata_log_dir).ok().flatten();
+    check_configuration(&mut findings, settings, formatted.is_some());
+    for directory in directories(settings) {
+        examine_directory(&mut findings, settings, &directory);
+    }
+    if file
+        .and_then(|path| std::path::absolute(path).ok())
+        .is_some_and(|path| path == *SERVICE_FILE)
+    {
+        check_service_paths(&mut findings, settings);
+    }
+    let pid = directory_locks::lock_owner(&settings.metadata_log_dir);
+    check_ports(&mut findings, settings, pid).await;
+    check_host_names(&mut findings, settings).await;
+    check_open_files(&mut findings);
+    if let Some(security) = check_certificates(&mut findings, settings) {
+        check_peers(&mut findings, settings, &security, formatted.as_ref()).await;
+    }
+    findings.0
+}
+
+fn check_configuration(findings: &mut Findings, settings: &Settings, is_formatted: bool) {
+    const CATEGORY: &str = "configuration";
+    for formation_error in &settings.formation_errors {
+        match is_formatted {
+            true => findings.add_warning(CATEGORY, formation_error),
+            false => findings.add_error(
+                CATEGORY,
+                format!(
+                    "{formation_error}; a new cluster cannot be created with this configuration"
+                ),
+            ),
+        }
+    }
+    let refuses_all_brokers = settings.refuses_all_brokers();
+    for note in &settings.notes {
+        match refuses_all_brokers.as_ref() == Some(note) {
+            true => findings.add_error(CATEGORY, note),
+            false => findings.add_warning(CATEGORY, note),
+        }
+    }
+    if settings.formation_errors.is_empty() {
+        findings.add_passed(CATEGORY, format!("it describes node {}", settings.node_id.0));
+    }
+}
+
+fn examine_directory(findings: &mut Findings, settings: &Settings, directory: &Path) {
+    const CATEGORY: &str = "directory";
+    let path_text = directory.display();
+    let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    // What is missing is made by the first start.
+    let existing =
+        absolute.ancestors().find(|path| path.exists()).map_or_else(PathBuf::new, Path::to_owned);
+    if !existing.is_dir() {
+        return findings.add_error(CATEGORY, format!("{} is no directory", existing.display()));
+    }
+    if access(&existing, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_err() {
+        let user = geteuid().as_raw();
+        return findings
+            .add_error(CATEGORY, format!("user {user} may not write into {}", existing.display()));
+    }
+    check_ownership(findings, directory, &existing);
+    match MetaProperties::read(directory) {
+        Err(error) => return findings.add_error(CATEGORY, format!("{error:#}")),
+        Ok(None) => findings
+            .add_passed(CATEGORY, format!("{path_text} is not formatted yet, and is writable")),
+        Ok(Some(meta)) => match check_owner(directory, &meta, None, settings.node_id) {
+            Err(error) => return findings.add_error(CATEGORY, error.to_string()),
+            Ok(()) => findings.add_passed(
+                CATEGORY,
+                format!("{path_text} belongs to cluster {}", meta.cluster_id),
+            ),
+        },
+    }
+    // A start sets aside a log that Kafka began beside YAKt's own.
+    if *directory == settings.metadata_log_dir
+        && !Quorum::has_log(directory)
+        && let Err(error) = kafka_start_guard::refuse_kafka_log(directory)
+    {
+        findings.add_error(CATEGORY, error.to_string());
+    }
+    if let Err(error) = disk_space::check(&existing) {
+        findings.add_error(CATEGORY, error.to_string());
+    } else if let Some(free) = disk_space::free_if_low(&existing) {
+        let free = free >> 20;
+        findings.add_warning(
+            CATEGORY,
+            format!("{path_text} has {free} MiB left; the node stops when the disk is full"),
+        );
+    }
+    let kind = statfs(&existing).map_or(0, |stat| stat.f_type as u64);
+    if let Some((_, description)) = VOLATILE_FILE_SYSTEMS.iter().find(|(number, _)| *number == kind)
+    {
+        findings.add_warning(CATEGORY, format!("{path_text} is in {description}"));
+    }
+}
+
+/// Certificates and data directories that this process sees, and the service does not.
+fn check_service_paths(findings: &mut Findings, settings: &Settings) {
+    let tls = settings.listener_security.values().filter_map(|keys| keys.tls.as_ref());
+    let stores =
+        tls.chain(&settings.yakt_http_tls).flat_map(|keys| [&keys.key_store, &keys.trust_store]);
+    let files = stores.flatten().filter_map(|store| match &store.content {
+        StoreLocation::File(path) => Some(path.clone()),
+        StoreLocation::Text(_) => None,
+    });
+    for path in files.chain(directories(settings)).collect::<BTreeSet<_>>() {
+        if let Some(hidden) = HIDDEN_FROM_SERVICE.iter().find(|prefix| path.starts_with(prefix)) {
+            let path_text = path.display();
+            findings.add_warning(
+                "service",
+                format!(
+                    "{path_text} is in {hidden}, which the systemd service cannot see: keep certificates in /etc/yakt, and \
+                     data in /var/lib/yakt"
+                ),
+            );
+        }
+    }
+}
+
+/// Whether the user of the node may do all that this one may, and the other way round.
+fn check_ownership(findings: &mut Findings, directory: &Path, existing: &Path) {
+    const CATEGORY: &str = "user";
+    let owner = std::fs::metadata(existing).map_or(0, |metadata| metadata.uid());
+    if geteuid().is_root() && owner != 0 {
+        let owner = user_name(owner);
+        findings.add_warning(
+            CATEGORY,
+            format!(
+                "{} belongs to {owner}, and root may read more files than {owner}: run this as the user of the node, by \
+                 runuser -u {owner} -- yakt doctor FILE",
+                existing.display()
+            ),
+        );
+    }
+    // Files of a start by another user, mostly root's.
+    let files =
+        std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_inaccessible =
+        |path: &PathBuf| access(path, Access::READ_OK | Access::WRITE_OK).is_err();
+    if let Some(file) = files.into_iter().find(is_inaccessible) {
+        let user = user_name(geteuid().as_raw());
+        let directory = directory.display();
+        findings.add_error(
+            CATEGORY,
+            format!("{user} may not write {}: chown -R {user} {directory}", file.display()),
+        );
+    }
+}
+
+/// The name of a user, or his number where `/etc/passwd` has none.
+fn user_name(id: u32) -> String {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let mut users = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
+    let entry = users.find(|user| user.get(2).is_some_and(|field| field.parse() == Ok(id)));
+    entry.map_or_else(|| id.to_string(), |user| user[0].to_owned())
+}
+
+/// Whether the listeners can have their ports. They are released at once, before a client can connect.
+async fn check_ports(findings: &mut Findings, settings: &Settings, pid: Option<u32>) {
+    const CATEGORY: &str = "port";
+    if let Some(pid) = pid {
+        return findings
+            .add_passed(CATEGORY, format!("process {pid} runs this node, and has its ports"));
+    }
+    let kafka = settings.listeners.iter();
+    let kafka = kafka.map(|listener| {
+        (
+            format!("{}://{}", listener.name, join(&listener.host, listener.port)),
+            &listener.host,
+            listener.port,
+        )
+    });
+    let http = settings.all_http_listeners();
+    for (name, host, port) in
+        kafka.chain(http.map(|listener| (listener.to_string(), &listener.host, listener.port)))
+    {
+        match BoundPort::take(name.clone(), host, port).await {
+            Ok(_) => findings.add_passed(CATEGORY, format!("{name} is free")),
+            Err(error) => findings.add_error(CATEGORY, format!("{error:#}")),
+        }
+    }
+}
+
+/// Whether the hosts of the quorum have addresses, and addresses that others can use.
+async fn check_host_names(findings: &mut Findings, settings: &Settings) {
+    const CATEGORY: &str = "name";
+    let voters = settings.controller_quorum_voters.iter().map(|(_, host, port)| (host, *port));
+    let servers =
+        settings.controller_quorum_bootstrap_servers.iter().map(|(host, port)| (host, *port));
+    let quorum_hosts: Vec<_> = voters.chain(servers).collect();
+    let is_alone = quorum_hosts.iter().all(|(host, _)| is_loopback(host));
+    let listeners = settings.listeners.iter().chain(&settings.advertised_listeners);
+    let listeners = listeners
+        .filter(|listener| !listener.is_wildcard())
+        .map(|listener| (&listener.host, listener.port));
+    let mut seen = Vec::new();
+    for (host, port) in listeners.chain(quorum_hosts.iter().copied()) {
+        if seen.contains(&host) || host.parse::<IpAddr>().is_ok() {
+            continue;
+        }
+        seen.push(host);
+        let addresses: Vec<SocketAddr> = match lookup_host((host.as_str(), port)).await {
+            Ok(addresses) => addresses.collect(),
+            Err(_) => {
+                findings.add_warning(
+                    CATEGORY,
+                    format!("{host} does not resolve yet; the node keeps retrying"),
+                );
+                continue;
+            }
+        };
+        let is_local_only = addresses.iter().all(|address| address.ip().is_loopback());
+        match is_local_only && !is_alone {
+            true => findings.add_warning(
+                CATEGORY,
+                format!(
+                    "{host} is {} on this host, where other hosts cannot reach it: remove the host from listeners, and \
+                     check /etc/hosts",
+                    addresses[0].ip()
+                ),
+            ),
+            false => findings.add_passed(CATEGORY, format!("{host} is {}", addresses[0].ip())),
+        }
+    }
+}
+
+fn check_open_files(findings: &mut Findings) {
+    const CATEGORY: &str = "open files";
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    match limit < OPEN_FILES_MIN {
+        true => findings.add_warning(
+            CATEGORY,
+            format!(
+                "this shell allows {limit}, and each connection takes one; {OPEN_FILES_MIN} fit a large cluster \
+                 (ulimit -n, or LimitNOFILE in a unit)"
+            ),
+        ),
+        false => findings.add_passed(CATEGORY, format!("{limit} are allowed")),
+    }
+}
+
+/// None: they cannot be used.
+fn check_certificates(findings: &mut Findings, settings: &Settings) -> Option<ConnectionSecurity> {
+    const CATEGORY: &str = "certificates";
+    let security = match ConnectionSecurity::load(settings) {
+        Ok(security) => security,
+        Err(error) => {
+            findings.add_error(CATEGORY, format!("{error:#}"));
+            return None;
+        }
+    };
+    let now = SystemClock::new().now();
+    let problems = security.objections(settings, now);
+    let are_accepted = problems.is_empty();
+    problems.into_iter().for_each(|reason| findings.add_error(CATEGORY, reason));
+    if let Some(reason) = security.needs_super_user(settings) {
+        findings.add_warning(CATEGORY, reason);
+    }
+    if let Some((expires_at, listener)) = security.ends_at() {
+        let remaining_ms = expires_at - now;
+        match remaining_ms {
+            _ if remaining_ms <= 0 => {
+                findings.add_error(CATEGORY, expiry_warning(listener, remaining_ms))
+            }
+            _ if remaining_ms <= EXPIRY_WARNING_MS => {
+                findings.add_warning(CATEGORY, expiry_warning(listener, remaining_ms))
+            }
+            _ if are_accepted => {
+                findings.add_passed(CATEGORY, "they are valid for more than 30 days")
+            }
+            _ => {}
+        }
+    }
+    Some(security)
+}
+
+/// Whether the other controllers answer this one, as members of its cluster, soon enough and with the same time.
+async fn check_peers(
+    findings: &mut Findings,
+    settings: &Settings,
+    security: &ConnectionSecurity,
+    meta: Option<&MetaProperties>,
+) {
+    const CATEGORY: &str = "controller";
+    let (local_host, local_port) = kafka_client::local_address(settings);
+    let voters = settings.controller_quorum_voters.iter();
+    let voters = voters
+        .filter(|voter| voter.0 != settings.node_id)
+        .map(|(_, host, port)| (host.clone(), *port));
+    let servers = settings.controller_quorum_bootstrap_servers.iter().cloned();
+    let others = voters.chain(servers.filter(|server| *server != (local_host.clone(), local_port)));
+    for server in others {
+        let address = join(&server.0, server.1);
+        let mut client = match KafkaClient::connect(security, &server).await {
+            Ok(client) => client,
+            Err(error) if error.chain().any(|cause| cause.is::<std::io::Error>()) => {
+                findings.add_warning(
+                    CATEGORY,
+                    format!("{error:#}. Check that it runs, and that no firewall blocks the port"),
+                );
+                continue;
+            }
+            Err(error) => {
+                findings.add_error(CATEGORY, format!("{error:#}"));
+                continue;
+            }
+        };
+        let probe = async { Ok((client.round_trip().await?, client.cluster().await)) };
+        let (round_trip, cluster) = match probe.await {
+            Ok((round_trip, Ok((cluster, _)))) => (round_trip, cluster),
+            Ok((_, Err(_))) if settings.logs_in_by_scram() => {
+                findings.add_warning(
+                    CATEGORY,
+                    format!(
+                        "{address} accepts this node as a controller, and answers nothing else: the password in its \
+                         sasl.jaas.config is not the one that the cluster has for this user. Set it with kafka-configs"
+                    ),
+                );
+                continue;
+            }
+            Ok((_, Err(error))) | Err(error) => {
+                let error: anyhow::Error = error;
+                findings.add_error(CATEGORY, format!("{error:#}"));
+                continue;
+            }
+        };
+        let round_trip = round_trip.as_millis() as u64;
+        match meta.filter(|meta| meta.cluster_id != cluster) {
+            Some(meta) => findings.add_error(
+                CATEGORY,
+                format!("{address} belongs to cluster {cluster}, and this node to {}", meta.cluster_id),
+            ),
+            None if round_trip * ROUND_TRIPS_MIN > settings.raft_election_max_ms => findings.add_warning(
+                CATEGORY,
+                format!(
+                    "{address} answers after {round_trip} ms: set controller.quorum.election.timeout.ms to ten times the \
+                     round trip, on all controllers"
+                ),
+            ),
+            None => findings.add_passed(CATEGORY, format!("{address} answers")),
+        }
+        let is_clock_checked = findings.0.iter().any(|finding| finding.about == CLOCK);
+        if !is_clock_checked && let Ok(Some(quorum)) = status::describe(&mut client).await {
+            check_clock_skew(findings, &address, SystemClock::new().now() - quorum.now);
+        }
+    }
+}
+
+/// The leader tells the time with its answer.
+fn check_clock_skew(findings: &mut Findings, address: &str, ahead_ms: Millis) {
+    if ahead_ms.abs() <= CLOCK_SKEW_MS_MAX {
+        return findings.add_passed(CLOCK, "it agrees with the leader's");
+    }
+    let (skew_ms, direction) = (ahead_ms.abs(), if ahead_ms > 0 { "ahead of" } else { "behind" });
+    findings.add_warning(
+        CLOCK,
+        format!(
+            "it is {skew_ms} ms {direction} the leader's, as reported by {address}: synchronize both with NTP"
+        ),
+    );
+}

@@ -1,0 +1,381 @@
+//! Where `yakt dump`, `diff` and `tail` read a state or a log from: Kafka's files, the directory of a stopped
+//! controller, or running controllers.
+//!
+//! Reading changes nothing. Running controllers get the requests of a consumer, and their log is kept in a
+//! temporary folder that only this user can read.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{BufReader, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use hyper::Method;
+
+use crate::admin::log_files::kafka_log::KafkaLog;
+use crate::admin::migration::log_copy_writer::LogCopyWriter;
+use crate::admin::migration::log_follower::LogFollower;
+use crate::admin::recovery::stopped_node;
+use crate::client::cluster_address::ClusterAddress;
+use crate::client::http_client::HttpClient;
+use crate::client::kafka_client;
+use crate::client::kafka_client::BootstrapControllers;
+use crate::feed::record_origin::LoggedBatch;
+use crate::feed::snapshot_file;
+use crate::feed::snapshot_file::SnapshotId;
+use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
+use crate::format::directory_locks::{LockedDirectory, lock_owner};
+use crate::format::meta_properties::MetaProperties;
+use crate::ids::Offset;
+use crate::image::Image;
+use crate::quorum::{OfflineStore, Quorum};
+use crate::records::batch::Batch;
+use crate::security::ConnectionSecurity;
+use crate::settings::{Settings, parse_properties};
+use crate::text_escaping::shell_word;
+use crate::time_and_random::{RandomSource, SystemClock};
+
+/// How much of a log is read at once.
+const READ_BYTES: usize = 1024 * 1024;
+/// Every properties file of a node has a key that begins with one of these.
+const NODE_KEYS: [&str; 7] = [
+    "process.roles",
+    "node.id",
+    "listeners",
+    "controller.",
+    "log.dir",
+    "metadata.log.dir",
+    "yakt.",
+];
+
+/// An opened state or log. Its contents are read on request.
+pub struct MetadataSource(MetadataSourceKind);
+
+enum MetadataSourceKind {
+    /// A `.log` or a `.checkpoint` file.
+    File(PathBuf),
+    /// The metadata log of one of Apache's controllers.
+    Folder(KafkaLog),
+    /// The current state of a node, read over HTTP.
+    Downloaded(Box<Image>),
+    /// A copy of the log of running controllers.
+    Copied { log: KafkaLog, _directory: TemporaryDirectory },
+    /// The store of a stopped node.
+    Store { store: Box<OfflineStore>, _lock: LockedDirectory },
+}
+
+impl MetadataSource {
+    /// Opens one of Kafka's files, a directory, addresses of controllers or of the HTTP listener of a node,
+    /// or a node's properties file. `None`: the node that `local_settings` describes. `command_config`: a
+    /// file as Kafka's tools take it for `--command-config`.
+    pub async fn open(
+        location: Option<&str>,
+        command_config: Option<&Path>,
+        local_settings: &Settings,
+    ) -> Result<Self> {
+        let Some(location) = location else {
+            return Self::open_node(command_config, local_settings).await;
+        };
+        let path = Path::new(location);
+        if path.is_dir() {
+            Self::open_directory(path).await
+        } else if !ClusterAddress::is_path(location) {
+            match ClusterAddress::identify(location, command_config).await? {
+                ClusterAddress::Http(client) => Ok(Self(MetadataSourceKind::Downloaded(Box::new(
+                    download_state(&client).await?,
+                )))),
+                ClusterAddress::Controllers(controllers) => Self::of_controllers(controllers).await,
+            }
+        } else if Self::has_records(path) {
+            File::open(path).with_context(|| format!("cannot open {location}"))?;
+            Ok(Self(MetadataSourceKind::File(path.to_owned())))
+        } else {
+            Self::check_is_properties(path)?;
+            match Settings::from_given(kafka_client::read_properties(path)?) {
+                Ok(settings) => Self::open_node(command_config, &settings).await,
+                // A broker's properties name controllers, but do not describe one.
+                Err(_) => {
+                    Self::of_controllers(BootstrapControllers::find(
+                        None,
+                        Some(path),
+                        command_config,
+                        local_settings,
+                    )?)
+                    .await
+                }
+            }
+        }
+    }
+
+    /// The same for reading the log, which an HTTP listener does not provide.
+    pub async fn open_log(
+        location: Option<&str>,
+        command_config: Option<&Path>,
+        local_settings: &Settings,
+    ) -> Result<Self> {
+        let Some(addresses) = location.filter(|text| !ClusterAddress::is_path(text)) else {
+            return Self::open(location, command_config, local_settings).await;
+        };
+        Self::of_controllers(
+            ClusterAddress::identify(addresses, command_config)
+                .await?
+                .into_controllers(command_config)
+                .await?,
+        )
+        .await
+    }
+
+    /// Whether this is a directory, or has the name of one of Kafka's files.
+    pub fn has_records(path: &Path) -> bool {
+        path.is_dir()
+            || path
+                .extension()
+                .is_some_and(|extension| extension == "log" || extension == "checkpoint")
+    }
+
+    /// Refuses a file that describes no node. Any text is a valid properties file, and would stand for a node with
+    /// default settings.
+    pub fn check_is_properties(path: &Path) -> Result<()> {
+        let mut start = Vec::new();
+        let read =
+            File::open(path).and_then(|file| file.take(READ_BYTES as u64).read_to_end(&mut start));
+        read.with_context(|| format!("cannot read {}", path.display()))?;
+        ensure!(
+            !start.starts_with(b"{\""),
+            "{0} is JSON. The output of yakt dump has no secrets, and cannot be read as a state: compare it with \
+             `yakt dump | diff {0} -`, or save states with yakt backup",
+            shell_word(path.display())
+        );
+        let properties =
+            parse_properties(&start).with_context(|| format!("cannot read {}", path.display()))?;
+        ensure!(
+            properties.keys().any(|key| NODE_KEYS.iter().any(|prefix| key.starts_with(prefix))),
+            "{} is not a .log or .checkpoint file, and not the properties file of a controller or a broker",
+            path.display()
+        );
+        Ok(())
+    }
+
+    /// Whether the node of these settings has a log here and is stopped.
+    pub fn is_stopped(settings: &Settings) -> bool {
+        let directory = &settings.metadata_log_dir;
+        Quorum::has_log(directory) && lock_owner(directory).is_none()
+    }
+
+    async fn open_directory(path: &Path) -> Result<Self> {
+        let log_dir = path.join(LOG_DIRECTORY);
+        if !Quorum::has_log(path) {
+            let folder = if log_dir.is_dir() { &log_dir } else { path };
+            return Ok(Self(MetadataSourceKind::Folder(KafkaLog::find(folder)?)));
+        }
+        let meta = MetaProperties::read(path)?;
+        let meta = meta.with_context(|| format!("{} has no meta.properties", path.display()))?;
+        let settings = Settings {
+            node_id: meta.node_id,
+            metadata_log_dir: path.to_owned(),
+            ..Settings::default()
+        };
+        if let Some(process) = lock_owner(path) {
+            bail!(
+                "process {process} uses {}: name the address of that node instead",
+                path.display()
+            );
+        }
+        Self::open_stopped_node(&settings).await
+    }
+
+    /// Reads the node's own directory, or asks the node over the network if it runs or has no log here.
+    async fn open_node(command_config: Option<&Path>, settings: &Settings) -> Result<Self> {
+        if Self::is_stopped(settings) {
+            return Self::open_stopped_node(settings).await;
+        }
+        Self::of_controllers(BootstrapControllers::find(None, None, command_config, settings)?)
+            .await
+    }
+
+    async fn open_stopped_node(settings: &Settings) -> Result<Self> {
+        let (lock, _) = stopped_node::lock_directory(settings)?;
+        let store = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
+        Ok(Self(MetadataSourceKind::Store { store: Box::new(store), _lock: lock }))
+    }
+
+    /// Copies the log of the leader among these controllers, from its last snapshot on.
+    pub async fn of_controllers(controllers: BootstrapControllers) -> Result<Self> {
+        let BootstrapControllers { mut servers, security } = controllers;
+        let mut leader = None;
+        for server in &servers {
+            if let Ok(mut client) = kafka_client::KafkaClient::connect(&security, server).await {
+                leader = client.cluster().await?.1;
+                break;
+            }
+        }
+        // The leader comes first, because only it serves its log.
+        servers.splice(0..0, leader);
+        let (log, _directory) = copy_leader_log(&security, &servers).await?;
+        Ok(Self(MetadataSourceKind::Copied { log, _directory }))
+    }
+
+    /// The state at the end of the log.
+    pub fn image(&self) -> Result<Image> {
+        match &self.0 {
+            MetadataSourceKind::File(path) => image_of_file(path),
+            MetadataSourceKind::Downloaded(image) => Ok(Image::clone(image)),
+            MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
+                let mut image = log.first_state()?.unwrap_or_default();
+                log.batches().try_for_each(|batch| apply(&mut image, &batch?))?;
+                Ok(image)
+            }
+            MetadataSourceKind::Store { store, .. } => Ok(store.published().image.clone()),
+        }
+    }
+
+    /// The oldest state that the batches continue. For a file it is empty, whatever offset the file begins with.
+    pub fn first_state(&self) -> Result<Image> {
+        Ok(match &self.0 {
+            MetadataSourceKind::File(_) => Image::default(),
+            MetadataSourceKind::Downloaded(image) => Image::clone(image),
+            MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
+                log.first_state()?.unwrap_or_default()
+            }
+            MetadataSourceKind::Store { store, .. } => {
+                let history = store.published().log.history().context("the store holds no log")?;
+                history.state(-1, history.oldest_state())?.unwrap_or_default()
+            }
+        })
+    }
+
+    /// Whether it is a single file, whose records are all that is known.
+    pub fn is_file(&self) -> bool {
+        matches!(self.0, MetadataSourceKind::File(_))
+    }
+
+    /// Passes the batches from this offset on to `on_batch`, in order, as far as the log is kept. If the log is
+    /// damaged, the error comes after all readable batches and names the position.
+    pub fn batches(
+        &self,
+        from: Offset,
+        on_batch: &mut dyn FnMut(LoggedBatch) -> Result<()>,
+    ) -> Result<()> {
+        let mut on_batch = |logged: LoggedBatch| match logged.batch.next_offset() > from {
+            true => on_batch(logged),
+            false => Ok(()),
+        };
+        match &self.0 {
+            MetadataSourceKind::File(path) => read_file(path, &mut |batch| on_batch(batch.into())),
+            MetadataSourceKind::Downloaded(_) => {
+                bail!("HTTP provides the state, but not the log: name the controllers by host:port")
+            }
+            MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
+                log.batches().try_for_each(|batch| on_batch(batch?.into()))
+            }
+            MetadataSourceKind::Store { store, .. } => {
+                let log = &store.published().log;
+                let history = log.history().context("the store holds no log")?;
+                let mut offset = history.first_offset().max(from);
+                while offset < log.end() {
+                    for logged in history.logged(offset, READ_BYTES)? {
+                        offset = logged.batch.next_offset();
+                        on_batch(logged)?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Releases the store for other processes. Blocks.
+    pub fn close(self) {
+        if let MetadataSourceKind::Store { store, _lock } = self.0 {
+            store.close();
+        }
+    }
+}
+
+fn apply(image: &mut Image, batch: &Batch) -> Result<()> {
+    let applied = image.apply_batch(batch, &[]);
+    applied.with_context(|| format!("the batch at offset {}", batch.base_offset()))
+}
+
+fn image_of_file(path: &Path) -> Result<Image> {
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if name.ends_with(".checkpoint") {
+        let id = SnapshotId::parse(name);
+        let id = id.with_context(|| format!("{name} is not a valid name of a Kafka snapshot"))?;
+        return snapshot_file::load(path, id, None);
+    }
+    let mut image = Image::default();
+    read_file(path, &mut |batch| {
+        ensure!(
+            batch.base_offset() == image.end_offset(),
+            "{} does not begin with offset 0: name the folder, which has the earlier segments",
+            path.display()
+        );
+        apply(&mut image, &batch)
+    })?;
+    Ok(image)
+}
+
+/// Passes the batches of a file to `on_batch`, control records included.
+fn read_file(path: &Path, on_batch: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
+    let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+    let mut input = BufReader::with_capacity(READ_BYTES, file);
+    let (mut position, mut next) = (0, 0);
+    loop {
+        let batch = snapshot_file::next_batch(&mut input).with_context(|| {
+            let path = path.display();
+            format!("{path} cannot be read from byte {position} on, where offset {next} would be")
+        })?;
+        let Some(batch) = batch else { return Ok(()) };
+        position += batch.len();
+        next = batch.next_offset();
+        on_batch(batch)?;
+    }
+}
+
+/// The current state of this node, from a new snapshot.
+async fn download_state(client: &HttpClient) -> Result<Image> {
+    let snapshot = client.json(Method::POST, "/v1/snapshots").await?;
+    let name = format!("{}.checkpoint", snapshot["id"].as_str().unwrap_or_default());
+    let id =
+        SnapshotId::parse(&name).with_context(|| format!("{client} returned no snapshot id"))?;
+    let temporary = TemporaryDirectory::new()?;
+    let path = temporary.0.join(&name);
+    let mut file = File::create(&path)?;
+    client.save(&format!("/v1/snapshots/{}", id.file_name()), &mut file).await?;
+    snapshot_file::load(&path, id, None)
+}
+
+/// Copies the log of the leader among these controllers.
+async fn copy_leader_log(
+    security: &ConnectionSecurity,
+    servers: &[(String, u16)],
+) -> Result<(KafkaLog, TemporaryDirectory)> {
+    let temporary = TemporaryDirectory::new()?;
+    let (partial, complete) = (temporary.0.join("growing"), temporary.0.join("whole"));
+    let writer = LogCopyWriter::begin(&partial)?;
+    let mut follower = LogFollower::begin(security, servers, writer, &|_| {}).await?;
+    follower.catch_up().await?;
+    // The follower removes its own folder when it is dropped.
+    fs::rename(&partial, &complete)?;
+    Ok((KafkaLog::find(&complete.join(LOG_DIRECTORY))?, temporary))
+}
+
+/// A folder that only this user can read, because logs hold secrets. It is removed on drop.
+struct TemporaryDirectory(PathBuf);
+
+impl TemporaryDirectory {
+    fn new() -> Result<Self> {
+        let path =
+            std::env::temp_dir().join(format!("yakt-{}", RandomSource::from_entropy().uuid()));
+        let created = DirBuilder::new().mode(0o700).create(&path);
+        created.with_context(|| format!("cannot create {}", path.display()))?;
+        Ok(Self(path))
+    }
+}
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).ok();
+    }
+}

@@ -1,0 +1,17 @@
+//! Whole metadata logs on disk, which migration, recovery and inspection read and write.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `kafka_log` | Kafka's snapshots and batches, checked one by one |
+//! | `kafka_quorum_state` | Kafka's `quorum-state`: the epoch, and the voters if the log does not have them |
+//! | `kafka_metadata_dir` | the directory of one Apache controller or broker |
+//! | `kafka_quorum_copies` | those of a whole quorum, and which of them is the newest |
+//! | `log_copies` | a copy of any kind: YAKt's, Kafka's or a backup |
+
+pub mod kafka_log;
+pub mod kafka_quorum_state;
+pub mod kafka_metadata_dir;
+pub mod kafka_quorum_copies;
+pub(super) mod log_copies;
+
+pub use log_copies::{LogCopy, MissingTopic};

@@ -1,0 +1,27 @@
+//! Migration from Apache's controllers to YAKt, and back.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `checks` | what prevents a migration from Kafka, and warnings |
+//! | `supported_clusters` | brokers before Kafka 3.9, and unfinished migrations from ZooKeeper |
+//! | `log_follower`, `log_copy_writer` | copy the log of a running quorum, over the network |
+//! | `from_kafka` | writes YAKt's directory from the newest copy of Kafka's log |
+//! | `to_kafka` | writes directories for Apache's controllers from stopped nodes |
+//! | `transfer_quorum` | transfers a running quorum to Apache's controllers |
+//! | `in_place` | all voters migrate in their own directories, in either direction |
+//! | `remove_controller_role` | makes a broker of a combined server |
+
+pub mod checks;
+mod supported_clusters;
+pub mod log_follower;
+pub mod log_copy_writer;
+pub(super) mod from_kafka;
+pub(super) mod to_kafka;
+mod transfer_quorum;
+pub mod in_place;
+mod remove_controller_role;
+
+pub use from_kafka::{check_migration_target, migrate_from_kafka};
+pub use in_place::migrate_in_place;
+pub use remove_controller_role::{RoleRemovalPlan, restore_controller_role};
+pub use transfer_quorum::{MigrationOutcome, migrate_to_kafka, wait_for_leader};

@@ -1,0 +1,329 @@
+//! `yakt migrate-in-place`: converts the metadata directory of one voter, together with all others, to YAKt or back to
+//! Kafka. `in_place/stages.rs` explains the stages.
+//!
+//! Every voter converts its own log before it reports, although only one result is used. So a log that cannot be
+//! converted, or a full disk, shows while the old controllers can still start.
+
+pub mod stages;
+pub mod next_step;
+pub mod peer_protocol;
+pub(super) mod migration_directory;
+
+use std::path::Path;
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::checks::check_migration;
+use super::from_kafka::migrate_from_kafka;
+use super::to_kafka;
+use crate::admin::log_files::kafka_metadata_dir::KafkaMetadataDir;
+use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::admin::log_files::log_copies::LogCopy;
+use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
+use crate::format::directory_locks::{LockedDirectory, create_directory};
+use crate::format::meta_properties::MetaProperties;
+use crate::format::{check_owner, kafka_start_guard};
+use crate::ids::{BrokerId, SKIPPED_EPOCHS, Uuid, listed};
+use crate::image::Image;
+use crate::quorum::{self, Quorum};
+use crate::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
+use crate::rules::{kafka_3_9, policy};
+use crate::security::ConnectionSecurity;
+use crate::settings::Settings;
+use crate::sockets::BoundPort;
+use crate::time_and_random::{Clock, SystemClock};
+use migration_directory::{MigrationDirectory, check_is_not_sealed};
+use next_step::{MigrationStep, next_step};
+use peer_protocol::ReportServer;
+use stages::{LogEnd, MigrationStage, MigrationTarget, PeerState, VoterReport};
+
+/// Interval between two rounds of requests to the other voters.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Minimum interval between two messages on what this voter waits for.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The migration of this voter.
+struct Migration<'a> {
+    settings: Arc<Settings>,
+    security: ConnectionSecurity,
+    directory: MigrationDirectory,
+    on_progress: &'a dyn Fn(&str),
+}
+
+/// Returns when the controller of `target` may start on the directory of these settings: at once if the directory is
+/// converted already. `settings.cluster_id` must be set. `on_progress` gets messages for the operator.
+pub async fn migrate_in_place(
+    settings: Settings,
+    target: MigrationTarget,
+    on_progress: &dyn Fn(&str),
+) -> Result<()> {
+    let path = settings.metadata_log_dir.clone();
+    check_is_not_sealed(&path, Some(target))?;
+    if let Some(meta) = MetaProperties::read(&path)? {
+        check_owner(&path, &meta, Some(&settings.cluster_id), settings.node_id)?;
+    }
+    let security = ConnectionSecurity::load(&settings)?;
+    let directory = MigrationDirectory { path, target };
+    let migration = Migration { settings: Arc::new(settings), security, directory, on_progress };
+    let (name, port) = migration.bind().await?;
+    {
+        let _lock = LockedDirectory::take(&migration.directory.path)?;
+        if migration.finish()? {
+            return Ok(());
+        }
+        if migration.directory.stage() != MigrationStage::Stopped {
+            // The seal is two files.
+            migration.directory.seal()?;
+        } else if migration.is_converted()? {
+            on_progress(&format!("This controller is migrated to {target} already."));
+            return migration.directory.discard();
+        }
+    }
+    let (report, report_rx) = watch::channel(Box::pin(migration.prepare()).await?);
+    let _lock = LockedDirectory::take(&migration.directory.path)?;
+    let server = ReportServer {
+        settings: Arc::clone(&migration.settings),
+        security: migration.security.at(&name),
+        report: report_rx,
+        exported: migration.directory.exported_log(),
+    };
+    let server = tokio::spawn(server.serve(port.listen()?));
+    let selection = Box::pin(migration.wait_for_selected_log(&report)).await;
+    server.abort();
+    selection?;
+    migration.directory.seal()?;
+    migration.directory.commit()?;
+    migration.finish().map(drop)
+}
+
+impl Migration<'_> {
+    /// The name and the port of the controller listener. The port is taken only if no controller runs.
+    async fn bind(&self) -> Result<(String, BoundPort)> {
+        let (settings, id) = (&self.settings, self.settings.node_id);
+        ensure!(
+            self.voters().contains(&id.0),
+            "node.id={}: a migration in place needs controller.quorum.voters with all controllers",
+            id.0
+        );
+        let name = &settings.controller_endpoint().name;
+        ensure!(
+            self.security.at(name).sasl.is_none(),
+            "listener {name} uses SASL, but a migration in place supports only PLAINTEXT and SSL: use yakt take-over or \
+             yakt hand-back"
+        );
+        let listener = settings.listeners.iter().find(|listener| listener.name == *name);
+        let listener = listener.with_context(|| format!("listeners has no {name}"))?;
+        let label = format!("port {}", listener.port);
+        Ok((name.clone(), BoundPort::take(label, &listener.host, listener.port).await?))
+    }
+
+    fn voters(&self) -> Vec<i32> {
+        let voters = self.settings.controller_quorum_voters.iter();
+        let mut voters: Vec<_> = voters.map(|(id, ..)| id.0).collect();
+        voters.sort_unstable();
+        voters
+    }
+
+    fn has_yakt_log(&self) -> Result<bool> {
+        Ok(Quorum::has_log(&self.directory.path) && !quorum::is_empty(&self.settings)?)
+    }
+
+    fn has_kafka_log(&self) -> Result<bool> {
+        kafka_start_guard::holds_segments(&self.directory.path.join(LOG_DIRECTORY))
+    }
+
+    fn is_converted(&self) -> Result<bool> {
+        Ok(match self.directory.target {
+            MigrationTarget::Yakt => self.has_yakt_log()?,
+            MigrationTarget::Kafka => self.has_kafka_log()? && !self.has_yakt_log()?,
+        })
+    }
+
+    /// Converts this voter's log into the folder for the new contents, and returns its first report.
+    async fn prepare(&self) -> Result<VoterReport> {
+        let (target, stage) = (self.directory.target, self.directory.stage());
+        let new_dir = self.directory.begin_new()?;
+        let log = match target {
+            _ if stage == MigrationStage::Exported => Ok(None),
+            MigrationTarget::Yakt if self.has_kafka_log()? => self.import(&new_dir).await,
+            MigrationTarget::Kafka if self.has_yakt_log()? => self.export(&new_dir).await,
+            _ => Ok(None),
+        };
+        if log.is_err() && stage == MigrationStage::Stopped {
+            self.directory.discard()?;
+        }
+        let (log, id, path) = (log?, self.settings.node_id.0, self.directory.path.display());
+        (self.on_progress)(&match (stage, log) {
+            (MigrationStage::Stopped, Some(LogEnd { epoch, end_offset, .. })) => format!(
+                "Controller {id} is ready for the migration to {target}: its log ends at offset {end_offset}, epoch \
+                 {epoch}. Restart all other controllers with the same command."
+            ),
+            (MigrationStage::Stopped, None) => format!(
+                "Warning: {path} has no metadata log. If the other controllers lose theirs at a restart, too, do not \
+                 restart them: the cluster's metadata would be lost."
+            ),
+            _ => format!("Controller {id} continues its migration to {target}."),
+        });
+        let (cluster_id, voters) = (self.settings.cluster_id.clone(), self.voters());
+        Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log })
+    }
+
+    /// Writes a YAKt directory from Kafka's log.
+    async fn import(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+        let copies = KafkaQuorumCopies::read(slice::from_ref(&self.directory.path))?;
+        // It is used only if no voter has a newer one.
+        let copies = KafkaQuorumCopies { is_complete: true, ..copies };
+        if copies.image.features().metadata_version().is_none() && copies.image.brokers().len() == 0
+        {
+            return Ok(None);
+        }
+        self.check_voters(&copies.image, copies.voters())?;
+        let findings = check_migration(&copies, &self.settings);
+        let obstacles = [findings.running, findings.obstacles].concat();
+        ensure!(obstacles.is_empty(), "{}", obstacles.join("; "));
+        for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&copies.image)) {
+            (self.on_progress)(&format!("Warning: {warning}."));
+        }
+        let (log_dirs, metadata_log_dir) = (vec![new_dir.to_owned()], new_dir.to_owned());
+        let settings = Settings { log_dirs, metadata_log_dir, ..(*self.settings).clone() };
+        Box::pin(migrate_from_kafka(settings, &copies)).await?;
+        let (end, known_epoch) = (copies.best().end, copies.best().quorum_state.epoch);
+        Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
+    }
+
+    /// Writes a Kafka directory from YAKt's log.
+    async fn export(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+        let copy = LogCopy::read(&self.settings, &self.directory.path).await?;
+        if let Some(defect) = &copy.flaw {
+            bail!("{}: {defect}", copy.directory.display());
+        }
+        if copy.image().features().metadata_version().is_none() {
+            return Ok(None);
+        }
+        self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
+        if !Demotions::of(copy.image()).demoted().is_empty() {
+            (self.on_progress)(&format!("Warning: {EXPORT_WARNING}."));
+        }
+        if policy::is_in_use(copy.image()) {
+            (self.on_progress)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
+        }
+        let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
+        to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new_dir)?;
+        let (end, known_epoch) = (copy.end, copy.epoch);
+        Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
+    }
+
+    /// Only configured voters are waited for, and none of them may be a broker.
+    fn check_voters(&self, image: &Image, mut known: Vec<BrokerId>) -> Result<()> {
+        let configured = self.voters();
+        known.retain(|id| !configured.contains(&id.0));
+        ensure!(
+            known.is_empty(),
+            "the quorum has voters that controller.quorum.voters lacks: {}. Remove them from the quorum first",
+            listed(known)
+        );
+        match configured.iter().find(|id| image.broker(BrokerId(**id)).is_some()) {
+            Some(id) => bail!(
+                "node {id} is a broker, too: a migration in place needs dedicated controllers"
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns when the folder for the new contents has what this voter continues with.
+    async fn wait_for_selected_log(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
+        let mut last_logged: Option<(String, Instant)> = None;
+        loop {
+            let peers = self.query_peers().await;
+            let step = next_step(&report.borrow(), &peers);
+            let reason = match step {
+                MigrationStep::Wait(reason) => reason,
+                MigrationStep::Seal => {
+                    self.directory.seal()?;
+                    report.send_modify(|report| report.stage = MigrationStage::Sealed);
+                    (self.on_progress)(
+                        "All controllers have stopped. The migration cannot be undone any more.",
+                    );
+                    continue;
+                }
+                MigrationStep::Export => {
+                    self.directory.export()?;
+                    report.send_modify(|report| report.stage = MigrationStage::Exported);
+                    (self.on_progress)(
+                        "This controller has the newest log, and offers it to the others.",
+                    );
+                    continue;
+                }
+                MigrationStep::InstallOwnLog => return Ok(()),
+                MigrationStep::StartEmpty => return self.directory.begin_new().map(drop),
+                MigrationStep::Download(id) => match self.download(BrokerId(id)).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => format!("the download from controller {id} failed: {error:#}"),
+                },
+            };
+            if last_logged.as_ref().is_none_or(|(last, logged_at)| {
+                *last != reason && logged_at.elapsed() >= PROGRESS_INTERVAL
+            }) {
+                (self.on_progress)(&format!("Waiting: {reason}."));
+                last_logged = Some((reason, Instant::now()));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn query_peers(&self) -> Vec<(i32, PeerState)> {
+        let voters = self.settings.controller_quorum_voters.iter();
+        let others = voters.filter(|(id, ..)| *id != self.settings.node_id);
+        let mut peers = join_all(others.map(|(id, host, port)| async move {
+            (id.0, peer_protocol::ask_peer(&self.security, &(host.clone(), *port)).await)
+        }))
+        .await;
+        let is_yakt = |(_, peer): &(i32, PeerState)| matches!(peer, PeerState::Yakt { .. });
+        if self.directory.target == MigrationTarget::Yakt && peers.iter().any(is_yakt) {
+            let with_log =
+                quorum::voters_with_log(&self.settings, self.security.clone(), &[]).await;
+            for (id, peer) in &mut peers {
+                if let PeerState::Yakt { has_log } = peer {
+                    *has_log = with_log.contains(&BrokerId(*id));
+                }
+            }
+        }
+        peers
+    }
+
+    /// Copies the export of another voter, reads all of it, and takes the directory id that it has for this voter.
+    async fn download(&self, from: BrokerId) -> Result<()> {
+        let mut voters = self.settings.controller_quorum_voters.iter();
+        let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is no voter")?;
+        let (new_dir, id) = (self.directory.begin_new()?, self.settings.node_id);
+        let log = new_dir.join(LOG_DIRECTORY);
+        create_directory(&log)?;
+        peer_protocol::download(&self.security, &(host.clone(), *port), &log).await?;
+        let now = SystemClock::new().now();
+        let mut meta = MetaProperties::new(self.settings.cluster_id.clone(), id, Uuid::nil());
+        meta.write(&new_dir, now)?;
+        let image = KafkaMetadataDir::read(&new_dir)?.image()?;
+        let voter = image.features().voters().iter().find(|voter| voter.id == id);
+        meta.directory_id = voter.context("its log does not name this voter")?.directory_id;
+        meta.write(&new_dir, now)
+    }
+
+    /// Replaces the files if that was decided, and returns whether it was.
+    fn finish(&self) -> Result<bool> {
+        let old_files = self.directory.finish(SystemClock::new().now())?;
+        if let Some(old_files) = &old_files {
+            (self.on_progress)(&format!(
+                "This controller is migrated to {}. Its old files are in {}.",
+                self.directory.target,
+                old_files.display()
+            ));
+        }
+        Ok(old_files.is_some())
+    }
+}

@@ -1,0 +1,270 @@
+//! The files of a migration in place. Every change is a rename, so the process can end at any moment.
+//!
+//! ```text
+//! <metadata.log.dir>/
+//!   migration/
+//!     to-yakt, to-kafka   the directory is sealed
+//!     new/                the next contents, while they are written; made again at each start
+//!     exported/           the same, complete, while other voters download them
+//!     ready/              the same, while the old files move to old/
+//!     incoming/           the same, while they move into the directory
+//!   replaced/TIME/        the folder migration/ after the last step; the old files are in its old/
+//! ```
+//!
+//! From the seal to the last step neither controller starts: Kafka's because of the guard (`format/kafka_start_guard.rs`),
+//! YAKt because of the seal.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+
+use super::stages::{MigrationStage, MigrationTarget};
+use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
+use crate::format::directory_locks::{create_directory, write_durably};
+use crate::format::{kafka_start_guard, meta_properties};
+use crate::ids::Millis;
+use crate::quorum;
+
+const MIGRATION: &str = "migration";
+const NEW: &str = "new";
+const EXPORTED: &str = "exported";
+const READY: &str = "ready";
+const INCOMING: &str = "incoming";
+const OLD: &str = "old";
+const REPLACED: &str = "replaced";
+
+/// The metadata directory of a voter, during a migration to this target.
+pub(super) struct MigrationDirectory {
+    pub(super) path: PathBuf,
+    pub(super) target: MigrationTarget,
+}
+
+/// The name of the target on the command line.
+fn option(target: MigrationTarget) -> &'static str {
+    match target {
+        MigrationTarget::Yakt => "yakt",
+        MigrationTarget::Kafka => "kafka",
+    }
+}
+
+fn seal_file(directory: &Path, target: MigrationTarget) -> PathBuf {
+    directory.join(MIGRATION).join(format!("to-{}", option(target)))
+}
+
+/// Refuses a directory that is sealed, unless for the migration to `allowed`.
+pub(crate) fn check_is_not_sealed(
+    directory: &Path,
+    allowed: Option<MigrationTarget>,
+) -> Result<()> {
+    for target in [MigrationTarget::Yakt, MigrationTarget::Kafka] {
+        if Some(target) != allowed && seal_file(directory, target).exists() {
+            bail!(
+                "{} is in a migration to {target} that cannot be undone: finish it with yakt migrate-in-place --to {}",
+                directory.display(),
+                option(target)
+            );
+        }
+    }
+    Ok(())
+}
+
+impl MigrationDirectory {
+    fn folder(&self, name: &str) -> PathBuf {
+        self.path.join(MIGRATION).join(name)
+    }
+
+    /// The stage that is stored.
+    pub(super) fn stage(&self) -> MigrationStage {
+        if self.folder(EXPORTED).exists() {
+            MigrationStage::Exported
+        } else if seal_file(&self.path, self.target).exists() {
+            MigrationStage::Sealed
+        } else {
+            MigrationStage::Stopped
+        }
+    }
+
+    /// Keeps both kinds of controller from starting.
+    pub(super) fn seal(&self) -> Result<()> {
+        create_directory(&self.path.join(MIGRATION))?;
+        write_durably(&seal_file(&self.path, self.target), b"")?;
+        kafka_start_guard::write_beside_log(&self.path)
+    }
+
+    /// Removes what a migration left that was given up before the seal.
+    pub(super) fn discard(&self) -> Result<()> {
+        remove_folder(&self.path.join(MIGRATION))
+    }
+
+    /// An empty folder for the next contents of the directory.
+    pub(super) fn begin_new(&self) -> Result<PathBuf> {
+        let new = self.folder(NEW);
+        remove_folder(&new)?;
+        create_directory(&new)?;
+        Ok(new)
+    }
+
+    /// The folder of the exported log.
+    pub(super) fn exported_log(&self) -> PathBuf {
+        self.folder(EXPORTED).join(LOG_DIRECTORY)
+    }
+
+    /// Makes the new contents the export, which never changes.
+    pub(super) fn export(&self) -> Result<()> {
+        self.sync_and_rename(NEW, EXPORTED)
+    }
+
+    /// Decides that the new or exported contents replace the old ones. [`Self::finish`] does it.
+    pub(super) fn commit(&self) -> Result<()> {
+        self.sync_and_rename(
+            if self.stage() == MigrationStage::Exported { EXPORTED } else { NEW },
+            READY,
+        )
+    }
+
+    fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
+        let from = self.folder(from);
+        sync_tree(&from).with_context(|| format!("cannot sync {}", from.display()))?;
+        rename(&from, &self.folder(to))
+    }
+
+    /// Replaces the files, if that was decided. Returns the folder with the old ones.
+    pub(super) fn finish(&self, now: Millis) -> Result<Option<PathBuf>> {
+        if !self.folder(READY).exists() && !self.folder(INCOMING).exists() {
+            return Ok(None);
+        }
+        while self.move_next_file()? {}
+        if self.target == MigrationTarget::Kafka {
+            kafka_start_guard::remove(&self.path)?;
+        }
+        let replaced = self.path.join(REPLACED);
+        create_directory(&replaced)?;
+        let time = meta_properties::compact(now);
+        let names =
+            std::iter::once(time.clone()).chain((2..=u16::MAX).map(|n| format!("{time}-{n}")));
+        let archive = names.map(|name| replaced.join(name)).find(|path| !path.exists());
+        let archive =
+            archive.with_context(|| format!("{} has too many folders", replaced.display()))?;
+        rename(&self.path.join(MIGRATION), &archive)?;
+        Ok(Some(archive.join(OLD)))
+    }
+
+    /// One rename; `false` if none is left.
+    fn move_next_file(&self) -> Result<bool> {
+        let is_clearing = self.folder(READY).exists();
+        let (from, to) = match is_clearing {
+            true => (self.path.clone(), self.folder(OLD)),
+            false => (self.folder(INCOMING), self.path.clone()),
+        };
+        match log_files(&from)?.first() {
+            Some(name) => rename(&from.join(name), &to.join(name))?,
+            None if is_clearing => rename(&self.folder(READY), &self.folder(INCOMING))?,
+            None => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+/// The files of a controller of either kind in this directory, relative to it, without the guard.
+fn log_files(directory: &Path) -> Result<Vec<PathBuf>> {
+    let names = |folder: &Path| -> Result<Vec<String>> {
+        if !folder.is_dir() {
+            return Ok(Vec::new());
+        }
+        let listing = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let listing = listing.with_context(|| format!("cannot list {}", folder.display()))?;
+        Ok(listing.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    };
+    let top_level = names(directory)?.into_iter().filter(|name| {
+        [meta_properties::FILE, BOOTSTRAP_FILE].contains(&name.as_str())
+            || quorum::is_log_file(name)
+    });
+    let kafka_files = names(&directory.join(LOG_DIRECTORY))?.into_iter();
+    let kafka_files = kafka_files.filter(|name| name != kafka_start_guard::FILE);
+    Ok(top_level
+        .map(PathBuf::from)
+        .chain(kafka_files.map(|name| Path::new(LOG_DIRECTORY).join(name)))
+        .collect())
+}
+
+/// Renames durably, and creates the parent of the new name.
+fn rename(from: &Path, to: &Path) -> Result<()> {
+    to.parent().map(create_directory).transpose()?;
+    let renamed = fs::rename(from, to).and_then(|()| {
+        let mut parents = [to, from].into_iter().filter_map(Path::parent);
+        parents.try_for_each(|parent| File::open(parent)?.sync_all())
+    });
+    renamed.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+}
+
+fn remove_folder(folder: &Path) -> Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", folder.display())),
+    }
+}
+
+fn sync_tree(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| sync_tree(&entry?.path()))?;
+    }
+    File::open(path)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KAFKA_FILES: [&str; 3] =
+        ["__cluster_metadata-0/0.log", "__cluster_metadata-0/quorum-state", "meta.properties"];
+    const YAKT_FILES: [&str; 3] = ["meta.properties", "quorum-state", "raft"];
+
+    fn write(directory: &Path, names: [&str; 3], text: &str) {
+        fs::create_dir_all(directory.join(LOG_DIRECTORY)).unwrap();
+        names.iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
+    }
+
+    #[track_caller]
+    fn check(directory: &Path, names: [&str; 3], text: &str) {
+        let mut actual = log_files(directory).unwrap();
+        actual.sort();
+        assert_eq!(actual, names.map(PathBuf::from));
+        for name in names {
+            assert_eq!(fs::read_to_string(directory.join(name)).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn interrupted_replacement_blocks_start_until_finished() {
+        let cases = [
+            (MigrationTarget::Yakt, KAFKA_FILES, YAKT_FILES),
+            (MigrationTarget::Kafka, YAKT_FILES, KAFKA_FILES),
+        ];
+        for (target, old, new) in cases {
+            for renames in 0..=7 {
+                let root = tempfile::tempdir().unwrap();
+                let path = root.path();
+                let guard = path.join(LOG_DIRECTORY).join(kafka_start_guard::FILE);
+                write(path, old, "old");
+                fs::write(path.join("notes"), "").unwrap();
+                let directory = MigrationDirectory { path: path.to_owned(), target };
+                write(&directory.begin_new().unwrap(), new, "new");
+                directory.seal().unwrap();
+                assert_eq!(directory.finish(0).unwrap(), None);
+                directory.commit().unwrap();
+                (0..renames).for_each(|_| assert!(directory.move_next_file().unwrap()));
+                assert!(guard.exists());
+                check_is_not_sealed(path, None).expect_err("YAKt must not start");
+
+                let archive = directory.finish(0).unwrap().unwrap();
+                check(path, new, "new");
+                check(&archive, old, "old");
+                assert!(path.join("notes").exists());
+                assert_eq!(guard.exists(), target == MigrationTarget::Yakt);
+                check_is_not_sealed(path, None).unwrap();
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Follows a running quorum of Apache's controllers, into a directory like a controller's, until they have stopped.
+//!
+//! An observer cannot keep a majority from writing. So the followers have to stop before the leader does. From then on
+//! nothing can be committed, and the leader still answers for a while. What it has then is all that was ever committed.
+//! A controller that never accepted a connection counts as stopped only if the leader reports that it does not fetch. One
+//! that takes no more connections may still read the log for a moment, so the high watermark must also have stopped
+//! moving.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::join_all;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::log_copy_writer::{FetchProgress, LogCopyWriter};
+use super::supported_clusters::find_outdated_controller;
+use crate::client::log_fetcher;
+use crate::client::quorum_description::{HostAndPort, QuorumDescription, address, find};
+use crate::client::single_controller_connection::ControllerConnection;
+use crate::ids::{BrokerId, Voter};
+use crate::security::ConnectionSecurity;
+use crate::settings::listeners::join;
+
+/// A running controller accepts or refuses a connection within this time.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A controller that still reads the log sends two requests in this time. A leader without followers
+/// continues for three times as long.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// Interval between searches for a leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Copies the log of a running quorum.
+pub struct LogFollower<'a> {
+    security: &'a ConnectionSecurity,
+    servers: &'a [HostAndPort],
+    writer: LogCopyWriter,
+    quorum: QuorumDescription,
+    /// Voters that have accepted a connection.
+    reached_voters: BTreeSet<BrokerId>,
+    /// Voters that have not fetched from any leader since [`LogFollower::begin`].
+    inactive_voters: BTreeSet<BrokerId>,
+    on_progress: &'a dyn Fn(&str),
+}
+
+impl<'a> LogFollower<'a> {
+    /// Finds the leader through these controllers, and begins a new copy of its log in `writer`. `on_progress`
+    /// gets messages for the operator.
+    pub async fn begin(
+        security: &'a ConnectionSecurity,
+        servers: &'a [HostAndPort],
+        writer: LogCopyWriter,
+        on_progress: &'a dyn Fn(&str),
+    ) -> Result<Self> {
+        let quorum = match find(security, servers).await {
+            Ok(quorum) => quorum,
+            Err(error) => {
+                return Err(find_outdated_controller(security, servers).await.unwrap_or(error));
+            }
+        };
+        let inactive_voters = quorum.inactive_voters.iter().copied().collect();
+        let reached_voters = BTreeSet::new();
+        let follower = Self {
+            security,
+            servers,
+            writer,
+            quorum,
+            reached_voters,
+            inactive_voters,
+            on_progress,
+        };
+        let mut leader = ControllerConnection::open(security, &follower.leader()?).await?;
+        let cluster_id = log_fetcher::cluster_id(&mut leader).await?;
+        follower.writer.write_meta_properties(cluster_id, follower.quorum.leader)?;
+        Ok(follower)
+    }
+
+    /// Returns when the copy has everything that the leader has.
+    pub async fn catch_up(&mut self) -> Result<()> {
+        let mut leader = ControllerConnection::open(self.security, &self.leader()?).await?;
+        while self.writer.fetch_next(&mut leader, self.quorum.epoch).await?
+            != FetchProgress::CaughtUp
+        {}
+        self.write_quorum_state()
+    }
+
+    /// Fails if [`LogFollower::follow_until_stopped`] could not find out that all controllers have stopped. Returns
+    /// warnings.
+    pub async fn check_voters(&mut self) -> Result<Vec<String>> {
+        ensure!(
+            self.quorum.voters.len() > 2,
+            "--follow needs three or more controllers, not {}: stop them, and name their directories with --from",
+            self.quorum.voters.len()
+        );
+        self.running_voters().await;
+        let describe_voter = |voter: &Voter| match address(voter) {
+            Ok((host, port)) => format!("controller {} at {}", voter.id.0, join(&host, port)),
+            Err(_) => format!("controller {}", voter.id.0),
+        };
+        let unreached =
+            self.quorum.voters.iter().filter(|voter| !self.reached_voters.contains(&voter.id));
+        let (inactive_voters, unreachable): (Vec<_>, Vec<_>) =
+            unreached.partition(|voter| self.inactive_voters.contains(&voter.id));
+        ensure!(
+            unreachable.is_empty(),
+            "{} refuses connections from here, but fetched from the leader in the last seconds, so --follow cannot tell when \
+             it stops: try again if it has just stopped; else make it reachable, or stop all controllers and name their \
+             directories with --from",
+            unreachable.into_iter().map(describe_voter).collect::<Vec<_>>().join(", ")
+        );
+        let warning =
+            |voter| format!("{} does not run; it must not start again", describe_voter(voter));
+        Ok(inactive_voters.into_iter().map(warning).collect())
+    }
+
+    /// Returns when all controllers have stopped and the copy has everything that was committed.
+    pub async fn follow_until_stopped(&mut self) -> Result<()> {
+        (self.on_progress)(
+            "Stop all controllers except the leader, which keeps answering for three seconds.",
+        );
+        let mut is_complete = false;
+        let mut last_message = String::new();
+        loop {
+            let result = self.follow_leader(&mut is_complete).await;
+            let running = self.running_voters().await;
+            if running.iter().any(|id| *id != self.quorum.leader) {
+                is_complete = false;
+            }
+            if running.is_empty() && is_complete {
+                return self.write_quorum_state();
+            }
+            let Err(error) = result else { continue };
+            let message = if running.len() > self.quorum.voters.len() / 2 {
+                format!("No controller is active at the moment: {error:#}")
+            } else {
+                "Committed records may be missing in this copy. Start the controllers again, and stop the leader \
+                 last; or name their directories with --from."
+                    .to_owned()
+            };
+            if !is_complete && message != last_message {
+                (self.on_progress)(&message);
+                last_message = message;
+            }
+            sleep(LEADER_POLL_INTERVAL).await;
+            if let Ok(quorum) = find(self.security, self.servers).await {
+                self.inactive_voters.retain(|id| quorum.inactive_voters.contains(id));
+                self.quorum = quorum;
+            }
+        }
+    }
+
+    /// Copies the leader's log for as long as it leads.
+    async fn follow_leader(&mut self, is_complete: &mut bool) -> Result<()> {
+        let mut leader = ControllerConnection::open(self.security, &self.leader()?).await?;
+        let mut last_progress = Instant::now();
+        loop {
+            let may_commit = self.running_voters().await.len() > self.quorum.voters.len() / 2;
+            let committed = self.writer.high_watermark();
+            let progress = self.writer.fetch_next(&mut leader, self.quorum.epoch).await?;
+            if may_commit || self.writer.high_watermark() != committed {
+                last_progress = Instant::now();
+            }
+            let was_complete = *is_complete;
+            // Records that the leader writes after the last commit are not needed.
+            *is_complete = last_progress.elapsed() >= QUIET_PERIOD
+                && (progress == FetchProgress::CaughtUp || was_complete);
+            if *is_complete && !was_complete {
+                (self.on_progress)(&format!(
+                    "All committed records are copied, up to offset {}. Stop controller {} now.",
+                    self.writer.end().end_offset,
+                    self.quorum.leader.0
+                ));
+            }
+        }
+    }
+
+    /// The voters that accept connections, or never did although they may fetch from the leader.
+    async fn running_voters(&mut self) -> Vec<BrokerId> {
+        let probes = self.quorum.voters.iter().map(|voter| async move {
+            let Ok(address) = address(voter) else { return (voter.id, true) };
+            let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(address));
+            // A controller that neither accepts nor refuses may be running.
+            (voter.id, !matches!(probe.await, Ok(Err(_))))
+        });
+        let probe_results = join_all(probes).await;
+        self.reached_voters
+            .extend(probe_results.iter().filter(|(_, is_running)| *is_running).map(|(id, _)| *id));
+        let may_run = |(id, is_running): &(BrokerId, bool)| {
+            *is_running || !(self.reached_voters.contains(id) || self.inactive_voters.contains(id))
+        };
+        probe_results.into_iter().filter(may_run).map(|(id, _)| id).collect()
+    }
+
+    /// The addresses of the controllers.
+    pub fn controllers(&self) -> Vec<(String, u16)> {
+        self.quorum.voters.iter().filter_map(|voter| address(voter).ok()).collect()
+    }
+
+    fn leader(&self) -> Result<HostAndPort> {
+        let leader = self.quorum.voters.iter().find(|voter| voter.id == self.quorum.leader);
+        address(leader.context("the leader is not a voter")?)
+    }
+
+    /// Writes the current epoch and the voters to the copy.
+    fn write_quorum_state(&self) -> Result<()> {
+        let voters = self.quorum.voters.iter().map(|voter| voter.id);
+        self.writer.write_quorum_state(self.quorum.epoch, voters)
+    }
+}

@@ -1,0 +1,378 @@
+//! `yakt recover`: continues with this node as the only controller, from the newest copy of the log, when the majority
+//! of the controllers is lost.
+//!
+//! `log_files/log_copies.rs` reads copies of any kind: from YAKt's controllers, from Apache's, from brokers, and backups. The
+//! newest becomes the log of a new quorum with one voter (`quorum/offline/import_log.rs`), with later epochs and other
+//! entry ids than any old voter has. Its first records raise the counters that brokers may have seen at higher values
+//! (`rules/epoch_jump.rs`). `meta.properties` lists the old voters with their directory ids, and
+//! `quorum/peers/identity_check.rs` refuses them on these directories. They rejoin with empty ones.
+//!
+//! The new directory is complete before the old files are moved away, and the exchange consists of renames only. If it
+//! is interrupted, the next call finishes it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::admin::log_files::log_copies::{
+    LogCopy, MissingTopic, UnreadableCopy, check_same_cluster, running_voters, unseen_brokers,
+};
+use crate::admin::migration::from_kafka::{
+    ImportedLog, check_no_unfinished_migration, earlier_controllers, write_imported_log,
+};
+use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
+use crate::format::directory_locks::{LockedDirectory, write_durably};
+use crate::format::meta_properties;
+use crate::format::meta_properties::MetaProperties;
+use crate::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
+use crate::quorum::{self, Quorum};
+use crate::settings::Settings;
+use crate::time_and_random::{Clock, SystemClock};
+
+/// Folder of the new files, until the old ones are moved away.
+const RECOVERED: &str = "recovered";
+/// Prefix of the folder for the old files; the epoch follows.
+const ARCHIVE_PREFIX: &str = "before-epoch-";
+/// Exists while files are exchanged. It names the current step and the folder for the old files.
+const UNFINISHED: &str = "recover.unfinished";
+
+/// What a recovery would do, and why.
+pub struct RecoveryPlan {
+    /// All copies that can be read, the newest first.
+    pub copies: Vec<LogCopy>,
+    /// The index of the copy to continue with.
+    pub chosen: usize,
+    /// Messages about directories without a readable copy.
+    pub unusable: Vec<String>,
+    /// The voters of the last known quorum.
+    pub voters: Vec<Voter>,
+    /// Registered brokers without a copy among the given ones.
+    pub unseen_brokers: Vec<BrokerId>,
+    /// Topics that other copies have and the chosen one lacks, by the index of the copy.
+    pub lacks: Vec<(usize, Vec<MissingTopic>)>,
+    /// The new quorum begins with a later epoch than this.
+    pub epoch: Epoch,
+    settings: Settings,
+}
+
+impl RecoveryPlan {
+    /// Reads the node's own directory and these others, and changes nothing. `take`: the copy to continue
+    /// with; by default the newest.
+    pub async fn plan(settings: Settings, from: &[PathBuf], take: Option<&Path>) -> Result<Self> {
+        let local_dir = settings.metadata_log_dir.clone();
+        check_no_unfinished_migration(&local_dir)?;
+        let (mut copies, mut unusable) = (Vec::new(), Vec::new());
+        if !Quorum::has_log(&local_dir) {
+            unusable
+                .push(format!("{}, the directory of this node, holds no log", local_dir.display()));
+        }
+        let directories =
+            Some(&local_dir).filter(|local_dir| Quorum::has_log(local_dir)).into_iter().chain(from);
+        for directory in directories {
+            match LogCopy::read(&settings, directory).await {
+                Ok(copy) => copies.push(copy),
+                Err(UnreadableCopy::InUse(error)) => return Err(error),
+                Err(UnreadableCopy::Damaged(error)) => unusable.push(format!("{error:#}")),
+            }
+        }
+        ensure!(!copies.is_empty(), "no copy of the log is usable: {}", unusable.join("; "));
+        check_same_cluster(&copies)?;
+        copies.sort_by_key(LogCopy::rank);
+        let chosen = match take {
+            None => 0,
+            Some(take) => copies
+                .iter()
+                .position(|copy| copy.directory == take)
+                .with_context(|| format!("{} is not one of the usable copies", take.display()))?,
+        };
+        let best = &copies[chosen];
+        let missing_topics =
+            copies.iter().enumerate().map(|(index, other)| (index, best.missing_topics(other)));
+        let missing_topics = missing_topics.filter(|(_, unknown)| !unknown.is_empty()).collect();
+        let latest_epoch = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
+        let plan = Self {
+            lacks: missing_topics,
+            voters: voters(&copies, &settings),
+            unseen_brokers: unseen_brokers(best.image(), &copies),
+            epoch: latest_epoch.saturating_add(SKIPPED_EPOCHS),
+            copies,
+            chosen,
+            unusable,
+            settings,
+        };
+        plan.check_old_controllers_are_stopped().await?;
+        Ok(plan)
+    }
+
+    /// The copy to continue with.
+    pub fn best(&self) -> &LogCopy {
+        &self.copies[self.chosen]
+    }
+
+    /// The voters of the last known quorum, without this node.
+    pub fn others(&self) -> impl Iterator<Item = &Voter> {
+        self.voters.iter().filter(|voter| voter.id != self.settings.node_id)
+    }
+
+    /// The voters whose copies were found.
+    pub fn found_voters(&self) -> impl Iterator<Item = &Voter> {
+        let is_found =
+            |id| self.copies.iter().any(|copy| !copy.is_brokers() && copy.owner.node_id == id);
+        self.voters.iter().filter(move |voter| is_found(voter.id))
+    }
+
+    /// A code for exactly this plan, with which the operator confirms it.
+    pub fn code(&self) -> String {
+        let copies =
+            self.copies.iter().map(|copy| (&copy.directory, &copy.owner, copy.end, copy.epoch));
+        let copies: Vec<_> = copies.collect();
+        let text = format!("{copies:?} {} {:?} {:?}", self.chosen, self.voters, self.lacks);
+        format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
+    }
+
+    /// Makes this node the only controller. Returns the folder that its old files were moved to.
+    pub async fn execute(self) -> Result<Option<PathBuf>> {
+        let directory = self.settings.metadata_log_dir.clone();
+        let new = directory.join(RECOVERED);
+        if new.exists() {
+            fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
+        }
+        let mut settings = self.settings.clone();
+        settings.metadata_log_dir = new.clone();
+        settings.log_dirs = vec![new.clone()];
+        // These errors prevent new clusters only, and this one exists.
+        settings.formation_errors.clear();
+        let (start_state, log) = self.best().first_state_and_batches()?;
+        let imported_log = ImportedLog {
+            cluster_id: self.best().owner.cluster_id.clone(),
+            start_state: Some(start_state),
+            log,
+            image: self.best().image(),
+            epoch: self.epoch,
+            may_be_old: true,
+        };
+        let result = Box::pin(write_imported_log(&mut settings, imported_log))
+            .await
+            .and_then(|()| self.save_old_voters(&new));
+        if result.is_err() {
+            fs::remove_dir_all(&new).ok();
+        }
+        result?;
+        let archive = format!("{ARCHIVE_PREFIX}{}", self.epoch);
+        // This releases the lock on the old log, which the exchange of files needs.
+        drop(self);
+        let _lock = LockedDirectory::take(&directory)?;
+        DirectorySwap { directory, archive }.begin()
+    }
+
+    /// Writes the old voters to `meta.properties`, so that none of them can rejoin with its old directory.
+    fn save_old_voters(&self, new: &Path) -> Result<()> {
+        let mut meta = MetaProperties::read(new)?.context("it was just written")?;
+        let before = MetaProperties::read(&self.settings.metadata_log_dir).ok().flatten();
+        let (excluded, addresses) =
+            before.map(|meta| (meta.left_behind, meta.earlier_controllers)).unwrap_or_default();
+        let voters = self.voters.iter().filter(|voter| !voter.directory_id.is_nil());
+        let voters = voters.map(|voter| (voter.id, voter.directory_id));
+        excluded
+            .into_iter()
+            .chain(voters)
+            .for_each(|(id, directory)| meta.exclude_controller(id, directory));
+        let endpoints = self.voters.iter().flat_map(|voter| &voter.endpoints);
+        let addresses = addresses
+            .into_iter()
+            .chain(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
+        meta.earlier_controllers = earlier_controllers(addresses, &self.settings);
+        meta.write(new, SystemClock::new().now())
+    }
+
+    /// Fails if another controller still runs on its old directory: it is not lost, and may have later
+    /// records.
+    async fn check_old_controllers_are_stopped(&self) -> Result<()> {
+        let others: Vec<_> = self.others().cloned().collect();
+        let running =
+            running_voters(&self.settings, &self.best().owner.cluster_id, &others).await?;
+        ensure!(
+            running.is_empty(),
+            "controller {} is running, and has a log: if a majority of the controllers is left, no recovery is \
+             needed; otherwise stop it, and name its directory with --from",
+            running
+        );
+        Ok(())
+    }
+}
+
+/// The voters of the last known quorum, from the newest copy that names any.
+fn voters(copies: &[LogCopy], settings: &Settings) -> Vec<Voter> {
+    let mut known = copies.iter().map(LogCopy::voters).filter(|voters| !voters.is_empty());
+    known.next().unwrap_or_else(|| {
+        let configured = settings.controller_quorum_voters.iter();
+        let voter = |(id, ..): &(BrokerId, String, u16)| Voter {
+            id: *id,
+            directory_id: Uuid::nil(),
+            endpoints: Vec::new(),
+        };
+        configured.map(voter).collect()
+    })
+}
+
+/// Exchanges old files for new ones, one rename after another.
+struct DirectorySwap {
+    directory: PathBuf,
+    /// Name of the folder for the old files.
+    archive: String,
+}
+
+impl DirectorySwap {
+    fn begin(self) -> Result<Option<PathBuf>> {
+        let archive = self.directory.join(&self.archive);
+        let has_old = !self.files_in(&self.directory)?.is_empty();
+        if has_old {
+            fs::create_dir_all(&archive)
+                .with_context(|| format!("cannot create {}", archive.display()))?;
+        }
+        let step = if has_old { "aside" } else { "in" };
+        self.write_marker(step)?;
+        self.move_files_from(step)?;
+        Ok(Some(archive).filter(|_| has_old))
+    }
+
+    /// The last step that was begun in this directory.
+    fn interrupted(directory: &Path) -> Result<Option<(Self, String)>> {
+        let marker = directory.join(UNFINISHED);
+        if !marker.exists() {
+            return Ok(None);
+        }
+        let text = fs::read_to_string(&marker);
+        let text = text.with_context(|| format!("cannot read {}", marker.display()))?;
+        let Some((step, archive)) = text.split_once(' ') else {
+            bail!("{} is invalid: {text}", marker.display());
+        };
+        let swap = Self { directory: directory.to_owned(), archive: archive.to_owned() };
+        Ok(Some((swap, step.to_owned())))
+    }
+
+    fn write_marker(&self, step: &str) -> Result<()> {
+        let text = format!("{step} {}", self.archive);
+        write_durably(&self.directory.join(UNFINISHED), text.as_bytes())
+    }
+
+    fn move_files_from(&self, step: &str) -> Result<()> {
+        let (old, new) = (self.directory.join(&self.archive), self.directory.join(RECOVERED));
+        if step == "aside" {
+            self.move_all(&self.directory, &old)?;
+            self.write_marker("in")?;
+        }
+        self.move_all(&new, &self.directory)?;
+        let finish = || -> std::io::Result<()> {
+            fs::remove_dir_all(&new)?;
+            fs::remove_file(self.directory.join(UNFINISHED))?;
+            fs::File::open(&self.directory)?.sync_all()
+        };
+        finish().with_context(|| format!("cannot clean up {}", self.directory.display()))
+    }
+
+    fn move_all(&self, from: &Path, to: &Path) -> Result<()> {
+        for name in self.files_in(from)? {
+            let (from, to) = (from.join(&name), to.join(&name));
+            fs::rename(&from, &to)
+                .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))?;
+        }
+        let synced = fs::File::open(to).and_then(|folder| folder.sync_all());
+        synced.with_context(|| format!("cannot sync {}", to.display()))
+    }
+
+    /// Files that belong to a log.
+    fn files_in(&self, folder: &Path) -> Result<Vec<String>> {
+        if !folder.exists() {
+            return Ok(Vec::new());
+        }
+        let listing = fs::read_dir(folder);
+        let listing = listing.with_context(|| format!("cannot list {}", folder.display()))?;
+        let mut names = Vec::new();
+        for entry in listing {
+            let name = entry.with_context(|| format!("cannot list {}", folder.display()))?;
+            names.extend(name.file_name().into_string().ok().filter(|name| {
+                [meta_properties::FILE, BOOTSTRAP_FILE, LOG_DIRECTORY].contains(&name.as_str())
+                    || quorum::is_log_file(name)
+            }));
+        }
+        Ok(names)
+    }
+}
+
+/// Finishes an interrupted recovery in the node's directory. Returns whether there was one.
+pub fn finish_recovery(settings: &Settings) -> Result<bool> {
+    let directory = &settings.metadata_log_dir;
+    if !directory.join(UNFINISHED).exists() {
+        return Ok(false);
+    }
+    let _lock = LockedDirectory::take(directory)?;
+    if let Some((swap, step)) = DirectorySwap::interrupted(directory)? {
+        swap.move_files_from(&step)?;
+    }
+    Ok(true)
+}
+
+/// Refuses a directory in which a recovery was interrupted.
+pub(crate) fn check_is_finished(directory: &Path) -> Result<()> {
+    ensure!(
+        !directory.join(UNFINISHED).exists(),
+        "yakt recover was interrupted in {}: run it again, with -c alone, to finish it",
+        directory.display()
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_directory_swap_is_completed() {
+        let files = |folder: &Path| {
+            let listing = fs::read_dir(folder).expect("it is there");
+            let mut files: Vec<_> = listing
+                .map(|entry| entry.expect("an entry").path())
+                .filter(|path| path.is_file() && !path.ends_with(".lock"))
+                .map(|path| (path.clone(), fs::read_to_string(path).expect("readable")))
+                .map(|(path, text)| {
+                    format!("{}={text}", path.strip_prefix(folder).expect("its").display())
+                })
+                .collect();
+            files.sort();
+            files
+        };
+        // The number of files that were moved before the interruption: two old ones, then three new ones.
+        for moved in 0..=5 {
+            let root = tempfile::tempdir().expect("a directory");
+            let settings =
+                Settings { metadata_log_dir: root.path().to_owned(), ..Settings::default() };
+            let (new, old) = (root.path().join(RECOVERED), root.path().join("before"));
+            fs::create_dir(&new).expect("made");
+            fs::create_dir(&old).expect("made");
+            fs::write(root.path().join("notes"), "").expect("written");
+            for name in ["quorum-state", "1.yakt"] {
+                let is_moved = moved > usize::from(name == "1.yakt");
+                let directory = if is_moved { &old } else { root.path() };
+                fs::write(directory.join(name), "old").expect("written");
+            }
+            for (index, name) in ["quorum-state", "2.yakt", "meta.properties"].iter().enumerate() {
+                let directory = if moved > index + 2 { root.path() } else { &new };
+                fs::write(directory.join(name), "new").expect("written");
+            }
+            let swap =
+                DirectorySwap { directory: root.path().to_owned(), archive: "before".to_owned() };
+            swap.write_marker(if moved > 2 { "in" } else { "aside" }).expect("noted");
+            let error = check_is_finished(root.path()).expect_err("it is not").to_string();
+            assert!(error.contains("run it again"), "{error}");
+
+            assert!(finish_recovery(&settings).expect("finished"));
+            let expected = ["2.yakt=new", "meta.properties=new", "notes=", "quorum-state=new"];
+            assert_eq!(files(root.path()), expected, "{moved}");
+            assert_eq!(files(&old), ["1.yakt=old", "quorum-state=old"], "{moved}");
+            assert!(!finish_recovery(&settings).expect("nothing is left"));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! `yakt strays`: lists the stray replicas of a stopped broker, and restores them. `plan.rs` decides which.
+//!
+//! Directories are renamed first, then the metadata change. If the command ends between the two, the broker makes the
+//! replica stray again when it starts, and nothing is lost.
+
+mod plan;
+
+#[cfg(test)]
+mod all_orders_tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::admin::backup::deleted_topics::DeletedTopics;
+use crate::admin::backup::remaining_replicas::{DELETE_DELAY, restore_request};
+use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
+use crate::admin::replica_dirs::stray_partition_dir::{StrayReplica, set_aside};
+use crate::admin::send_to_leader::send_to_leader;
+use crate::api::yakt_only::{RestoreTopic, YaktRequest, YaktResponse};
+use crate::client::kafka_client;
+use crate::client::kafka_client::BootstrapControllers;
+use crate::format::meta_properties::MetaProperties;
+use crate::ids::PartitionIndex;
+use crate::image::Image;
+use crate::settings::Settings;
+use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use plan::StrayPlanner;
+pub use plan::{FoundStray, StrayOptions, StrayState};
+
+/// The stray replicas of one broker.
+pub struct StrayReplicas {
+    /// The broker.
+    pub owner: MetaProperties,
+    /// The stray replicas, each with what can be done with it.
+    pub found: Vec<FoundStray>,
+    /// What the restored topics still lack afterwards, and how to add it.
+    pub(crate) next_steps: Vec<String>,
+    history: DeletedTopics,
+    controllers: BootstrapControllers,
+    /// Prevents the start of the broker.
+    disks: BrokerLogDirs,
+}
+
+impl StrayReplicas {
+    /// Reads the disks of the broker with this properties file, which must be stopped, and the metadata of its
+    /// controllers. Changes nothing. With `is_separate`, replicas without a place become topics of their own.
+    pub async fn find(file: &Path, is_separate: bool) -> Result<Self> {
+        Self::find_with(file, &StrayOptions { is_separate, ..StrayOptions::default() }).await
+    }
+
+    /// The same with all options.
+    pub async fn find_with(file: &Path, options: &StrayOptions) -> Result<Self> {
+        let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
+        let properties = kafka_client::read_properties(file)?;
+        let disks = BrokerLogDirs::read(&properties)?;
+        let renamed = disks.strays.iter().map(|stray| (&stray.name, stray.topic_id, stray.index));
+        let others = disks.topics.iter().flat_map(|((name, id), partitions)| {
+            partitions.keys().map(move |index| (name, *id, *index))
+        });
+        let on_disk = renamed.chain(others).filter(|(name, id, _)| options.covers(name, *id));
+        let on_disk: Vec<_> = on_disk.collect();
+        let has_all = |image: &Image, history: &DeletedTopics| {
+            let is_known =
+                |id, index| image.partition(id, index).is_some() || history.get(id).is_some();
+            on_disk.iter().all(|(_, id, index)| is_known(*id, *index))
+        };
+        let names = on_disk.iter().map(|(name, _, _)| (*name).clone()).collect();
+        let (state, history) = DeletedTopics::read(&controllers, names, has_all).await?;
+        let owner = disks.owner.clone();
+        ensure!(
+            state.cluster_id == owner.cluster_id,
+            "the controllers belong to cluster {}, and the broker's directories to {}",
+            state.cluster_id,
+            owner.cluster_id
+        );
+        let planner = StrayPlanner {
+            disks: &disks,
+            image: &state.image,
+            history: &history,
+            options,
+            now: SystemClock::new().now(),
+            delay_in_file: properties.get(DELETE_DELAY).and_then(|value| value.trim().parse().ok()),
+        };
+        let strays = planner.find()?;
+        let next_steps = planner.next_steps(&strays);
+        Ok(Self { owner, found: strays, next_steps, history, controllers, disks })
+    }
+
+    /// A code for exactly this plan, with which the operator confirms it.
+    pub fn code(&self) -> String {
+        // Which other brokers run does not matter: it changes while the operator reads the plan.
+        let actions =
+            self.found.iter().map(|stray| (&stray.replica, stray.has_place(), &stray.new_topic));
+        let text = format!("{:?} {:?}", self.owner.directory_id, actions.collect::<Vec<_>>());
+        format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
+    }
+
+    /// Restores what can be restored, and returns messages about what failed.
+    pub async fn restore(&self) -> Result<Vec<String>> {
+        let send = async |request| {
+            let request = YaktRequest::RestoreTopic(request);
+            match send_to_leader(&self.controllers, &self.owner.cluster_id, &request).await? {
+                YaktResponse::RestoredTopic { partitions } => Ok(partitions),
+                other => bail!("unexpected response from the leader: {other:?}"),
+            }
+        };
+        Ok(execute(&self.found, &self.disks, &self.history, send).await)
+    }
+}
+
+/// Carries out a plan, and returns messages about what failed. `send` returns the partitions that it has added.
+async fn execute(
+    planned: &[FoundStray],
+    disks: &BrokerLogDirs,
+    history: &DeletedTopics,
+    mut send: impl AsyncFnMut(RestoreTopic) -> Result<Vec<PartitionIndex>>,
+) -> Vec<String> {
+    let random = RandomSource::from_entropy();
+    let mut problems = Vec::new();
+    let mut topics = BTreeMap::<_, Vec<(&FoundStray, StrayReplica)>>::new();
+    for stray in planned {
+        // From here on the broker deletes none of them, whatever fails.
+        match stray.replica.protect_from_deletion() {
+            Ok(replica) if stray.is_restored() => {
+                let name = stray.new_topic.as_ref().unwrap_or(&stray.replica.name);
+                // A new topic takes its replicas away before another one needs the name of their directory.
+                let key = (stray.new_topic.is_none(), name, replica.topic_id);
+                topics.entry(key).or_default().push((stray, replica));
+            }
+            Ok(_) => {}
+            Err(error) => problems.push(format!("{error:#}")),
+        }
+    }
+    for ((has_old_name, name, old_id), strays) in topics {
+        let topic_id = if has_old_name { old_id } else { random.uuid() };
+        let (mut renamed, mut partitions) = (Vec::new(), Vec::new());
+        for (stray, replica) in strays {
+            let result = match has_old_name {
+                true => restore_directory(disks, &replica, &random),
+                false => replica.restore_as(name, topic_id),
+            };
+            match (result, &stray.partition) {
+                (Ok(()), Some(partition)) => {
+                    renamed.push(replica);
+                    partitions.push(partition.clone());
+                }
+                (Ok(()), None) => {}
+                (Err(error), _) => problems.push(format!("{error:#}")),
+            }
+        }
+        if partitions.is_empty() {
+            continue;
+        }
+        let configs = history.get(topic_id).map(|topic| topic.configs.clone()).unwrap_or_default();
+        let restored = send(restore_request(name, topic_id, configs, partitions)).await;
+        let restored = restored.unwrap_or_else(|error| {
+            problems.push(format!("{name}: {error:#}"));
+            Vec::new()
+        });
+        let restored: BTreeSet<_> = restored.into_iter().collect();
+        // A replica of a new topic keeps its new name, under which the next run finds it.
+        for replica in
+            renamed.iter().filter(|replica| has_old_name && !restored.contains(&replica.index))
+        {
+            problems.push(format!("{name}-{} was not restored", replica.index));
+            problems.extend(replica.rename_back().err().map(|error| format!("{error:#}")));
+        }
+    }
+    problems
+}
+
+/// Gives a replica its old name. A broker with two directories for one partition does not start, so the other one,
+/// which is empty or stray itself, is renamed.
+fn restore_directory(
+    disks: &BrokerLogDirs,
+    replica: &StrayReplica,
+    random: &RandomSource,
+) -> Result<()> {
+    let other = disks.directory(&replica.name, replica.index);
+    if let Some(other) = other.filter(|path| *path != replica.directory && path.exists()) {
+        set_aside(other, random.uuid())?;
+    }
+    replica.restore()
+}
