@@ -4,7 +4,7 @@ mod status;
 mod doctor;
 mod metadata_source;
 mod watch_changes;
-pub(super) mod export;
+mod export;
 
 pub use doctor::{Finding, Severity, examine};
 pub use export::{Export, export, export_with_warnings};

@@ -7,11 +7,15 @@
 //! | `kafka_metadata_dir` | the directory of one Apache controller or broker |
 //! | `kafka_quorum_copies` | those of a whole quorum, and which of them is the newest |
 //! | `log_copies` | a copy of any kind: YAKt's, Kafka's or a backup |
+//! | `import` | writes YAKt's directory from a copy |
+//! | `write_kafka_files` | writes Kafka's segments and snapshot from YAKt's log |
 
 pub mod kafka_log;
 pub mod kafka_quorum_state;
 pub mod kafka_metadata_dir;
 pub mod kafka_quorum_copies;
 pub(super) mod log_copies;
+pub(super) mod import;
+pub(super) mod write_kafka_files;
 
 pub use log_copies::{LogCopy, MissingTopic};

@@ -5,6 +5,7 @@
 //! | `checks` | what prevents a migration from Kafka, and warnings |
 //! | `supported_clusters` | brokers before Kafka 3.9, and unfinished migrations from ZooKeeper |
 //! | `log_follower`, `log_copy_writer` | copy the log of a running quorum, over the network |
+//! | `unfinished` | refuses a directory in which a migration or a recovery was interrupted |
 //! | `from_kafka` | writes YAKt's directory from the newest copy of Kafka's log |
 //! | `to_kafka` | writes directories for Apache's controllers from stopped nodes |
 //! | `transfer_quorum` | transfers a running quorum to Apache's controllers |
@@ -15,7 +16,8 @@ pub mod checks;
 mod supported_clusters;
 pub mod log_follower;
 pub mod log_copy_writer;
-pub(super) mod from_kafka;
+pub(super) mod unfinished;
+mod from_kafka;
 pub(super) mod to_kafka;
 mod transfer_quorum;
 pub mod in_place;

@@ -1,7 +1,7 @@
 //! Recovery from failures, on the directories of stopped controllers and brokers: a lost majority, a damaged
 //! directory, a diverged broker, stray replicas.
 
-pub(super) mod recover_quorum;
+mod recover_quorum;
 mod accidental_kafka_log;
 pub mod stopped_node;
 mod admit_diverged_broker;

@@ -1,36 +1,18 @@
-//! `yakt take-over`: makes a data directory for this node from the log of Apache's controllers. `recover.rs` uses the
-//! same steps for other copies of a log.
+//! `yakt take-over`: makes a data directory for this node from the log of Apache's controllers.
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
-use super::in_place::migration_directory::check_is_not_sealed;
+use super::unfinished::{TAKE_OVER_MARKER, check_no_unfinished_migration};
+use crate::admin::log_files::import::{ImportedLog, earlier_controllers, write_imported_log};
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
-use crate::admin::recovery::recover_quorum;
-use crate::feed::record_origin::LoggedBatch;
-use crate::feed::snapshot_file::RECORDS_PER_BATCH_MAX;
-use crate::format;
 use crate::format::directory_locks::{LockedDirectory, write_durably};
 use crate::format::meta_properties::MetaProperties;
-use crate::format::{FormatOptions, InitialControllers, kafka_start_guard, lost_log_recovery};
-use crate::ids::{BrokerId, Epoch, Millis, Offset};
-use crate::image::Image;
-use crate::quorum::{self, OfflineStore, Quorum};
-use crate::records::batch::Batch;
-use crate::records::control::ControlRecord;
-use crate::records::{AbortTransactionRecord, Record};
-use crate::rules::epoch_jump::epoch_jump_records;
+use crate::format::{self, kafka_start_guard};
+use crate::quorum::Quorum;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
-
-/// Marks a directory that is not complete yet.
-const UNFINISHED: &str = "take-over.unfinished";
-/// More than any quorum has.
-const EARLIER_CONTROLLERS_MAX: usize = 32;
+use crate::time_and_random::{Clock, SystemClock};
 
 /// Fails if the data directories of these settings cannot be created for this cluster. Changes nothing.
 pub fn check_migration_target(settings: &Settings, cluster_id: &str) -> Result<()> {
@@ -52,7 +34,7 @@ pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopi
     let best = copies.best();
     let _lock = LockedDirectory::take(&directory)?;
     check_migration_target(&settings, &best.owner.cluster_id)?;
-    let marker = directory.join(UNFINISHED);
+    let marker = directory.join(TAKE_OVER_MARKER);
     write_durably(&marker, b"")?;
     let imported_log = ImportedLog {
         cluster_id: best.owner.cluster_id.clone(),
@@ -67,127 +49,4 @@ pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopi
     meta.earlier_controllers = earlier_controllers(copies.controllers.iter().cloned(), &settings);
     meta.write(&directory, SystemClock::new().now())?;
     fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
-}
-
-/// Addresses of the replaced controllers, which the node will ask whether one is active again. `known`:
-/// addresses from a log, or from the controllers themselves.
-pub(crate) fn earlier_controllers(
-    known: impl Iterator<Item = (String, u16)>,
-    settings: &Settings,
-) -> Vec<(String, u16)> {
-    // No log has the addresses of static voters. The new controllers are configured with them, because
-    // brokers look there.
-    let configured = settings.controller_quorum_voters.iter();
-    let configured = configured.map(|(_, host, port)| (host.clone(), *port));
-    // Port 0 meant a different port at each start.
-    let is_valid = |(host, port): &(String, u16)| !host.is_empty() && *port != 0;
-    let addresses: BTreeSet<_> = known.chain(configured).filter(is_valid).collect();
-    addresses.into_iter().take(EARLIER_CONTROLLERS_MAX).collect()
-}
-
-/// The contents of a new log.
-pub(crate) struct ImportedLog<'a, L> {
-    pub(crate) cluster_id: String,
-    /// The state where the log begins; `None`: it begins empty.
-    pub(crate) start_state: Option<Image>,
-    /// The batches after that state.
-    pub(crate) log: L,
-    /// The state at the end of the log.
-    pub(crate) image: &'a Image,
-    /// No controller has ever been in a later epoch than this.
-    pub(crate) epoch: Epoch,
-    /// Whether brokers may have seen later records. If so, the first new records raise the counters that
-    /// brokers compare.
-    pub(crate) may_be_old: bool,
-}
-
-/// Formats the directories of these settings and writes the log into them. The node that starts there is the
-/// only controller.
-pub(crate) async fn write_imported_log<L>(
-    settings: &mut Settings,
-    imported_log: ImportedLog<'_, impl Iterator<Item = Result<L>>>,
-) -> Result<()>
-where
-    L: Into<LoggedBatch>,
-{
-    let directory = settings.metadata_log_dir.clone();
-    let (clock, random) = (SystemClock::new(), RandomSource::from_entropy());
-    let options = FormatOptions {
-        cluster_id: imported_log.cluster_id,
-        controllers: InitialControllers::None,
-        ignore_formatted: true,
-        ..FormatOptions::default()
-    };
-    let now = clock.now();
-    format::format(settings, &options, now, &random)?;
-    let meta = MetaProperties::read(&directory)?.context("format has just written it")?;
-    settings.directory_id = meta.directory_id;
-    let ImportedLog { start_state, image, epoch, .. } = imported_log;
-    let mut expected = image.clone();
-    let leader_change = leader_change_batch(image, epoch, now, settings.node_id)?;
-    leader_change.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
-    let end = expected.clone();
-    let epoch_jumps = || {
-        imported_log.may_be_old.then(|| epoch_jump_batches(&end, epoch, now)).into_iter().flatten()
-    };
-    let extra_batches = || leader_change.clone().map(Ok).into_iter().chain(epoch_jumps());
-    for batch in epoch_jumps() {
-        expected.apply_batch(&batch?, &[])?;
-    }
-    let log = imported_log.log.map(|logged| logged.map(Into::into));
-    let log = log.chain(extra_batches().map(|batch| batch.map(LoggedBatch::from)));
-    quorum::import_log(settings, start_state.as_ref(), log, epoch)?;
-    let mut store = OfflineStore::open(settings, Arc::new(clock)).await?;
-    store.take_snapshot().await?;
-    let is_same = store.published().image.records().eq(expected.visible().records());
-    store.close();
-    ensure!(is_same, "{} differs from the source after the import", directory.display());
-    lost_log_recovery::note_log_created(settings, now)
-}
-
-/// A LeaderChange record for this node, if the log ends with the transfer of the quorum to other controllers.
-fn leader_change_batch(
-    image: &Image,
-    epoch: Epoch,
-    now: Millis,
-    leader: BrokerId,
-) -> Result<Option<Batch>> {
-    let Some(_) = image.features().handed_over_by() else { return Ok(None) };
-    let voters = vec![leader];
-    let record =
-        ControlRecord::LeaderChange { leader, voters: voters.clone(), granting_voters: voters };
-    let time = now.max(image.last_time());
-    Ok(Some(Batch::control(image.end_offset(), epoch, time, &[record])?))
-}
-
-/// The first batches, in this epoch, after a log that may be an older copy: they raise the counters that
-/// brokers compare.
-fn epoch_jump_batches(
-    image: &Image,
-    epoch: Epoch,
-    now: Millis,
-) -> impl Iterator<Item = Result<Batch>> + '_ {
-    let time = now.max(image.last_time());
-    let metadata_version = image.features().metadata_version().unwrap_or_default();
-    let abort = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
-    let mut records = abort.into_iter().chain(epoch_jump_records(image.visible())).peekable();
-    let mut next = image.end_offset();
-    std::iter::from_fn(move || {
-        records.peek()?;
-        let chunk: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
-        let batch = Batch::build(next, epoch, time, metadata_version, &chunk);
-        next += chunk.len() as Offset;
-        Some(batch.map_err(Into::into))
-    })
-}
-
-/// Refuses a directory in which a migration or a recovery was interrupted.
-pub(crate) fn check_no_unfinished_migration(directory: &Path) -> Result<()> {
-    ensure!(
-        !directory.join(UNFINISHED).exists(),
-        "yakt take-over was interrupted in {}: remove that directory, and run it again",
-        directory.display()
-    );
-    check_is_not_sealed(directory, None)?;
-    recover_quorum::check_is_finished(directory)
 }

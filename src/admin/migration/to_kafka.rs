@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::admin::inspect::export::{SEGMENT_BYTES_MAX, write_log, write_snapshot};
 use crate::admin::log_files::kafka_quorum_state;
 use crate::admin::log_files::log_copies::{LogCopy, check_same_cluster, running_voters};
+use crate::admin::log_files::write_kafka_files::{SEGMENT_BYTES_MAX, write_log, write_snapshot};
 use crate::feed::PublishedState;
 use crate::feed::snapshot_file::SnapshotHeader;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;

@@ -16,12 +16,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::admin::log_files::import::{ImportedLog, earlier_controllers, write_imported_log};
 use crate::admin::log_files::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, check_same_cluster, running_voters, unseen_brokers,
 };
-use crate::admin::migration::from_kafka::{
-    ImportedLog, check_no_unfinished_migration, earlier_controllers, write_imported_log,
-};
+use crate::admin::migration::unfinished::{RECOVERY_MARKER, check_no_unfinished_migration};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
 use crate::format::directory_locks::{LockedDirectory, write_durably};
 use crate::format::meta_properties;
@@ -35,8 +34,6 @@ use crate::time_and_random::{Clock, SystemClock};
 const RECOVERED: &str = "recovered";
 /// Prefix of the folder for the old files; the epoch follows.
 const ARCHIVE_PREFIX: &str = "before-epoch-";
-/// Exists while files are exchanged. It names the current step and the folder for the old files.
-const UNFINISHED: &str = "recover.unfinished";
 
 /// What a recovery would do, and why.
 pub struct RecoveryPlan {
@@ -240,7 +237,7 @@ impl DirectorySwap {
 
     /// The last step that was begun in this directory.
     fn interrupted(directory: &Path) -> Result<Option<(Self, String)>> {
-        let marker = directory.join(UNFINISHED);
+        let marker = directory.join(RECOVERY_MARKER);
         if !marker.exists() {
             return Ok(None);
         }
@@ -255,7 +252,7 @@ impl DirectorySwap {
 
     fn write_marker(&self, step: &str) -> Result<()> {
         let text = format!("{step} {}", self.archive);
-        write_durably(&self.directory.join(UNFINISHED), text.as_bytes())
+        write_durably(&self.directory.join(RECOVERY_MARKER), text.as_bytes())
     }
 
     fn move_files_from(&self, step: &str) -> Result<()> {
@@ -267,7 +264,7 @@ impl DirectorySwap {
         self.move_all(&new, &self.directory)?;
         let finish = || -> std::io::Result<()> {
             fs::remove_dir_all(&new)?;
-            fs::remove_file(self.directory.join(UNFINISHED))?;
+            fs::remove_file(self.directory.join(RECOVERY_MARKER))?;
             fs::File::open(&self.directory)?.sync_all()
         };
         finish().with_context(|| format!("cannot clean up {}", self.directory.display()))
@@ -305,7 +302,7 @@ impl DirectorySwap {
 /// Finishes an interrupted recovery in the node's directory. Returns whether there was one.
 pub fn finish_recovery(settings: &Settings) -> Result<bool> {
     let directory = &settings.metadata_log_dir;
-    if !directory.join(UNFINISHED).exists() {
+    if !directory.join(RECOVERY_MARKER).exists() {
         return Ok(false);
     }
     let _lock = LockedDirectory::take(directory)?;
@@ -313,16 +310,6 @@ pub fn finish_recovery(settings: &Settings) -> Result<bool> {
         swap.move_files_from(&step)?;
     }
     Ok(true)
-}
-
-/// Refuses a directory in which a recovery was interrupted.
-pub(crate) fn check_is_finished(directory: &Path) -> Result<()> {
-    ensure!(
-        !directory.join(UNFINISHED).exists(),
-        "yakt recover was interrupted in {}: run it again, with -c alone, to finish it",
-        directory.display()
-    );
-    Ok(())
 }
 
 #[cfg(test)]
@@ -365,7 +352,8 @@ mod tests {
             let swap =
                 DirectorySwap { directory: root.path().to_owned(), archive: "before".to_owned() };
             swap.write_marker(if moved > 2 { "in" } else { "aside" }).expect("noted");
-            let error = check_is_finished(root.path()).expect_err("it is not").to_string();
+            let error =
+                check_no_unfinished_migration(root.path()).expect_err("it is not").to_string();
             assert!(error.contains("run it again"), "{error}");
 
             assert!(finish_recovery(&settings).expect("finished"));

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::accidental_kafka_log::set_aside_kafka_log;
 use super::recover_quorum::RecoveryPlan;
-use crate::admin::migration::from_kafka;
+use crate::admin::migration::unfinished::check_no_unfinished_migration;
 use crate::format::check_owner;
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties;
@@ -35,7 +35,7 @@ pub(crate) fn lock_directory(settings: &Settings) -> Result<(LockedDirectory, Me
 /// called before anything is formatted. Blocks.
 pub fn check_log_is_owned(settings: &Settings) -> Result<()> {
     let (directory, node) = (&settings.metadata_log_dir, settings.node_id.0);
-    from_kafka::check_no_unfinished_migration(directory)?;
+    check_no_unfinished_migration(directory)?;
     set_aside_kafka_log(settings)?;
     if !Quorum::has_log(directory) || MetaProperties::read(directory)?.is_some() {
         return Ok(());
