@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 
 use crate::features::{METADATA_VERSION, METADATA_VERSION_DEFAULT, find, gate};
+use crate::files;
 use crate::ids::{BrokerId, Endpoint, Millis, Uuid, Voter, base64};
 use crate::records::{FeatureLevelRecord, Record};
 use crate::settings::Settings;
@@ -177,19 +178,16 @@ impl FormatContent<'_> {
     fn write(&self, directory: &Path, directory_id: Uuid) -> anyhow::Result<String> {
         let is_metadata = directory == self.settings.metadata_log_dir;
         let voters = self.voters.as_deref().filter(|_| is_metadata);
-        directory_locks::create_directory(directory)?;
-        directory_locks::write_durably(
+        files::create_directory(directory)?;
+        files::write_durably(
             &directory.join(bootstrap_checkpoint::BOOTSTRAP_FILE),
             &self.bootstrap,
         )?;
         if let Some(voters) = voters {
             let log = directory.join(bootstrap_checkpoint::LOG_DIRECTORY);
             let snapshot = bootstrap_checkpoint::voters(voters, self.now)?;
-            directory_locks::create_directory(&log)?;
-            directory_locks::write_durably(
-                &log.join(bootstrap_checkpoint::VOTERS_FILE),
-                &snapshot,
-            )?;
+            files::create_directory(&log)?;
+            files::write_durably(&log.join(bootstrap_checkpoint::VOTERS_FILE), &snapshot)?;
         }
         let mut meta =
             MetaProperties::new(self.cluster_id.to_owned(), self.settings.node_id, directory_id);

@@ -13,6 +13,7 @@
 //! | modules | contents |
 //! |---|---|
 //! | [`ids`] [`text_normalization`] [`text_escaping`] [`time_and_random`] [`features`] [`refusal`] [`settings`] [`input_grammar`] [`locks`] [`metrics`] [`sockets`] | what all modules may use |
+//! | [`files`] | durable writes, renames and syncs |
 //! | [`tls`] | Kafka's `ssl.*` stores as rustls configurations; the principal of a certificate |
 //! | [`records`] | Kafka's metadata records and record batches |
 //! | [`image`] | the metadata state, changed only by records |
@@ -46,6 +47,7 @@ pub mod locks;
 pub mod metrics;
 pub mod sockets;
 
+pub mod files;
 pub mod tls;
 
 pub mod records;

@@ -49,6 +49,7 @@ pub(crate) mod node {
 pub(crate) mod format {
     /// The former module `format::files_and_locks`.
     pub mod files_and_locks {
+        pub use crate::files::{create_directory, write_durably};
         pub use crate::format::directory_locks::*;
     }
 }

@@ -1,12 +1,14 @@
-//! Atomic file writes, and locks on directories.
+//! Locks on directories.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, bail};
 use rustix::fs::{FlockOperation, fcntl_lock};
+
+use crate::files::create_directory;
 
 /// Name of the file whose lock shows that a process uses the directory, as in Kafka.
 const LOCK_FILE: &str = ".lock";
@@ -99,47 +101,6 @@ fn read_holder_pid(lock: &mut File) -> String {
     }
 }
 
-/// Creates the directory and its missing parents, and syncs their parents. Otherwise a power loss could
-/// remove the directory with all its files, even if those were synced.
-pub fn create_directory(directory: &Path) -> anyhow::Result<()> {
-    let create = || -> io::Result<()> {
-        let missing = directory.ancestors().take_while(|ancestor| !ancestor.exists());
-        let missing: Vec<_> = missing.filter(|ancestor| !ancestor.as_os_str().is_empty()).collect();
-        std::fs::create_dir_all(directory)?;
-        if !missing.is_empty() {
-            return missing.into_iter().try_for_each(sync_parent);
-        }
-        // The process that created it may have stopped before the sync. If this user may not open the parent,
-        // or it cannot be synced, its owner is responsible.
-        let is_fatal = |error: &io::Error| {
-            !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput)
-        };
-        sync_parent(directory).or_else(|error| if is_fatal(&error) { Err(error) } else { Ok(()) })
-    };
-    create().with_context(|| format!("cannot create {}", directory.display()))
-}
-
-/// Syncs the parent directory, so that the name of the file or directory survives a power loss.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
-}
-
-/// Writes a file atomically and durably: after a crash it is complete or missing.
-pub fn write_durably(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let attempt = || -> io::Result<()> {
-        let mut partial = path.as_os_str().to_owned();
-        partial.push(".tmp");
-        let partial = PathBuf::from(partial);
-        let mut file = File::create(&partial)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&partial, path)?;
-        sync_parent(path)
-    };
-    attempt().with_context(|| format!("cannot write {}", path.display()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,12 +114,5 @@ mod tests {
         assert!(error.to_string().contains(&expected), "{error}");
         drop(first);
         LockedDirectory::take(directory.path()).expect("free again");
-    }
-
-    #[test]
-    fn write_error_names_the_path() {
-        let error =
-            write_durably(Path::new("/proc/none/file"), b"x").expect_err("no such directory");
-        assert!(error.to_string().contains("/proc/none/file"), "{error}");
     }
 }

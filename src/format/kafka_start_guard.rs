@@ -16,7 +16,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 use super::bootstrap_checkpoint::LOG_DIRECTORY;
-use super::directory_locks::{create_directory, write_durably};
+use crate::files::{create_directory, write_durably};
 
 /// Name of the file, in the folder of the metadata log.
 pub const FILE: &str = "leader-epoch-checkpoint";

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use time::macros::format_description;
 
-use super::directory_locks;
+use crate::files;
 use crate::ids::{BrokerId, Millis, STRING_BYTES_MAX, Uuid, base64, parse_base64};
 use crate::settings::listeners::{join, parse_servers};
 use crate::settings::parse_properties;
@@ -169,7 +169,7 @@ impl MetaProperties {
 
     /// Writes the file of this directory atomically.
     pub fn write(&self, directory: &Path, now: Millis) -> anyhow::Result<()> {
-        directory_locks::write_durably(&directory.join(FILE), self.text(now).as_bytes())
+        files::write_durably(&directory.join(FILE), self.text(now).as_bytes())
     }
 
     /// The contents of the file, with the keys in the iteration order of Java's hash table.

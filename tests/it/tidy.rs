@@ -54,8 +54,8 @@ const RESERVED: &[(&str, &[&str])] = &[
         "std::fs",
         // http reads /proc and how large files are, for the metrics page; security, what identity providers leave.
         &[
-            "settings", "tls", "security", "format", "feed", "client", "quorum", "http", "node",
-            "admin", "cli",
+            "settings", "files", "tls", "security", "format", "feed", "client", "quorum", "http",
+            "node", "admin", "cli",
         ],
     ),
     (
@@ -94,6 +94,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("locks", &[]),
     ("metrics", &[]),
     ("sockets", &[]),
+    ("files", &[]),
     ("tls", &[]),
     ("records", &[]),
     ("image", &["records"]),
@@ -103,12 +104,12 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("api", &["rules", "image", "records"]),
     ("describe", &["rules", "image", "records"]),
     // old_paths: only for the re-exports at released paths, here and in node.
-    ("format", &["rules", "records", "old_paths"]),
+    ("format", &["rules", "records", "files", "old_paths"]),
     ("feed", &["image", "records"]),
     ("client", &["feed", "security", "records"]),
     // The trait by which the controller asks for replication is the controller's own.
     ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
-    ("quorum", &["controller", "feed", "security", "image", "records"]),
+    ("quorum", &["controller", "feed", "security", "image", "records", "files"]),
     ("wire", &["controller", "feed", "api", "security", "sasl", "rules", "image", "records"]),
     (
         "http",
@@ -161,6 +162,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "rules",
             "image",
             "records",
+            "files",
         ],
     ),
 ];

@@ -14,8 +14,8 @@ use crate::admin::log_files::log_copies::{LogCopy, check_same_cluster, running_v
 use crate::admin::log_files::write_kafka_files::{SEGMENT_BYTES_MAX, write_log, write_snapshot};
 use crate::feed::PublishedState;
 use crate::feed::snapshot_file::SnapshotHeader;
+use crate::files::write_durably;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
-use crate::format::directory_locks::write_durably;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Endpoint, Epoch, Voter};
 use crate::quorum::Quorum;

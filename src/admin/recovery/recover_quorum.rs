@@ -21,8 +21,9 @@ use crate::admin::log_files::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, check_same_cluster, running_voters, unseen_brokers,
 };
 use crate::admin::migration::unfinished::{RECOVERY_MARKER, check_no_unfinished_migration};
+use crate::files::{sync_directory, write_durably};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
-use crate::format::directory_locks::{LockedDirectory, write_durably};
+use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
@@ -276,8 +277,7 @@ impl DirectorySwap {
             fs::rename(&from, &to)
                 .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))?;
         }
-        let synced = fs::File::open(to).and_then(|folder| folder.sync_all());
-        synced.with_context(|| format!("cannot sync {}", to.display()))
+        sync_directory(to)
     }
 
     /// Files that belong to a log.

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::files::write_durably;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
-use crate::format::directory_locks::write_durably;
 use crate::ids::{Offset, PartitionIndex, TopicId, Uuid, base64, parse_base64};
 use crate::settings::parse_properties;
 

@@ -14,11 +14,11 @@ use super::quorum_state::{self, QuorumState};
 use super::raft_log_storage::{RaftLog, StoredLogState};
 use super::store_layout;
 use super::writer::{LogWriter, commit};
+use crate::files::{rename, sync_directory, sync_tree, temp_path};
 use crate::quorum::encoding::log_format_version;
 use crate::quorum::encoding::log_format_version::{LogFormatVersion, NewerFormatError};
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
-use crate::quorum::fs_util::{rename, sync_directory, sync_tree, temp_path};
 use crate::quorum::openraft_types::{EntryPayload, LogId, Membership, Vote};
 
 /// Block cache of the database. It allocates memory only as needed.

@@ -24,9 +24,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use bytes::{BufMut, Bytes};
 
+use crate::files::{rename, sync_directory, temp_path};
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::raft_values;
-use crate::quorum::fs_util::{rename, sync_directory, temp_path};
 use crate::quorum::openraft_types::{LogId, Vote};
 
 /// Name of the file within the metadata directory.

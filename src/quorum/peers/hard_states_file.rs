@@ -17,10 +17,10 @@ use bytes::{BufMut, Bytes};
 use tokio::time::sleep;
 
 use super::identity_check::PeerIdentities;
+use crate::files::write_durably;
 use crate::locks::lock;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::ReplicaKey;
-use crate::quorum::fs_util::write_durably;
 use crate::quorum::log::quorum_state::HardState;
 
 /// Name of the file within the metadata directory.

@@ -14,9 +14,10 @@ use super::raft_state_file::{RaftStateFile, SnapshotSummary};
 use super::transfer::SnapshotFiles;
 use crate::feed::snapshot_file as feed;
 use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
+use crate::files::{rename, sync_directory, temp_path, write_durably};
 use crate::image::Image;
 use crate::quorum::applied_state::AppliedState;
-use crate::quorum::fs_util::{copy_from, rename, sync_directory, temp_path, write_durably};
+use crate::quorum::fs_util::copy_from;
 
 /// A kept snapshot, with its checkpoint open for brokers.
 #[derive(Clone)]

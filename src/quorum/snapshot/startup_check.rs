@@ -12,8 +12,9 @@ use anyhow::{Context, Result, bail};
 use super::raft_state_file::{RAFT_STATE_SUFFIX, SnapshotSummary, read_summary};
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
+use crate::files::{TEMP_SUFFIX, rename, sync_directory};
 use crate::quorum::encoding::log_format_version::NewerFormatError;
-use crate::quorum::fs_util::{TEMP_SUFFIX, crc_of, rename, sync_directory};
+use crate::quorum::fs_util::crc_of;
 
 /// Suffix of damaged files.
 const DAMAGED: &str = ".damaged";

@@ -14,9 +14,10 @@ use tokio::task::spawn_blocking;
 use super::raft_state_file::{RaftStateFile, SnapshotSummary};
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::SnapshotId;
+use crate::files::TEMP_SUFFIX;
 use crate::quorum::divergence::{LogOutline, LogPosition};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
-use crate::quorum::fs_util::{TEMP_SUFFIX, crc_of, read_all};
+use crate::quorum::fs_util::{crc_of, read_all};
 use crate::quorum::openraft_types::{CommittedLeaderId, Member, SnapshotMeta, Vote};
 
 /// A snapshot with its metadata for openraft.

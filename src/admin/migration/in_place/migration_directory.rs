@@ -21,8 +21,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use super::stages::{MigrationStage, MigrationTarget};
+use crate::files::{create_directory, sync_tree, write_durably};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
-use crate::format::directory_locks::{create_directory, write_durably};
 use crate::format::{kafka_start_guard, meta_properties};
 use crate::ids::Millis;
 use crate::quorum;
@@ -126,7 +126,7 @@ impl MigrationDirectory {
 
     fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
         let from = self.folder(from);
-        sync_tree(&from).with_context(|| format!("cannot sync {}", from.display()))?;
+        sync_tree(&from)?;
         rename(&from, &self.folder(to))
     }
 
@@ -204,13 +204,6 @@ fn remove_folder(folder: &Path) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.with_context(|| format!("cannot remove {}", folder.display())),
     }
-}
-
-fn sync_tree(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| sync_tree(&entry?.path()))?;
-    }
-    File::open(path)?.sync_all()
 }
 
 #[cfg(test)]

@@ -1,0 +1,98 @@
+//! Durable file operations, whose errors name the path.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+/// Suffix of unfinished files. The quorum deletes its own at start.
+pub(crate) const TEMP_SUFFIX: &str = ".tmp";
+
+/// The temporary name for `path` until the file is complete.
+pub(crate) fn temp_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(TEMP_SUFFIX);
+    name.into()
+}
+
+/// Renames a file.
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to)
+        .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+}
+
+/// Writes a file atomically and durably: after a crash it is complete or missing.
+pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<()> {
+    let write = || -> io::Result<()> {
+        let temp = temp_path(path);
+        let mut file = File::create(&temp)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temp, path)?;
+        sync_parent(path)
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Creates the directory and its missing parents, and syncs their parents. Otherwise a power loss could
+/// remove the directory with all its files, even if those were synced.
+pub fn create_directory(directory: &Path) -> Result<()> {
+    let create = || -> io::Result<()> {
+        let missing = directory.ancestors().take_while(|ancestor| !ancestor.exists());
+        let missing: Vec<_> = missing.filter(|ancestor| !ancestor.as_os_str().is_empty()).collect();
+        fs::create_dir_all(directory)?;
+        if !missing.is_empty() {
+            return missing.into_iter().try_for_each(sync_parent);
+        }
+        // The process that created it may have stopped before the sync. If this user may not open the parent,
+        // or it cannot be synced, its owner is responsible.
+        let is_fatal = |error: &io::Error| {
+            !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput)
+        };
+        sync_parent(directory).or_else(|error| if is_fatal(&error) { Err(error) } else { Ok(()) })
+    };
+    create().with_context(|| format!("cannot create {}", directory.display()))
+}
+
+/// Syncs a directory, so that the names in it are durable.
+pub(crate) fn sync_directory(directory: &Path) -> Result<()> {
+    File::open(directory)
+        .and_then(|directory| directory.sync_all())
+        .with_context(|| format!("cannot sync {}", directory.display()))
+}
+
+/// Syncs everything in a directory, but not the directory's own name.
+pub(crate) fn sync_tree(directory: &Path) -> Result<()> {
+    let sync = || -> Result<()> {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                sync_tree(&entry.path())?;
+            } else {
+                File::open(entry.path())?.sync_all()?;
+            }
+        }
+        Ok(())
+    };
+    sync().with_context(|| format!("cannot sync {}", directory.display()))?;
+    sync_directory(directory)
+}
+
+/// Syncs the parent directory, so that the name of the file or directory survives a power loss.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn write_error_names_the_path() {
+        let error =
+            write_durably(Path::new("/proc/none/file"), b"x").expect_err("no such directory");
+        assert!(error.to_string().contains("/proc/none/file"), "{error}");
+    }
+}
