@@ -36,7 +36,7 @@ use crate::format::{self, OpenedDirectory};
 use crate::http::{self, HttpServer};
 use crate::ids::{Epoch, Voter};
 use crate::metrics::Metrics;
-use crate::quorum::Quorum;
+use crate::quorum::{Quorum, QuorumEvents};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
@@ -152,114 +152,16 @@ impl RunningNode {
         )
         .await?;
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
-        let fetch_server = FetchServer::new(
-            published.clone(),
-            Arc::clone(&clock),
-            &settings.cluster_id,
-            settings.controller_quorum_fetch_timeout_ms,
-        );
-        let bootstrap_records = opened.records.clone();
-        let core = QuorumController::new(
-            Arc::clone(&settings),
-            bootstrap_records,
-            RandomSource::from_entropy(),
-        );
-        let (controller, handle) =
-            ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
-        let controller = controller
-            .with_metrics(Arc::clone(&metrics))
-            .with_observers(Arc::clone(fetch_server.observers()));
-        quorum.fault().spawn_vital("the controller", controller.run());
-        let epoch_raiser = exceed_seen_epochs(
-            quorum.clone(),
-            fetch_server.observers().diverged_brokers().later_epoch(),
-        );
-        quorum.fault().spawn_vital("the epoch check", epoch_raiser);
-        let health = Arc::new(HealthMonitor::new(
-            fetch_server.clone(),
-            published.clone(),
-            Arc::clone(&settings),
-            Arc::clone(&clock),
-            Arc::clone(&metrics),
-        ));
-        let quorum_api = QuorumApi {
-            quorum: quorum.clone(),
-            fetch_server: fetch_server.clone(),
-            published: published.clone(),
-            settings: Arc::clone(&settings),
-            health: Arc::clone(&health),
-        };
-        let moves =
-            MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::source(&settings));
-        let leader = LeaderRouter {
-            moves: Arc::clone(&moves),
-            published: published.clone(),
-            mailbox: Arc::new(handle.clone()),
-            quorum: Arc::new(quorum_api),
-            remote_leader: Arc::new(quorum.clone()),
-            settings: Arc::clone(&settings),
-        };
-        let http_context = http::HttpContext {
-            published: published.clone(),
-            feed: fetch_server.clone(),
-            leader: leader.clone(),
-            mailbox: handle,
-            snapshots: Arc::new(quorum.clone()),
-            settings: Arc::clone(&settings),
-            clock: Arc::clone(&clock),
-            metrics: Arc::clone(&metrics),
-            health: Arc::clone(&health),
-        };
-        quorum.fault().spawn_vital("the health monitor", health.run(leader.clone()));
-        quorum.fault().spawn_vital("the partition moves", moves.run(leader.local_controller()));
-        let context = WireContext {
-            published: published.clone(),
-            leader: leader.clone(),
-            feed: Arc::new(fetch_server),
-            peers: Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() }),
-            settings: Arc::clone(&settings),
-            clock,
-            metrics,
-        };
-        let own_end_points = quorum.own_end_points();
-        let registration = controller_registration::run(leader, own_end_points);
-        quorum.fault().spawn_vital("the registration", registration);
-        let redirect_task = redirect_after_migration::run(
-            quorum.clone(),
-            published.clone(),
-            security.clone(),
-            Arc::clone(&settings),
-        );
-        quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
-        if !settings.earlier_controllers.is_empty() {
-            let old_controller_check = watch_old_controllers::watch(
-                Arc::clone(&settings),
-                security.clone(),
-                published.clone(),
-                Arc::clone(&context.metrics),
-            );
-            quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
-        }
+        let context =
+            start_controller(&quorum, events, &published, &opened, &settings, clock, metrics);
         let reload_certificates = Arc::new(Notify::new());
-        let certificate_check = certificate_reload::watch(
-            security.clone(),
-            Arc::clone(&reload_certificates),
-            Arc::clone(&settings),
-            published.clone(),
-            Arc::clone(&context.clock),
-            Arc::clone(&context.metrics),
-        );
-        quorum.fault().spawn_vital("the certificate check", certificate_check);
-        let disk_check =
-            disk_space::watch(settings.metadata_log_dir.clone(), Arc::clone(&context.metrics));
-        quorum.fault().spawn_vital("the disk space check", disk_check);
+        start_background_tasks(&quorum, &context, &security, &reload_certificates);
         for task in jwks_tasks {
             quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
-        let wire = wire::start(kafka, context, security)?;
-        let context = http_context.clone();
-        let http_server = http::start(http_ports, http_context, https).await?;
+        let wire = wire::start(kafka, wire_context(&quorum, &context), security)?;
+        let http_server = http::start(http_ports, context.clone(), https).await?;
         Ok(Self {
             settings,
             quorum,
@@ -281,6 +183,125 @@ impl RunningNode {
         tokio::join!(self.http_server.stop(), self.wire.stop());
         result
     }
+}
+
+/// Starts the controller, the health monitor and the partition moves. Returns what requests need of them.
+fn start_controller(
+    quorum: &Quorum,
+    events: QuorumEvents,
+    published: &watch::Receiver<Arc<PublishedState>>,
+    opened: &OpenedDirectory,
+    settings: &Arc<Settings>,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+) -> http::HttpContext {
+    let fetch_server = FetchServer::new(
+        published.clone(),
+        Arc::clone(&clock),
+        &settings.cluster_id,
+        settings.controller_quorum_fetch_timeout_ms,
+    );
+    let bootstrap_records = opened.records.clone();
+    let core = QuorumController::new(
+        Arc::clone(settings),
+        bootstrap_records,
+        RandomSource::from_entropy(),
+    );
+    let (controller, handle) =
+        ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
+    let controller = controller
+        .with_metrics(Arc::clone(&metrics))
+        .with_observers(Arc::clone(fetch_server.observers()));
+    quorum.fault().spawn_vital("the controller", controller.run());
+    let epoch_raiser = exceed_seen_epochs(
+        quorum.clone(),
+        fetch_server.observers().diverged_brokers().later_epoch(),
+    );
+    quorum.fault().spawn_vital("the epoch check", epoch_raiser);
+    let health = Arc::new(HealthMonitor::new(
+        fetch_server.clone(),
+        published.clone(),
+        Arc::clone(settings),
+        Arc::clone(&clock),
+        Arc::clone(&metrics),
+    ));
+    let quorum_api = QuorumApi {
+        quorum: quorum.clone(),
+        fetch_server: fetch_server.clone(),
+        published: published.clone(),
+        settings: Arc::clone(settings),
+        health: Arc::clone(&health),
+    };
+    let moves = MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::source(settings));
+    let leader = LeaderRouter {
+        moves: Arc::clone(&moves),
+        published: published.clone(),
+        mailbox: Arc::new(handle.clone()),
+        quorum: Arc::new(quorum_api),
+        remote_leader: Arc::new(quorum.clone()),
+        settings: Arc::clone(settings),
+    };
+    quorum.fault().spawn_vital("the health monitor", Arc::clone(&health).run(leader.clone()));
+    quorum.fault().spawn_vital("the partition moves", moves.run(leader.local_controller()));
+    http::HttpContext {
+        published: published.clone(),
+        feed: fetch_server,
+        leader,
+        mailbox: handle,
+        snapshots: Arc::new(quorum.clone()),
+        settings: Arc::clone(settings),
+        clock,
+        metrics,
+        health,
+    }
+}
+
+/// Starts the registration of this controller, and the periodic checks.
+fn start_background_tasks(
+    quorum: &Quorum,
+    context: &http::HttpContext,
+    security: &ConnectionSecurity,
+    reload_certificates: &Arc<Notify>,
+) {
+    let http::HttpContext { published, leader, settings, clock, metrics, .. } = context;
+    let own_end_points = quorum.own_end_points();
+    let registration = controller_registration::run(leader.clone(), own_end_points);
+    quorum.fault().spawn_vital("the registration", registration);
+    let redirect_task = redirect_after_migration::run(
+        quorum.clone(),
+        published.clone(),
+        security.clone(),
+        Arc::clone(settings),
+    );
+    quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
+    if !settings.earlier_controllers.is_empty() {
+        let old_controller_check = watch_old_controllers::watch(
+            Arc::clone(settings),
+            security.clone(),
+            published.clone(),
+            Arc::clone(metrics),
+        );
+        quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
+    }
+    let certificate_check = certificate_reload::watch(
+        security.clone(),
+        Arc::clone(reload_certificates),
+        Arc::clone(settings),
+        published.clone(),
+        Arc::clone(clock),
+        Arc::clone(metrics),
+    );
+    quorum.fault().spawn_vital("the certificate check", certificate_check);
+    let disk_check = disk_space::watch(settings.metadata_log_dir.clone(), Arc::clone(metrics));
+    quorum.fault().spawn_vital("the disk space check", disk_check);
+}
+
+/// The context of the Kafka listeners, which share the controller with the HTTP listeners.
+fn wire_context(quorum: &Quorum, context: &http::HttpContext) -> WireContext {
+    let http::HttpContext { published, feed, leader, settings, clock, metrics, .. } =
+        context.clone();
+    let peers = Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() });
+    WireContext { published, leader, feed: Arc::new(feed), peers, settings, clock, metrics }
 }
 
 /// Raises the epoch above those that brokers have seen from other controllers.
