@@ -431,7 +431,9 @@ fn has_no_other_bootstrap_servers(settings: &Settings) -> bool {
 
 /// The output of `kafka-storage info`, and whether everything is correct.
 pub fn info(settings: &Settings) -> (String, bool) {
-    let (mut existing, mut problems, mut metas) = (Vec::new(), Vec::new(), Vec::new());
+    let mut existing = Vec::new();
+    let mut problems = Vec::new();
+    let mut metas = Vec::new();
     for directory in directories(settings) {
         let path = directory.display().to_string();
         match MetaProperties::read(&directory) {

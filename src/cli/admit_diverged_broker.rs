@@ -36,7 +36,9 @@ fn format_plan(plan: &AdmissionPlan, file: &str) -> String {
         "Broker {broker} has replicas that this quorum's metadata does not assign to it:"
     )];
     for topic in &plan.strays {
-        let (name, id, partitions) = (&topic.name, base64(topic.topic_id), topic.partitions.len());
+        let name = &topic.name;
+        let id = base64(topic.topic_id);
+        let partitions = topic.partitions.len();
         let bytes = plan.disks.bytes(topic);
         lines.push(format!("  {name}  id {id}  partitions {partitions}  bytes {bytes}"));
     }

@@ -67,12 +67,14 @@ pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode>
 
 /// Returns whether the states are the same.
 fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
-    let (mut lines, mut is_same) = (Lines::new(), true);
+    let mut lines = Lines::new();
+    let mut is_same = true;
     let mut print = |change: &Value| {
         is_same = false;
-        match args.json {
-            true => lines.write_line(change),
-            false => lines.write_line(change["text"].as_str().unwrap_or_default()),
+        if args.json {
+            lines.write_line(change)
+        } else {
+            lines.write_line(change["text"].as_str().unwrap_or_default())
         }
     };
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
@@ -119,7 +121,8 @@ async fn read_from_node(
 ) -> anyhow::Result<()> {
     let mut query = vec![("from", since.query_value())];
     query.extend(until.map(|until| ("to", until.query_value())));
-    let (mut printed, mut remaining) = (0, u64::MAX);
+    let mut printed = 0;
+    let mut remaining = u64::MAX;
     while remaining > 0 {
         let parameters =
             form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
@@ -157,18 +160,18 @@ fn states_in_log(
             OffsetOrTime::Time(target) => time <= target,
         };
         let mut state = source.first_state()?;
-        let (first, time) = (state.end_offset(), state.last_time());
+        let first = state.end_offset();
+        let time = state.last_time();
         ensure!(
             is_reached(first, time),
             "this log has no state before offset {first} ({})",
             utc(time)
         );
-        source.batches(first, &mut |logged| match is_reached(
-            logged.batch.next_offset(),
-            logged.batch.time(),
-        ) {
-            true => Ok(state.apply_batch(&logged.batch, &logged.sessionless)?),
-            false => Ok(()),
+        source.batches(first, &mut |logged| {
+            if is_reached(logged.batch.next_offset(), logged.batch.time()) {
+                state.apply_batch(&logged.batch, &logged.sessionless)?;
+            }
+            Ok(())
         })?;
         Ok(state)
     };

@@ -14,25 +14,24 @@ pub(super) fn doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
 }
 
 fn format_findings(mut findings: Vec<Finding>) -> (String, bool) {
-    let (rank, label) = (
-        |finding: &Finding| match finding.severity {
-            Severity::Error => 0,
-            Severity::Warning => 1,
-            Severity::Passed => 2,
-        },
-        |severity| match severity {
-            Severity::Error => "ERROR",
-            Severity::Warning => "WARN ",
-            Severity::Passed => "OK   ",
-        },
-    );
+    let rank = |finding: &Finding| match finding.severity {
+        Severity::Error => 0,
+        Severity::Warning => 1,
+        Severity::Passed => 2,
+    };
+    let label = |severity| match severity {
+        Severity::Error => "ERROR",
+        Severity::Warning => "WARN ",
+        Severity::Passed => "OK   ",
+    };
     findings.sort_by_key(rank);
     let line = |finding: &Finding| {
         format!("{}  {}: {}\n", label(finding.severity), finding.about, finding.text)
     };
     let text: String = findings.iter().map(line).collect();
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
-    let (error_count, warning_count) = (count(Severity::Error), count(Severity::Warning));
+    let error_count = count(Severity::Error);
+    let warning_count = count(Severity::Warning);
     let summary = match (error_count, warning_count) {
         (0, 0) => "Configuration OK.".to_owned(),
         (0, warning_count) => format!("Configuration OK. Warnings: {warning_count}."),

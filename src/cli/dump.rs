@@ -40,15 +40,10 @@ pub(super) fn dump(args: &DumpArgs) -> anyhow::Result<()> {
     let location = args.at.as_deref().or(args.config.as_deref());
     let local_settings = if location.is_some() { Default::default() } else { load(None, &[])? };
     let command_config = args.command_config.as_deref();
-    let source = match args.log {
-        true => block_on_multi_thread(MetadataSource::open_log(
-            location,
-            command_config,
-            &local_settings,
-        ))??,
-        false => {
-            block_on_multi_thread(MetadataSource::open(location, command_config, &local_settings))??
-        }
+    let source = if args.log {
+        block_on_multi_thread(MetadataSource::open_log(location, command_config, &local_settings))??
+    } else {
+        block_on_multi_thread(MetadataSource::open(location, command_config, &local_settings))??
     };
     let mut lines = Lines::new();
     let result = if args.log || source.is_file() {

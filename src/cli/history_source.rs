@@ -120,7 +120,8 @@ pub(super) struct TimeOption {
 
 impl TimeOption {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (text, now) = (trim(text).to_owned(), SystemClock::new().now());
+        let text = trim(text).to_owned();
+        let now = SystemClock::new().now();
         OffsetOrTime::parse(&text, now, 0)?;
         let time = text.parse::<u64>().is_err().then(|| parse_time(&text, now, 0)).transpose()?;
         Ok(Self { text, now, time })

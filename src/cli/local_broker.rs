@@ -45,7 +45,8 @@ pub(super) fn prepare(
     bootstrap_servers: &str,
 ) -> anyhow::Result<LocalBroker> {
     let folder = std::path::absolute(folder).context("cannot find the working directory")?;
-    let (file, data) = (folder.join("broker.properties"), folder.join("data"));
+    let file = folder.join("broker.properties");
+    let data = folder.join("data");
     let text = configuration(settings, bootstrap_servers, &data)?;
     let is_changed = fs::create_dir_all(&folder)
         .and_then(|()| write_if_absent(&file, &text))

@@ -83,9 +83,10 @@ pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
         let first = check().await?;
         Polling::new(args.wait).repeat(first, check, reasons).await
     })??;
-    let text = match args.json {
-        true => serde_json::to_string_pretty(&report)?,
-        false => format_stop(&escape_strings(&report)?, args.all),
+    let text = if args.json {
+        serde_json::to_string_pretty(&report)?
+    } else {
+        format_stop(&escape_strings(&report)?, args.all)
     };
     finish(&text, report.can_stop)
 }
@@ -103,7 +104,8 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         maintenance::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
     };
     let report = block_on(async {
-        let (polling, first) = (Polling::new(args.wait), send(action).await?);
+        let polling = Polling::new(args.wait);
+        let first = send(action).await?;
         let refusal = |report: &DemotionReport| reasons(report.refusal()?);
         let changed = polling.repeat(first, async || send(action).await, refusal).await?;
         if changed.refusal().is_some() {
@@ -117,9 +119,10 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         Ok(DemotionReport { stop_check, ..polling.repeat(changed, show, unsettled).await? })
     })??;
     report.warnings.iter().for_each(|warning| print_to_stderr(&format!("Warning: {warning}.")));
-    let text = match args.json {
-        true => serde_json::to_string_pretty(&report)?,
-        false => format_demotion(&escape_strings(&report)?, is_dry_run, args.all),
+    let text = if args.json {
+        serde_json::to_string_pretty(&report)?
+    } else {
+        format_demotion(&escape_strings(&report)?, is_dry_run, args.all)
     };
     // Another operator may have cancelled the demotion meanwhile, or demoted the brokers again.
     let is_as_requested =
@@ -160,7 +163,8 @@ impl Polling {
         request: impl AsyncFn() -> anyhow::Result<T>,
         obstacle: impl Fn(&T) -> Option<String>,
     ) -> anyhow::Result<T> {
-        let (mut result, mut last_message) = (anyhow::Ok(first), String::new());
+        let mut result = anyhow::Ok(first);
+        let mut last_message = String::new();
         while self.start.elapsed() < self.limit {
             let message =
                 result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
@@ -182,9 +186,10 @@ fn format_stop(report: &StopReport, lists_all: bool) -> String {
     let node_names: Vec<_> =
         node_names.map(|(noun, ids)| nodes_text(noun, &broker_ids(ids))).collect();
     let node_names = node_names.join(" and ");
-    let mut lines = vec![match report.can_stop {
-        true => format!("Yes: {node_names} can be stopped."),
-        false => format!("No: {node_names} cannot be stopped now."),
+    let mut lines = vec![if report.can_stop {
+        format!("Yes: {node_names} can be stopped.")
+    } else {
+        format!("No: {node_names} cannot be stopped now.")
     }];
     lines.extend(report.reasons.iter().map(|reason| format!("  {reason}.")));
     lines.extend(report.warnings.iter().map(|warning| format!("  Warning: {warning}.")));
@@ -246,7 +251,8 @@ fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -
 
 fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
     let BrokerDemotion { id, state, leaders, moving_count, waiting_count, waiting } = broker;
-    let (led_partitions, moving) = (many(*leaders, "partition"), many(*moving_count, "leader"));
+    let led_partitions = many(*leaders, "partition");
+    let moving = many(*moving_count, "leader");
     let (mut text, cause) = match state {
         DemotionState::None => {
             (format!("Broker {id} is not demoted, and leads {led_partitions}."), "")

@@ -125,38 +125,39 @@ struct SharedMoveArgs {
 pub(super) fn decommission(args: &DecommissionArgs) -> anyhow::Result<ExitCode> {
     let DecommissionArgs { to, allow_fewer_racks, force, .. } = *args;
     let brokers = args.brokers.clone();
-    let action = match args.cancel {
-        true => MovesAction::CancelDecommission(brokers),
-        false => MovesAction::Decommission {
+    let action = if args.cancel {
+        MovesAction::CancelDecommission(brokers)
+    } else {
+        MovesAction::Decommission {
             brokers,
             to,
             allows_fewer_racks: allow_fewer_racks,
             is_forced: force,
-        },
+        }
     };
     send(&args.shared, action, !args.yes && !args.cancel)
 }
 
 pub(super) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
-    let action = match args.cancel {
-        true => MovesAction::CancelRebalance,
-        false => {
-            MovesAction::rebalance(args.topics.clone(), args.exclude.clone(), args.leaders_only)
-        }
+    let action = if args.cancel {
+        MovesAction::CancelRebalance
+    } else {
+        MovesAction::rebalance(args.topics.clone(), args.exclude.clone(), args.leaders_only)
     };
     send(&args.shared, action, !args.yes && !args.cancel)
 }
 
 pub(super) fn replication_factor(args: &ReplicationFactorArgs) -> anyhow::Result<ExitCode> {
     let topics = args.topics.clone();
-    let action = match args.cancel {
-        true => MovesAction::CancelReplicationFactor(topics),
-        false => MovesAction::ChangeReplicationFactor {
+    let action = if args.cancel {
+        MovesAction::CancelReplicationFactor(topics)
+    } else {
+        MovesAction::ChangeReplicationFactor {
             topics,
             factor: args.factor,
             allows_fewer_racks: args.allow_fewer_racks,
             is_forced: args.force,
-        },
+        }
     };
     send(&args.shared, action, !args.yes && !args.cancel)
 }

@@ -84,7 +84,8 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
     if args.json {
         return print_line(&serde_json::to_string_pretty(&report)?);
     }
-    let (file, report) = (report.file.trim_end(), escape_strings(&report)?);
+    let file = report.file.trim_end();
+    let report = escape_strings(&report)?;
     let text = match &action {
         PolicyAction::Show if args.choice.export => file.to_owned(),
         PolicyAction::Protect(topics) => topics
@@ -174,8 +175,8 @@ fn format_unprotected(topics: &[String], report: &PolicyReport, is_dry_run: bool
 fn format_rules(report: &PolicyReport, with_fields: bool) -> String {
     let mut lines = Vec::new();
     for rule in &report.rules {
-        let (topics, violations) =
-            (many(rule.topic_count, "topic"), many(rule.violation_count, "violation"));
+        let topics = many(rule.topic_count, "topic");
+        let violations = many(rule.violation_count, "violation");
         lines.push(format!("Rule {} ({}): {topics}, {violations}", rule.name, rule.mode.name()));
         let fields = rule.fields.iter().filter(|_| with_fields);
         lines.extend(fields.map(|(field, value)| format!("  {field}={value}")));

@@ -111,7 +111,8 @@ fn format_copy(copy: &LogCopy) -> String {
 }
 
 fn format_topic(topic: &MissingTopic) -> String {
-    let (name, id) = (&topic.name, base64(topic.topic_id));
+    let name = &topic.name;
+    let id = base64(topic.topic_id);
     format!("  {name}  id {id}  partitions {}", topic.partitions)
 }
 

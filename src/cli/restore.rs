@@ -93,9 +93,10 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         return print_line(if is_partial { "Nothing has changed." } else { "Nothing to restore." });
     }
     if !args.yes {
-        return print_line(match has_selection {
-            true => "Nothing has changed yet. To restore, add --yes.",
-            false => "Nothing has changed yet. To restore, select objects by option and add --yes.",
+        return print_line(if has_selection {
+            "Nothing has changed yet. To restore, add --yes."
+        } else {
+            "Nothing has changed yet. To restore, select objects by option and add --yes."
         });
     }
     let restored = block_on(plan.execute(&controllers, &cluster_id))?;
@@ -151,7 +152,8 @@ fn plan_from_backups(
     let time = SystemClock::new().now();
     let plan =
         RestorePlan::from_backup(&backed_up.image, &current.image, &history, selection, time)?;
-    let (directory, created_at) = (backup.directory.display(), date(backup.taken));
+    let directory = backup.directory.display();
+    let created_at = date(backup.taken);
     let mut lines =
         vec![format!("Current metadata compared with {directory}, taken {created_at}:")];
     lines.extend(format_plan(Some(&backed_up.image), &current.image, selection, &plan));
@@ -207,7 +209,8 @@ struct OlderObjects<'a> {
 
 impl OlderObjects<'_> {
     fn text(&self) -> String {
-        let (directory, created_at) = (self.backup.directory.display(), date(self.backup.taken));
+        let directory = self.backup.directory.display();
+        let created_at = date(self.backup.taken);
         let title = format!("Deleted earlier, and still in {directory}, taken {created_at}:");
         let directory = shell_word(directory);
         let hint = match self.topics.first() {
@@ -227,7 +230,8 @@ fn older_objects<'a>(
     backups: &'a [Backup],
     comparison: &Comparison<'_>,
 ) -> anyhow::Result<Vec<OlderObjects<'a>>> {
-    let (mut known, mut older) = (BTreeSet::new(), Vec::new());
+    let mut known = BTreeSet::new();
+    let mut older = Vec::new();
     let mut newer = comparison.backed_up.image.clone();
     for pair in backups.windows(2) {
         let backup = &pair[1];
@@ -241,7 +245,8 @@ fn older_objects<'a>(
                 continue;
             }
         };
-        let (mut topics, mut texts) = (BTreeSet::new(), Vec::new());
+        let mut topics = BTreeSet::new();
+        let mut texts = Vec::new();
         let removals =
             diff_states(&backed_up, &newer).into_iter().map(|change| (change.action, change.key));
         let removals: BTreeSet<_> =

@@ -38,13 +38,15 @@ pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
     if keeps_data {
         configs = split(NewNodeId::Controller)?;
     }
-    let (controller, broker) = (path_beside(file, "controller"), path_beside(file, "broker"));
+    let controller = path_beside(file, "controller");
+    let broker = path_beside(file, "broker");
     for path in [&controller, &broker] {
         ensure!(!path.exists(), "{} already exists; move it away first", path.display());
     }
     write(&controller, &configs.controller)?;
     write(&broker, &configs.broker)?;
-    let (controller, broker) = (shell_word(controller.display()), shell_word(broker.display()));
+    let controller = shell_word(controller.display());
+    let broker = shell_word(broker.display());
     let summary = format!(
         "{controller} is for YAKt, node {}; {broker} for the broker beside it, node {}:\n",
         configs.controller_id, configs.broker_id

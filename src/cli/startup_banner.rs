@@ -14,7 +14,8 @@ pub(super) fn banner(started_node: &StartedNode<'_>, broker: Option<&LocalBroker
         let texts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
         if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
     };
-    let (node, cluster) = (started_node.settings.node_id.0, &started_node.settings.cluster_id);
+    let node = started_node.settings.node_id.0;
+    let cluster = &started_node.settings.cluster_id;
     // Earlier versions kept the line break at the end of a variable as part of the id. Brokers need the same
     // id.
     let cluster = shell_word(cluster);

@@ -61,7 +61,8 @@ pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
 }
 
 fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
-    let (broker, file) = (strays.owner.node_id.0, shell_word(args.config.display()));
+    let broker = strays.owner.node_id.0;
+    let file = shell_word(args.config.display());
     if strays.found.is_empty() {
         let topic_suffix = if args.topic.is_empty() {
             String::new()
@@ -131,7 +132,8 @@ fn remedy(state: &StrayState) -> Option<&'static str> {
 fn format_result(strays: &StrayReplicas) -> String {
     let count =
         |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|stray| test(stray)).count();
-    let (restored, kept) = (count(FoundStray::is_restored), count(FoundStray::is_kept));
+    let restored = count(FoundStray::is_restored);
+    let kept = count(FoundStray::is_kept);
     let mut lines = Vec::new();
     if restored > 0 {
         lines.push(

@@ -159,10 +159,8 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
     let names = ResourceNames::new(last);
     let position =
         |option: Option<&TimeOption>| option.map(|option| option.position(end.offset)).transpose();
-    let (since, until) = (
-        position(args.since.as_ref())?,
-        position(args.until.as_ref().filter(|option| !option.is_now()))?,
-    );
+    let since = position(args.since.as_ref())?;
+    let until = position(args.until.as_ref().filter(|option| !option.is_now()))?;
     let mut state = source.first_state().ok();
     let mut is_first = true;
     source.batches(0, &mut |logged| {

@@ -121,7 +121,8 @@ async fn finish(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Resul
 }
 
 fn format_copies(copies: &KafkaQuorumCopies) -> String {
-    let (best, image) = (copies.best(), &copies.image);
+    let best = copies.best();
+    let image = &copies.image;
     let level = image.features().metadata_version().and_then(features::metadata_version);
     let level = level.map_or_else(|| "none".to_owned(), |level| level.to_string());
     let counts = image.counts();

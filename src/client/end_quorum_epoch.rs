@@ -29,7 +29,8 @@ pub async fn find_leader(
     let quorum = find(security, &servers).await?;
     let is_reachable = |voter: &Voter| voter.id == quorum.leader && !voter.endpoints.is_empty();
     ensure!(quorum.voters.iter().any(is_reachable), "their leader has no address");
-    let (epoch, leader) = (quorum.epoch, quorum.leader);
+    let epoch = quorum.epoch;
+    let leader = quorum.leader;
     Ok(SuccessorQuorum { epoch, leader, voters: Arc::new(quorum.voters) })
 }
 

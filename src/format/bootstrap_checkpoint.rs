@@ -72,7 +72,8 @@ pub fn read_beginning(directory: &Path) -> anyhow::Result<BootstrapRecords> {
 
 /// The records and the voters in one file; `None` if it does not exist.
 fn read(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter>)>> {
-    let (mut records, mut voters) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut voters = Vec::new();
     let exists = read_file(path, |batch| {
         if !batch.is_control() {
             records.extend(batch.decode()?);
@@ -148,7 +149,9 @@ mod tests {
         let (actual, expected) = (split(actual), split(expected));
         assert_eq!(actual.len(), expected.len());
         let rebuild = |(actual, expected): (&Batch, &Batch)| {
-            let (base, epoch, time) = (actual.base_offset(), actual.epoch(), expected.time());
+            let base = actual.base_offset();
+            let epoch = actual.epoch();
+            let time = expected.time();
             let batch = if actual.is_control() {
                 Batch::control(base, epoch, time, &actual.decode_control().expect("control"))
             } else {

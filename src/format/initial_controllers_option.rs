@@ -14,7 +14,8 @@ pub fn parse(text: &str, listener: &str) -> anyhow::Result<Vec<Voter>> {
         let voter = parse_one(entry, listener).with_context(|| {
             format!("--initial-controllers: it must be id@host:port:directory-id,..., but {entry} is not")
         })?;
-        let (id, directory_id) = (voter.id, voter.directory_id);
+        let id = voter.id;
+        let directory_id = voter.directory_id;
         ensure!(
             voters.iter().all(|other| other.id != id && other.directory_id != directory_id),
             "--initial-controllers: each voter must have an id and a directory id of its own, but those of {entry} \

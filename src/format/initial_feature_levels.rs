@@ -79,7 +79,8 @@ fn parse(options: &[String]) -> anyhow::Result<BTreeMap<&'static str, i16>> {
         let (name, level) = option
             .split_once('=')
             .with_context(|| format!("--feature {option}: it must be feature=level"))?;
-        let (name, level) = (name.trim(), level.trim());
+        let name = name.trim();
+        let level = level.trim();
         let feature = find(name).with_context(|| {
             let known: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
             format!("--feature {option}: there is no such feature; there are {}", known.join(", "))

@@ -174,10 +174,8 @@ impl MetaProperties {
 
     /// The contents of the file, with the keys in the iteration order of Java's hash table.
     fn text(&self, now: Millis) -> String {
-        let formatted = match self.is_unattended {
-            true => format!("{FORMATTED}=unattended\n"),
-            false => String::new(),
-        };
+        let formatted =
+            if self.is_unattended { format!("{FORMATTED}=unattended\n") } else { String::new() };
         let host_names = match self.host_names.as_slice() {
             [] => String::new(),
             names => format!("{HOST_NAMES}={}\n", escape(&names.join(","))),

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn format_next_to_existing_log_is_rejected() {
         let volume = tempfile::tempdir().unwrap();
-        let (parent, child) = (volume.path(), volume.path().join("yakt-data"));
+        let parent = volume.path();
+        let child = volume.path().join("yakt-data");
         fs::create_dir(&child).unwrap();
         let check = |cluster_id, node| refuse_second_log(&child, cluster_id, BrokerId(node));
         let mut meta = MetaProperties::new("x".to_owned(), BrokerId(1), Uuid::from_u128(1));

@@ -51,8 +51,10 @@ impl LogDirsClient {
         let brokers =
             image.brokers().filter(|broker| broker.is_active() && !image.is_sessionless(broker.id));
         let query = |broker: &BrokerRegistration| {
-            let (id, listeners) = (broker.id, broker.end_points.clone());
-            let (connector, security) = (self.0.clone(), security.clone());
+            let id = broker.id;
+            let listeners = broker.end_points.clone();
+            let connector = self.0.clone();
+            let security = security.clone();
             async move {
                 let request = async {
                     let security = security.map_err(anyhow::Error::msg)?;
@@ -68,7 +70,8 @@ impl LogDirsClient {
             match response {
                 Err(error) => sizes.add_failure(broker, format!("{error:#}")),
                 Ok(response) => {
-                    let (image, measured_at) = (image.clone(), sizes.measured_at);
+                    let image = image.clone();
+                    let measured_at = sizes.measured_at;
                     let task = spawn_blocking(move || {
                         sizes.add(&image, broker, &response);
                         sizes

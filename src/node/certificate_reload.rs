@@ -32,7 +32,8 @@ pub(super) async fn watch(
     metrics: Arc<Metrics>,
 ) {
     let mut warned_at = None;
-    let (mut applied, mut last_events) = (BTreeMap::new(), Vec::new());
+    let mut applied = BTreeMap::new();
+    let mut last_events = Vec::new();
     if let Some(reason) = security.needs_super_user(&settings) {
         tracing::warn!("{reason}");
     }

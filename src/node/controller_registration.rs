@@ -34,7 +34,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Keeps this controller registered for as long as the node runs.
 pub(super) async fn run(leader: LeaderRouter, end_points: Vec<Endpoint>) {
     let request = request(&leader.settings, &end_points);
-    let (leader, request) = (&leader, &request);
+    let leader = &leader;
+    let request = &request;
     keep_registered(leader.published.clone(), leader.settings.node_id, || {
         send_registration(leader, request)
     })

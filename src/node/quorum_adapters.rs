@@ -54,9 +54,10 @@ impl QuorumApi {
             ApiKey::UpdateRaftVoter => Box::new(voters.update(&call.request()?).await),
             _ => return None,
         };
-        Some(match published.quorum.leads() {
-            true => Ok(response),
-            false => Err((refusal::not_controller(published.quorum.leader), response)),
+        Some(if published.quorum.leads() {
+            Ok(response)
+        } else {
+            Err((refusal::not_controller(published.quorum.leader), response))
         })
     }
 

@@ -96,7 +96,9 @@ impl ServiceManager {
             return;
         }
         let start = Instant::now();
-        let (mut last_status, mut ready, mut last_watchdog) = (String::new(), false, start);
+        let mut last_status = String::new();
+        let mut ready = false;
+        let mut last_watchdog = start;
         loop {
             let status = match Arc::clone(&*published.borrow()) {
                 state if state.is_transferred() => {

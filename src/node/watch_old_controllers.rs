@@ -30,7 +30,8 @@ pub(super) async fn watch(
     let mut logged_at: Option<Instant> = None;
     loop {
         let epoch = published.borrow().quorum.epoch;
-        let (security, settings) = (&security, &*settings);
+        let security = &security;
+        let settings = &*settings;
         let probes = settings.earlier_controllers.iter().map(|server| async move {
             // A controller that cannot be reached, or does not answer such requests, is not the leader.
             let leader = leader_at(security, settings, server, epoch).await.ok()??;

@@ -135,7 +135,9 @@ fn substitute_variables(
     value: &str,
     lookup: impl Fn(Variable<'_>) -> Option<Result<String, String>>,
 ) -> (String, Option<String>) {
-    let (mut resolved, mut rest, mut failure) = (String::new(), value, None);
+    let mut resolved = String::new();
+    let mut rest = value;
+    let mut failure = None;
     while let Some(start) = rest.find("${") {
         resolved.push_str(&rest[..start]);
         rest = &rest[start..];

@@ -129,8 +129,8 @@ mod tests {
             assert!(tls.trust_store.is_some());
             (tls.key_store.expect("a key store").key, tls.client_auth)
         };
-        let (requested, https_key) =
-            (ClientAuth::Requested, "listener.name.https.ssl.keystore.location");
+        let requested = ClientAuth::Requested;
+        let https_key = "listener.name.https.ssl.keystore.location";
         assert_eq!(stores(""), ("listener.name.c.ssl.keystore.location".to_owned(), requested));
         assert_eq!(
             stores("ssl.keystore.location=b"),

@@ -230,9 +230,10 @@ impl<'a> JaasTokenizer<'a> {
     }
 
     fn unterminated_error(&self) -> String {
-        match self.has_comment {
-            true => "it must end with a ; (outside of quotes a / begins a comment)".to_owned(),
-            false => "it must end with a ;".to_owned(),
+        if self.has_comment {
+            "it must end with a ; (outside of quotes a / begins a comment)".to_owned()
+        } else {
+            "it must end with a ;".to_owned()
         }
     }
 }

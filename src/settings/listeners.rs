@@ -301,10 +301,8 @@ mod tests {
         assert_eq!(listeners[1].host, "");
         let numbered_listeners =
             |count| (0..count).map(|n| format!("N{n}://h:{}", 1 + n)).collect::<Vec<_>>();
-        let (at_limit, too_many) = (
-            numbered_listeners(ENDPOINTS_MAX).join(","),
-            numbered_listeners(ENDPOINTS_MAX + 1).join(","),
-        );
+        let at_limit = numbered_listeners(ENDPOINTS_MAX).join(",");
+        let too_many = numbered_listeners(ENDPOINTS_MAX + 1).join(",");
         parse_listeners(&at_limit).expect("valid");
         for invalid in [
             "",

@@ -69,10 +69,8 @@ mod tests {
             ("listener.name.plane-1.scram-sha-512.sasl.jaas.config", "x;"),
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let (plane, other) = (
-            PerListenerKeys::new(&properties, "PLANE-1"),
-            PerListenerKeys::new(&properties, "OTHER"),
-        );
+        let plane = PerListenerKeys::new(&properties, "PLANE-1");
+        let other = PerListenerKeys::new(&properties, "OTHER");
         assert_eq!(plane.get("ssl.client.auth"), Some("required"));
         assert_eq!(plane.found_as("ssl.client.auth"), "listener.name.plane-1.ssl.client.auth");
         assert_eq!(

@@ -47,9 +47,13 @@ pub fn bytes(text: &str) -> Vec<u8> {
 
 /// All entries, comments and empty lines of a file.
 pub fn lines(text: &str) -> anyhow::Result<Vec<PropertiesLine<'_>>> {
-    let (mut lines, mut rest, mut line_number) = (Vec::new(), text, 1);
+    let mut lines = Vec::new();
+    let mut rest = text;
+    let mut line_number = 1;
     while !rest.is_empty() {
-        let (mut joined, mut length, entry_line) = (String::new(), 0, line_number);
+        let mut joined = String::new();
+        let mut length = 0;
+        let entry_line = line_number;
         while length < rest.len() {
             let line = first_line(&rest[length..]);
             length += line.len();

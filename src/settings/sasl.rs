@@ -262,7 +262,8 @@ fn enabled_mechanisms(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, St
         }
     }
     if mechanisms.is_empty() {
-        let (key, names) = (scoped.found_as(ENABLED), Mechanism::names());
+        let key = scoped.found_as(ENABLED);
+        let names = Mechanism::names();
         return Err(format!(
             "{key} is empty, so no client could log in; it must name some of {names}"
         ));
@@ -323,7 +324,8 @@ fn outbound_login(scoped: &PerListenerKeys<'_>) -> Result<OutboundLogin, String>
 
 fn credentials_in(entry: &JaasEntry) -> Option<LoginCredentials> {
     let option = |name| entry.get(name).filter(|value| !value.is_empty());
-    let (username, password) = (option("username")?, option("password")?);
+    let username = option("username")?;
+    let password = option("password")?;
     Some(LoginCredentials {
         username: username.to_owned(),
         password: password.as_bytes().to_vec().into(),

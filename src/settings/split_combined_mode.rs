@@ -279,7 +279,8 @@ num.partitions=3";
     fn broker_with_data_keeps_its_id() {
         let split = |file: &str| split(file.as_bytes(), NewNodeId::Controller).expect("split");
         let configs = split(COMBINED);
-        let (controller, broker) = (text(&configs.controller), text(&configs.broker));
+        let controller = text(&configs.controller);
+        let broker = text(&configs.broker);
         assert!(controller.contains("node.id=1001\n"), "{controller}");
         assert!(controller.contains("controller.quorum.auto.join.enable=true\n"), "{controller}");
         assert!(controller.contains("log.dirs=/srv/kafka-controller\n"), "{controller}");

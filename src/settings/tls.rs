@@ -177,7 +177,8 @@ impl TlsKeyReader<'_> {
     }
 
     fn key_store(&self) -> Result<Option<StoreKeys>, String> {
-        let (key, chain) = ("ssl.keystore.key", "ssl.keystore.certificate.chain");
+        let key = "ssl.keystore.key";
+        let chain = "ssl.keystore.certificate.chain";
         let text = match (self.get(key), self.get(chain)) {
             (Some(key), Some(chain)) => Some(format!("{key}\n{chain}")),
             (None, None) => None,
@@ -185,8 +186,8 @@ impl TlsKeyReader<'_> {
             (None, Some(_)) => return Err(self.missing_counterpart(chain, key)),
         };
         let store = self.store("ssl.keystore", key, text)?;
-        let (key_password, key_password_key) =
-            (self.secret("ssl.key.password"), self.0.found_as("ssl.key.password"));
+        let key_password = self.secret("ssl.key.password");
+        let key_password_key = self.0.found_as("ssl.key.password");
         Ok(store.map(|store| StoreKeys { key_password, key_password_key, ..store }))
     }
 

@@ -226,7 +226,9 @@ fn names_below(path: &str, code: &str) -> BTreeSet<String> {
 
 /// Cuts `a, b::{c, d}} …` into `a` and `b::{c, d}`.
 fn top_level_entries(list: &str) -> impl Iterator<Item = &str> {
-    let (mut depth, mut start, mut entries) = (0, 0, Vec::new());
+    let mut depth = 0;
+    let mut start = 0;
+    let mut entries = Vec::new();
     for (index, character) in list.char_indices() {
         match character {
             '{' => depth += 1,

@@ -166,10 +166,8 @@ pub struct BackupDirectory {
 impl BackupDirectory {
     /// Opens a directory, and creates it if necessary. One that holds anything else is refused.
     pub fn open(directory: &Path) -> Result<Self> {
-        let Listing { backups, unfinished, mut unusable, others } = match directory.exists() {
-            true => Listing::read(directory)?,
-            false => Listing::default(),
-        };
+        let Listing { backups, unfinished, mut unusable, others } =
+            if directory.exists() { Listing::read(directory)? } else { Listing::default() };
         ensure!(
             !backups.is_empty() || others.is_empty(),
             "{} holds {}, but no backup: name an empty directory",
@@ -247,7 +245,8 @@ impl BackupDirectory {
 
     /// Whether objects of the backup before this one are missing in it.
     fn lacks_deleted(&self, index: usize) -> bool {
-        let (before, backup) = (&self.backups[index - 1], &self.backups[index]);
+        let before = &self.backups[index - 1];
+        let backup = &self.backups[index];
         // Without the answer, it is of an earlier release, or another process took the one before it.
         backup.lacks_deleted.unwrap_or_else(|| match (before.state(), backup.state()) {
             (Ok(before), Ok(backup)) => is_any_deleted(&before.image, &backup.image),
@@ -326,7 +325,8 @@ fn write(
     let header = SnapshotHeader::of(image);
     let checksum =
         snapshot_file::write(&snapshot, end, &header, metadata_version, image.records())?;
-    let (cluster_id, epoch) = (cluster_id.clone(), *epoch);
+    let cluster_id = cluster_id.clone();
+    let epoch = *epoch;
     let directory = directory.to_owned();
     let backup = Backup { directory, cluster_id, end, epoch, taken, lacks_deleted, checksum };
     let manifest = backup.directory.join(MANIFEST);
@@ -342,7 +342,8 @@ fn write(
 fn file_checksum(path: &Path) -> io::Result<FileChecksum> {
     let mut file = File::open(path)?;
     let mut buffer = vec![0; READ_BYTES];
-    let (mut bytes, mut crc) = (0, 0);
+    let mut bytes = 0;
+    let mut crc = 0;
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(FileChecksum { bytes, crc }),
@@ -417,7 +418,8 @@ mod tests {
         let mut previous = None;
         for (index, topics) in topic_counts.into_iter().enumerate() {
             let now = 10_000 * index as Millis;
-            let (current, base) = (state(topics), previous.as_ref().filter(|_| index > 2));
+            let current = state(topics);
+            let base = previous.as_ref().filter(|_| index > 2);
             backup_dir.add(&current, base, now).expect("written");
             previous = Some(current);
             backup_dir.delete_older(2, 50_000, now).expect("removed");

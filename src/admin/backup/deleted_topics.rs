@@ -74,9 +74,10 @@ impl DeletedTopics {
         is_enough: impl Fn(&Image, &Self) -> bool,
     ) -> Result<(ClusterState, Self)> {
         let read = Self::read_from(controllers, Some(selected.clone()), ReadFrom::Newest).await?;
-        match is_enough(&read.0.image, &read.1) {
-            true => Ok(read),
-            false => Self::read_from(controllers, Some(selected), ReadFrom::Oldest).await,
+        if is_enough(&read.0.image, &read.1) {
+            Ok(read)
+        } else {
+            Self::read_from(controllers, Some(selected), ReadFrom::Oldest).await
         }
     }
 
@@ -134,9 +135,10 @@ impl DeletedTopics {
             _ => None,
         });
         // One batch can delete more objects than there are tombstones.
-        let mut deleted: Vec<_> = match after.complete_since() <= since {
-            true => tombstones.collect(),
-            false => before.topics().filter(|topic| after.topic(topic.id()).is_none()).collect(),
+        let mut deleted: Vec<_> = if after.complete_since() <= since {
+            tombstones.collect()
+        } else {
+            before.topics().filter(|topic| after.topic(topic.id()).is_none()).collect()
         };
         let selected = self.selected.as_ref();
         deleted.retain(|topic| {

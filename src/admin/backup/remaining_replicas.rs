@@ -169,7 +169,8 @@ impl<'a> RemainingReplicas<'a> {
             _ => None,
         });
         let (running, stopped) = chosen.iter().partition(|id| self.is_active(**id));
-        let (name, topic_id) = (self.topic.name.clone(), self.topic.id);
+        let name = self.topic.name.clone();
+        let topic_id = self.topic.id;
         let records =
             RecordsToSave { name, topic_id, running, stopped, remaining_ms: removals.min() };
         (!chosen.is_empty()).then_some(records)

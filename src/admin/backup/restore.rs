@@ -211,7 +211,8 @@ impl RestorePlan {
         is_empty_accepted: bool,
         time: Millis,
     ) {
-        let (name, exists) = (&topic.name, current.topic(topic.id).is_some());
+        let name = &topic.name;
+        let exists = current.topic(topic.id).is_some();
         let missing = topic
             .partitions
             .values()

@@ -115,21 +115,23 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
 fn check_configuration(findings: &mut Findings, settings: &Settings, is_formatted: bool) {
     const CATEGORY: &str = "configuration";
     for formation_error in &settings.formation_errors {
-        match is_formatted {
-            true => findings.add_warning(CATEGORY, formation_error),
-            false => findings.add_error(
+        if is_formatted {
+            findings.add_warning(CATEGORY, formation_error)
+        } else {
+            findings.add_error(
                 CATEGORY,
                 format!(
                     "{formation_error}; a new cluster cannot be created with this configuration"
                 ),
-            ),
+            )
         }
     }
     let refuses_all_brokers = settings.refuses_all_brokers();
     for note in &settings.notes {
-        match refuses_all_brokers.as_ref() == Some(note) {
-            true => findings.add_error(CATEGORY, note),
-            false => findings.add_warning(CATEGORY, note),
+        if refuses_all_brokers.as_ref() == Some(note) {
+            findings.add_error(CATEGORY, note)
+        } else {
+            findings.add_warning(CATEGORY, note)
         }
     }
     if settings.formation_errors.is_empty() {
@@ -304,16 +306,17 @@ async fn check_host_names(findings: &mut Findings, settings: &Settings) {
             }
         };
         let is_local_only = addresses.iter().all(|address| address.ip().is_loopback());
-        match is_local_only && !is_alone {
-            true => findings.add_warning(
+        if is_local_only && !is_alone {
+            findings.add_warning(
                 CATEGORY,
                 format!(
                     "{host} is {} on this host, where other hosts cannot reach it: remove the host from listeners, and \
                      check /etc/hosts",
                     addresses[0].ip()
                 ),
-            ),
-            false => findings.add_passed(CATEGORY, format!("{host} is {}", addresses[0].ip())),
+            )
+        } else {
+            findings.add_passed(CATEGORY, format!("{host} is {}", addresses[0].ip()))
         }
     }
 }
@@ -321,15 +324,16 @@ async fn check_host_names(findings: &mut Findings, settings: &Settings) {
 fn check_open_files(findings: &mut Findings) {
     const CATEGORY: &str = "open files";
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    match limit < OPEN_FILES_MIN {
-        true => findings.add_warning(
+    if limit < OPEN_FILES_MIN {
+        findings.add_warning(
             CATEGORY,
             format!(
                 "this shell allows {limit}, and each connection takes one; {OPEN_FILES_MIN} fit a large cluster \
                  (ulimit -n, or LimitNOFILE in a unit)"
             ),
-        ),
-        false => findings.add_passed(CATEGORY, format!("{limit} are allowed")),
+        )
+    } else {
+        findings.add_passed(CATEGORY, format!("{limit} are allowed"))
     }
 }
 
@@ -445,7 +449,8 @@ fn check_clock_skew(findings: &mut Findings, address: &str, ahead_ms: Millis) {
     if ahead_ms.abs() <= CLOCK_SKEW_MS_MAX {
         return findings.add_passed(CLOCK, "it agrees with the leader's");
     }
-    let (skew_ms, direction) = (ahead_ms.abs(), if ahead_ms > 0 { "ahead of" } else { "behind" });
+    let skew_ms = ahead_ms.abs();
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
     findings.add_warning(
         CLOCK,
         format!(

@@ -257,9 +257,8 @@ impl MetadataSource {
         from: Offset,
         on_batch: &mut dyn FnMut(LoggedBatch) -> Result<()>,
     ) -> Result<()> {
-        let mut on_batch = |logged: LoggedBatch| match logged.batch.next_offset() > from {
-            true => on_batch(logged),
-            false => Ok(()),
+        let mut on_batch = |logged: LoggedBatch| {
+            if logged.batch.next_offset() > from { on_batch(logged) } else { Ok(()) }
         };
         match &self.0 {
             MetadataSourceKind::File(path) => read_file(path, &mut |batch| on_batch(batch.into())),
@@ -320,7 +319,8 @@ fn image_of_file(path: &Path) -> Result<Image> {
 fn read_file(path: &Path, on_batch: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut input = BufReader::with_capacity(READ_BYTES, file);
-    let (mut position, mut next) = (0, 0);
+    let mut position = 0;
+    let mut next = 0;
     loop {
         let batch = snapshot_file::next_batch(&mut input).with_context(|| {
             let path = path.display();
@@ -352,7 +352,8 @@ async fn copy_leader_log(
     servers: &[(String, u16)],
 ) -> Result<(KafkaLog, TemporaryDirectory)> {
     let temporary = TemporaryDirectory::new()?;
-    let (partial, complete) = (temporary.0.join("growing"), temporary.0.join("whole"));
+    let partial = temporary.0.join("growing");
+    let complete = temporary.0.join("whole");
     let writer = LogCopyWriter::begin(&partial)?;
     let mut follower = LogFollower::begin(security, servers, writer, &|_| {}).await?;
     follower.catch_up().await?;

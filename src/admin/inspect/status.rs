@@ -252,7 +252,8 @@ fn parse_quorum(response: &DescribeQuorumResponse) -> Result<Option<QuorumStatus
         }
     });
     let voters = voters.collect();
-    let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
+    let leader = partition.leader_id;
+    let epoch = partition.leader_epoch;
     Ok(Some(QuorumStatus { leader, epoch, is_by_leader: true, now, voters }))
 }
 

@@ -72,7 +72,8 @@ impl HttpClient {
         query: &ChangeQuery,
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
-        let (has_end, mut after) = (query.until != ChangesEnd::Never, None);
+        let has_end = query.until != ChangesEnd::Never;
+        let mut after = None;
         if has_end || query.since.is_some() {
             after = Some(self.read_past_changes(query, on_event).await?);
         }
@@ -107,7 +108,9 @@ impl HttpClient {
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<Offset> {
         let to = if let ChangesEnd::At(to) = &query.until { Some(to.clone()) } else { None };
-        let (mut from, mut end_offset, mut warned) = (query.since.clone(), None, BTreeSet::new());
+        let mut from = query.since.clone();
+        let mut end_offset = None;
+        let mut warned = BTreeSet::new();
         loop {
             let to = to.clone().or_else(|| end_offset.map(|offset: Offset| offset.to_string()));
             let range = [("from", from), ("to", to)]

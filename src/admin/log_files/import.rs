@@ -50,7 +50,8 @@ where
     L: Into<LoggedBatch>,
 {
     let directory = settings.metadata_log_dir.clone();
-    let (clock, random) = (SystemClock::new(), RandomSource::from_entropy());
+    let clock = SystemClock::new();
+    let random = RandomSource::from_entropy();
     let options = FormatOptions {
         cluster_id: imported_log.cluster_id,
         controllers: InitialControllers::None,

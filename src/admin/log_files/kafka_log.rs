@@ -206,7 +206,8 @@ impl KafkaLogBatches<'_> {
     }
 
     fn validate_next(&mut self, batch: Batch) -> Result<Batch> {
-        let (offset, epoch) = (batch.base_offset(), batch.epoch());
+        let offset = batch.base_offset();
+        let epoch = batch.epoch();
         ensure!(offset == self.next, "a batch begins at offset {offset}, not at {}", self.next);
         ensure!(epoch >= self.epoch, "the epoch falls from {} to {epoch}", self.epoch);
         (self.next, self.epoch) = (batch.next_offset(), epoch);

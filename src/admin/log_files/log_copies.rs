@@ -156,7 +156,8 @@ impl LogCopy {
     /// What the other copy has and this one lacks. Nothing, if this log contains all of the other one: then
     /// the topics were deleted later.
     pub fn missing_topics(&self, other: &Self) -> Vec<MissingTopic> {
-        let (image, other_image) = (self.image(), other.image());
+        let image = self.image();
+        let other_image = other.image();
         let tail = match &self.log {
             CopiedLog::Yakt { offline_log, .. } => &offline_log.published().log,
             CopiedLog::Kafka { tail, .. } => tail,

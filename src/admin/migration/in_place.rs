@@ -106,7 +106,8 @@ pub async fn migrate_in_place(
 impl Migration<'_> {
     /// The name and the port of the controller listener. The port is taken only if no controller runs.
     async fn bind(&self) -> Result<(String, BoundPort)> {
-        let (settings, id) = (&self.settings, self.settings.node_id);
+        let settings = &self.settings;
+        let id = self.settings.node_id;
         ensure!(
             self.voters().contains(&id.0),
             "node.id={}: a migration in place needs controller.quorum.voters with all controllers",
@@ -148,7 +149,8 @@ impl Migration<'_> {
 
     /// Converts this voter's log into the folder for the new contents, and returns its first report.
     async fn prepare(&self) -> Result<VoterReport> {
-        let (target, stage) = (self.directory.target, self.directory.stage());
+        let target = self.directory.target;
+        let stage = self.directory.stage();
         let new_dir = self.directory.begin_new()?;
         let log = match target {
             _ if stage == MigrationStage::Exported => Ok(None),
@@ -159,7 +161,9 @@ impl Migration<'_> {
         if log.is_err() && stage == MigrationStage::Stopped {
             self.directory.discard()?;
         }
-        let (log, id, path) = (log?, self.settings.node_id.0, self.directory.path.display());
+        let log = log?;
+        let id = self.settings.node_id.0;
+        let path = self.directory.path.display();
         (self.on_progress)(&match (stage, log) {
             (MigrationStage::Stopped, Some(LogEnd { epoch, end_offset, .. })) => format!(
                 "Controller {id} is ready for the migration to {target}: its log ends at offset {end_offset}, epoch \
@@ -171,7 +175,8 @@ impl Migration<'_> {
             ),
             _ => format!("Controller {id} continues its migration to {target}."),
         });
-        let (cluster_id, voters) = (self.settings.cluster_id.clone(), self.voters());
+        let cluster_id = self.settings.cluster_id.clone();
+        let voters = self.voters();
         Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log })
     }
 
@@ -191,10 +196,12 @@ impl Migration<'_> {
         for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&copies.image)) {
             (self.on_progress)(&format!("Warning: {warning}."));
         }
-        let (log_dirs, metadata_log_dir) = (vec![new_dir.to_owned()], new_dir.to_owned());
+        let log_dirs = vec![new_dir.to_owned()];
+        let metadata_log_dir = new_dir.to_owned();
         let settings = Settings { log_dirs, metadata_log_dir, ..(*self.settings).clone() };
         Box::pin(migrate_from_kafka(settings, &copies)).await?;
-        let (end, known_epoch) = (copies.best().end, copies.best().quorum_state.epoch);
+        let end = copies.best().end;
+        let known_epoch = copies.best().quorum_state.epoch;
         Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
     }
 
@@ -216,7 +223,8 @@ impl Migration<'_> {
         }
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
         to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new_dir)?;
-        let (end, known_epoch) = (copy.end, copy.epoch);
+        let end = copy.end;
+        let known_epoch = copy.epoch;
         Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
     }
 
@@ -302,7 +310,8 @@ impl Migration<'_> {
     async fn download(&self, from: BrokerId) -> Result<()> {
         let mut voters = self.settings.controller_quorum_voters.iter();
         let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is no voter")?;
-        let (new_dir, id) = (self.directory.begin_new()?, self.settings.node_id);
+        let new_dir = self.directory.begin_new()?;
+        let id = self.settings.node_id;
         let log = new_dir.join(LOG_DIRECTORY);
         create_directory(&log)?;
         peer_protocol::download(&self.security, &(host.clone(), *port), &log).await?;

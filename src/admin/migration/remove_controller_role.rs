@@ -53,7 +53,8 @@ impl RoleRemovalPlan {
     /// configuration with which the broker will start. Changes nothing.
     pub async fn plan(file: &Path) -> Result<Self> {
         let (server, folder) = stopped_server(file)?;
-        let (id, path) = (server.owner.node_id, folder.display());
+        let id = server.owner.node_id;
+        let path = folder.display();
         ensure!(!folder.join(OLD).exists(), "{path} already belongs to a broker");
         let copy = KafkaMetadataDir::read(&server.metadata_dir)?;
         let image = copy.image()?;
@@ -153,7 +154,8 @@ fn stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
         get("node.id"),
         server.metadata_dir.display()
     );
-    let (folder, new) = (server.metadata_dir.join(LOG_DIRECTORY), server.metadata_dir.join(NEW));
+    let folder = server.metadata_dir.join(LOG_DIRECTORY);
+    let new = server.metadata_dir.join(NEW);
     // An earlier call was interrupted.
     match (folder.exists(), new.join(OLD).exists()) {
         (false, true) => rename(&new, &folder)?,

@@ -158,7 +158,8 @@ fn write_voter_directory(
     voters: &[Voter],
     directory: &Path,
 ) -> Result<()> {
-    let (published, image) = (cluster.published, &cluster.published.image);
+    let published = cluster.published;
+    let image = &cluster.published.image;
     let log = directory.join(LOG_DIRECTORY);
     fs::create_dir_all(&log).with_context(|| format!("cannot create {}", log.display()))?;
     // The log does not begin at 0 if it was recovered, or if its beginning was deleted.
@@ -167,7 +168,8 @@ fn write_voter_directory(
     let header =
         SnapshotHeader { kraft_version: 1, voters: voters.to_vec(), ..SnapshotHeader::of(image) };
     write_snapshot(published, header, &log)?;
-    let (end, epoch) = (image.end_offset(), cluster.epoch.saturating_add(1));
+    let end = image.end_offset();
+    let epoch = cluster.epoch.saturating_add(1);
     let voter_records =
         [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.to_vec())];
     let batch = Batch::control(end, epoch, image.last_time(), &voter_records)?;

@@ -68,7 +68,9 @@ pub async fn wait_for_leader(
     successors: &[NewController],
 ) -> Result<BrokerId> {
     let voter = |successor: &NewController| {
-        let (name, host, port) = (String::new(), successor.host.clone(), successor.port);
+        let name = String::new();
+        let host = successor.host.clone();
+        let port = successor.port;
         let endpoints = vec![Endpoint { name, host, port }];
         Voter { id: BrokerId(successor.id), directory_id: Uuid::nil(), endpoints }
     };

@@ -61,7 +61,8 @@ impl RecoveryPlan {
     pub async fn plan(settings: Settings, from: &[PathBuf], take: Option<&Path>) -> Result<Self> {
         let local_dir = settings.metadata_log_dir.clone();
         check_no_unfinished_migration(&local_dir)?;
-        let (mut copies, mut unusable) = (Vec::new(), Vec::new());
+        let mut copies = Vec::new();
+        let mut unusable = Vec::new();
         if !Quorum::has_log(&local_dir) {
             unusable
                 .push(format!("{}, the directory of this node, holds no log", local_dir.display()));
@@ -336,7 +337,8 @@ mod tests {
             let root = tempfile::tempdir().expect("a directory");
             let settings =
                 Settings { metadata_log_dir: root.path().to_owned(), ..Settings::default() };
-            let (new, old) = (root.path().join(RECOVERED), root.path().join("before"));
+            let new = root.path().join(RECOVERED);
+            let old = root.path().join("before");
             fs::create_dir(&new).expect("made");
             fs::create_dir(&old).expect("made");
             fs::write(root.path().join("notes"), "").expect("written");

@@ -136,11 +136,13 @@ async fn execute(
     }
     for ((has_old_name, name, old_id), strays) in topics {
         let topic_id = if has_old_name { old_id } else { random.uuid() };
-        let (mut renamed, mut partitions) = (Vec::new(), Vec::new());
+        let mut renamed = Vec::new();
+        let mut partitions = Vec::new();
         for (stray, replica) in strays {
-            let result = match has_old_name {
-                true => restore_directory(disks, &replica, &random),
-                false => replica.restore_as(name, topic_id),
+            let result = if has_old_name {
+                restore_directory(disks, &replica, &random)
+            } else {
+                replica.restore_as(name, topic_id)
             };
             match (result, &stray.partition) {
                 (Ok(()), Some(partition)) => {

@@ -34,7 +34,8 @@ pub(crate) fn lock_directory(settings: &Settings) -> Result<(LockedDirectory, Me
 /// Refuses a log without `meta.properties`, and sets aside one that Kafka began beside YAKt's by mistake. It must be
 /// called before anything is formatted. Blocks.
 pub fn check_log_is_owned(settings: &Settings) -> Result<()> {
-    let (directory, node) = (&settings.metadata_log_dir, settings.node_id.0);
+    let directory = &settings.metadata_log_dir;
+    let node = settings.node_id.0;
     check_no_unfinished_migration(directory)?;
     set_aside_kafka_log(settings)?;
     if !Quorum::has_log(directory) || MetaProperties::read(directory)?.is_some() {

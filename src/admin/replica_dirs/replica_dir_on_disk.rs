@@ -79,7 +79,8 @@ pub(crate) fn end_offset(directory: &Path) -> io::Result<Offset> {
     let Some((mut end, path)) = segments(directory)?.pop_last() else { return Ok(0) };
     let file = fs::File::open(path)?;
     let mut remaining = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
-    let (mut file, mut header) = (BufReader::new(file), [0; LAST_DELTA_END]);
+    let mut file = BufReader::new(file);
+    let mut header = [0; LAST_DELTA_END];
     while remaining >= LAST_DELTA_END as i64 {
         file.read_exact(&mut header)?;
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
@@ -103,7 +104,8 @@ mod tests {
     fn end_offset_follows_last_complete_batch() {
         let root = tempfile::tempdir().expect("a directory");
         let batch = |base_offset: i64, count: i32| {
-            let (length, last_delta) = (49_i32.to_be_bytes(), (count - 1).to_be_bytes());
+            let length = 49_i32.to_be_bytes();
+            let last_delta = (count - 1).to_be_bytes();
             [&base_offset.to_be_bytes()[..], &length, &[0; 11], &last_delta, &[0; 34]].concat()
         };
         fs::write(root.path().join("00000000000000000000.log"), batch(0, 10)).expect("written");

@@ -65,7 +65,8 @@ impl StrayReplica {
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         let file_name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let Some((name, index, kind)) = replica_of(file_name) else { return Ok(None) };
-        let (bytes, modified_at) = (size_of(directory)?, last_modified(directory)?);
+        let bytes = size_of(directory)?;
+        let modified_at = last_modified(directory)?;
         Ok(Some(Self {
             name: name.to_owned(),
             topic_id: topic_id(directory)?,

@@ -90,7 +90,8 @@ fn format_summary(summary: &MoveSummary) -> Vec<String> {
 
 /// What is left to do. A plan has no figures of what was done before.
 pub(super) fn format_totals(report: &MovesReport, is_plan: bool) -> String {
-    let (leaders, removals) = (report.leader_changes_left, report.removals_left);
+    let leaders = report.leader_changes_left;
+    let removals = report.removals_left;
     let copies = report.partitions_left.saturating_sub(leaders + removals);
     let mut parts = Vec::new();
     parts.extend(

@@ -29,8 +29,10 @@ pub(super) async fn wait_for_completion(
     controllers: &BootstrapControllers,
     mut report: MovesReport,
 ) -> anyhow::Result<(MovesReport, ExitCode)> {
-    let (is_terminal, mut outcome) = (io::stderr().is_terminal(), WaitOutcome::default());
-    let (mut printed_state, mut reports) = (None, 0);
+    let is_terminal = io::stderr().is_terminal();
+    let mut outcome = WaitOutcome::default();
+    let mut printed_state = None;
+    let mut reports = 0;
     let is_complete = loop {
         if let Some(is_complete) = outcome.update(&report) {
             break is_complete;

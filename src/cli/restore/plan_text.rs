@@ -69,7 +69,8 @@ pub(super) fn format_plan(
     plan: &RestorePlan,
 ) -> Vec<String> {
     let mut restored: Vec<_> = plan.topics.iter().map(|topic| topic_text(topic, current)).collect();
-    let (mut other, mut new) = (Vec::new(), Vec::new());
+    let mut other = Vec::new();
+    let mut new = Vec::new();
     let planned: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
     let acls =
         backup.iter().flat_map(|image| image.acls()).filter(|image| selection.has_acl(image));
@@ -171,9 +172,10 @@ fn values_text(
 fn holders(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
     let line = |(broker, holder): (&BrokerId, &RecordHolder)| {
         let topics: Vec<_> = holder.topics.iter().take(SHOWN_MAX).map(String::as_str).collect();
-        let hint = match holder.has_strays {
-            true => " Before you start it, run `yakt strays` on its host.",
-            false => "",
+        let hint = if holder.has_strays {
+            " Before you start it, run `yakt strays` on its host."
+        } else {
+            ""
         };
         format!(
             "Broker {} may still have records of {}: restored partitions have no leader until it starts.{hint}",

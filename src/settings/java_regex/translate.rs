@@ -74,7 +74,8 @@ enum Atom {
 
 /// Translates a pattern. The error says what is not supported.
 pub(super) fn translate(pattern: &str) -> Result<String, String> {
-    let (chars, flags) = (pattern.chars().collect(), Flags::default());
+    let chars = pattern.chars().collect();
+    let flags = Flags::default();
     let mut translator = Translator { chars, position: 0, out: String::new(), flags };
     translator.translate_pattern()?;
     Ok(translator.out)
@@ -213,7 +214,8 @@ impl Translator {
             self.out.extend(["(?<", &name, ">"]);
             return Ok(true);
         }
-        let (mut flags, mut is_on) = (self.flags, true);
+        let mut flags = self.flags;
+        let mut is_on = true;
         loop {
             match self.next().ok_or("unclosed group")? {
                 '-' => is_on = false,
@@ -359,13 +361,12 @@ impl Translator {
     }
 
     fn push_literal(&mut self, character: char) {
-        match self.flags.ignores_case && character.is_ascii_alphabetic() {
-            true => {
-                self.out.push('[');
-                self.push_range((character, character));
-                self.out.push(']');
-            }
-            false => self.out.push_str(&regex::escape(character.encode_utf8(&mut [0; 4]))),
+        if self.flags.ignores_case && character.is_ascii_alphabetic() {
+            self.out.push('[');
+            self.push_range((character, character));
+            self.out.push(']');
+        } else {
+            self.out.push_str(&regex::escape(character.encode_utf8(&mut [0; 4])))
         }
     }
 

@@ -298,8 +298,8 @@ fn unverified_issuer_or_audience_needs_opt_in() {
         ];
         read(&[&common[..], extra_lines].concat(), false).map(|_| ())
     };
-    let (issuer, audience) =
-        ("sasl.oauthbearer.expected.issuer=i", "@sasl.oauthbearer.expected.audience=a");
+    let issuer = "sasl.oauthbearer.expected.issuer=i";
+    let audience = "@sasl.oauthbearer.expected.audience=a";
     let any_issuer = "sasl.oauthbearer.allow.unverified.issuer=TRUE";
     let any_audience = "@oauthbearer.sasl.oauthbearer.allow.unverified.audience=true";
     for lines in [[issuer, audience], [any_issuer, audience], [issuer, any_audience]] {

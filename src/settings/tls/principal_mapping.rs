@@ -131,7 +131,9 @@ impl PrincipalMappingRule {
 
 /// `String.replaceAll`. Unlike in Rust, an empty rest directly after a match is another match.
 fn replace_all(pattern: &Regex, subject: &str, replacement: &[ReplacementPart]) -> Option<String> {
-    let (mut name, mut copied_end, mut from) = (String::new(), 0, 0);
+    let mut name = String::new();
+    let mut copied_end = 0;
+    let mut from = 0;
     while let Some(captures) = pattern.captures_at(subject, from) {
         let matched = captures.get(0)?;
         name.push_str(&subject[copied_end..matched.start()]);

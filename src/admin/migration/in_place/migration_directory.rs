@@ -154,9 +154,10 @@ impl MigrationDirectory {
     /// One rename; `false` if none is left.
     fn move_next_file(&self) -> Result<bool> {
         let is_clearing = self.folder(READY).exists();
-        let (from, to) = match is_clearing {
-            true => (self.path.clone(), self.folder(OLD)),
-            false => (self.folder(INCOMING), self.path.clone()),
+        let (from, to) = if is_clearing {
+            (self.path.clone(), self.folder(OLD))
+        } else {
+            (self.folder(INCOMING), self.path.clone())
         };
         match log_files(&from)?.first() {
             Some(name) => rename(&from.join(name), &to.join(name))?,

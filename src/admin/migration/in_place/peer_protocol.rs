@@ -82,7 +82,8 @@ impl ReportServer {
             };
             while connections.try_join_next().is_some() {}
             if connections.len() < CONNECTIONS_MAX {
-                let (server, mut stream) = (Arc::clone(&server), server.security.accept(socket));
+                let server = Arc::clone(&server);
+                let mut stream = server.security.accept(socket);
                 connections.spawn(async move {
                     while let Ok(Ok(())) =
                         timeout(REQUEST_TIMEOUT, server.exchange(&mut stream)).await
@@ -259,8 +260,8 @@ mod tests {
         fs::create_dir(from.path().join("exported")).unwrap();
         fs::write(from.path().join("exported/0.log"), &content).unwrap();
         fs::write(from.path().join("other"), "x").unwrap();
-        let (security, address) =
-            (ConnectionSecurity::none(), server(Settings::default(), from.path()).await);
+        let security = ConnectionSecurity::none();
+        let address = server(Settings::default(), from.path()).await;
         assert!(matches!(ask_peer(&security, &address).await, PeerState::Migrating(_)));
         download(&security, &address, to.path()).await.unwrap();
         assert!(fs::read(to.path().join("0.log")).unwrap() == content);

@@ -287,8 +287,9 @@ impl ModelCluster {
             is_separate: false,
             is_unclean_accepted,
         };
-        let (image, history, now) =
-            (self.controller.image.clone(), self.history.clone(), self.controller.now);
+        let image = self.controller.image.clone();
+        let history = self.history.clone();
+        let now = self.controller.now;
         let planner = StrayPlanner {
             disks: &disks,
             image: &image,
@@ -424,7 +425,8 @@ fn explore(cluster: ModelCluster, steps_max: usize) -> bool {
     let steps =
         cluster.brokers.keys().copied().flat_map(broker_steps).chain([Step::Restore, Step::Wait]);
     let steps: Vec<_> = steps.collect();
-    let (mut seen, mut is_exhausted) = (BTreeSet::from([cluster.key()]), true);
+    let mut seen = BTreeSet::from([cluster.key()]);
+    let mut is_exhausted = true;
     let mut queue = VecDeque::from([(cluster, 0)]);
     while let Some((cluster, depth)) = queue.pop_front() {
         is_exhausted &= depth < steps_max;

@@ -207,18 +207,17 @@ impl<'a> StrayPlanner<'a> {
             if !missing.is_empty() {
                 let others = missing.iter().flat_map(|partition| remaining.holders(partition));
                 let others: BTreeSet<_> = others.filter(|id| *id != self.broker()).collect();
-                let (count, empty) = (
-                    many(missing.len(), "partition"),
-                    format!("`yakt restore --topic {name} --empty`"),
-                );
-                steps.push(match others.is_empty() {
-                    true => format!("{name} still lacks {count}, whose records no broker has. Add them with {empty}."),
-                    false => format!(
+                let count = many(missing.len(), "partition");
+                let empty = format!("`yakt restore --topic {name} --empty`");
+                steps.push(if others.is_empty() {
+format!("{name} still lacks {count}, whose records no broker has. Add them with {empty}.")
+} else {
+format!(
                         "{name} still lacks {count}. Broker {} may have the records: stop it, and run this command there. \
                          To go without the records, use {empty}.",
                         listed(others)
-                    ),
-                });
+                    )
+});
             }
         }
         steps
