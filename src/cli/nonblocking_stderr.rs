@@ -3,6 +3,8 @@
 //! The reader of standard error may pause: a pager, or a container's log driver. A write blocks then, and
 //! with it a worker that Raft and all connections need. So lines go to a buffer, and a separate thread writes
 //! them. Lines that do not fit are dropped, and their number is logged when the reader continues.
+//!
+//! `tracing-appender` is not used: it limits lines, not bytes, and does not report dropped lines in the log.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::borrow::Cow;
