@@ -68,7 +68,7 @@ GROUPS = [
 
 def defaults() -> dict[str, str]:
     """The defaults of the fields of `Settings`, where they are numbers or flags."""
-    code = (SETTINGS / "mod.rs").read_text()
+    code = SETTINGS.with_suffix(".rs").read_text()
     constants = {"SEGMENT_BYTES": "100 * 1024 * 1024", "i32::MAX": str(2**31 - 1)}
     found = {}
     for name, value in FIELD.findall(code):
@@ -271,7 +271,7 @@ def section_of(path: str) -> int:
 
 
 def actions() -> str:
-    code = (REPOSITORY / "src" / "describe" / "mod.rs").read_text()
+    code = (REPOSITORY / "src" / "describe.rs").read_text()
     listed = code.split("pub const ACTIONS")[1].split("];")[0]
     return ", ".join(f"`{name}`" for name in re.findall(r'"([^"]+)"', listed))
 
