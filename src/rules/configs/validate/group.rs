@@ -97,7 +97,8 @@ fn check_assignor(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Resul
         return Ok(());
     };
     let registered = layers.broker("group.streams.assignors").unwrap_or_default();
-    if registered.split(',').any(|assignor| assignor.trim() == name) {
+    // Only its Java code knows the name of an assignor that is listed by class.
+    if registered.split(',').any(|assignor| assignor.trim() == name || assignor.contains('.')) {
         return Ok(());
     }
     Err(invalid_config(format!(

@@ -163,6 +163,7 @@ fn group_configs_are_validated() {
     // Values that the group does not set itself are not checked against the limits.
     check("file:group.consumer.min.session.timeout.ms=50000", None);
     check("streams.assignor.name=sticky errors.deadletterqueue.topic.name=dlq.a", None);
+    check("streams.assignor.name=own file:group.streams.assignors=sticky,com.example.Own", None);
     for (settings, text) in [
         ("no.such=1", "Unknown group config name: no.such"),
         ("consumer.session.timeout.ms=x", "Not a number of type INT"),
