@@ -59,7 +59,11 @@ public final class Main implements TestExecutionListener {
         });
         System.setOut(toTest);
         System.setErr(toTest);
-        Runtime.getRuntime().addShutdownHook(new Thread(YaktController::killAll));
+        // After a signal all further tests would fail, and be stored as results.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            CONSOLE.close();
+            YaktController.killAll();
+        }));
         Launcher launcher = LauncherFactory.create();
         for (String argument : arguments) {
             String[] parts = argument.split("#", 2);
