@@ -5,7 +5,6 @@
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 
-#[path = "image/shape.rs"]
 mod shape;
 
 use std::process::Command;

@@ -22,60 +22,37 @@
 //! | `closed_loop` `stats` | closed-loop load with fixed numbers of connections and requests; percentiles |
 //! | `floor` | baseline latency of the disk |
 //! | `foreground` | one thread that can be interrupted |
-//! | `shape` | images of a million partitions; shared with `benches/image.rs` |
+//! | `shape` | images of a million partitions; shared with `benches/image` |
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 
-#[path = "load/catch_up.rs"]
 mod catch_up;
-#[path = "load/chart.rs"]
 mod chart;
 #[allow(dead_code, reason = "shared with tests/differential")]
-#[path = "load/client.rs"]
 mod client;
-#[path = "load/idle_and_hostile_clients.rs"]
 mod idle_and_hostile_clients;
-#[path = "load/figures.rs"]
 mod figures;
-#[path = "load/fake_brokers.rs"]
 mod fake_brokers;
-#[path = "load/floor.rs"]
 mod floor;
-#[path = "load/foreground.rs"]
 mod foreground;
-#[path = "load/growth.rs"]
 mod growth;
-#[path = "load/tls_and_login.rs"]
 mod tls_and_login;
-#[path = "load/observer.rs"]
 mod observer;
-#[path = "load/write_docs.rs"]
 mod write_docs;
-#[path = "load/plan.rs"]
 mod plan;
-#[path = "load/ports.rs"]
 mod ports;
-#[path = "load/closed_loop.rs"]
 mod closed_loop;
-#[path = "load/process.rs"]
 mod process;
-#[path = "load/report.rs"]
 mod report;
-#[allow(dead_code, reason = "shared with benches/image.rs")]
-#[path = "image/shape.rs"]
+#[allow(dead_code, reason = "shared with benches/image")]
+#[path = "../image/shape.rs"]
 mod shape;
-#[path = "load/stages/mod.rs"]
 mod stages;
-#[path = "load/stats.rs"]
 mod stats;
 #[allow(dead_code, reason = "shared with tests/differential")]
-#[path = "load/subject.rs"]
 mod subject;
-#[path = "load/background_command.rs"]
 mod background_command;
-#[path = "load/warm_up.rs"]
 mod warm_up;
-#[path = "load/http_client.rs"]
 mod http_client;
 
 use std::process::ExitCode;
