@@ -1,11 +1,12 @@
 //! Runs commands in the background during a load. They exit on their own.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use testkit::process::Process;
 
 /// None may take longer.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -13,18 +14,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// One that has begun. Dropping it ends its process.
 pub(crate) struct BackgroundCommand {
-    process: Child,
-    /// What it prints.
-    log: PathBuf,
+    process: Process,
     started_at: Instant,
 }
 
 impl BackgroundCommand {
     /// Starts it; what it prints goes to this file.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
-        let output = File::create(log)?;
-        command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        Ok(Self { process: command.spawn()?, log: log.to_owned(), started_at: Instant::now() })
+        File::create(log)?; // truncates the output of an earlier command
+        Ok(Self { process: Process::spawn_with_log(command, log)?, started_at: Instant::now() })
     }
 
     /// Waits for these words.
@@ -44,7 +42,7 @@ impl BackgroundCommand {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let elapsed = self.started_at.elapsed();
-        if !self.process.wait()?.success() {
+        if !self.process.child.wait()?.success() {
             bail!("it failed: {}", self.output()?);
         }
         Ok(elapsed)
@@ -55,19 +53,11 @@ impl BackgroundCommand {
         if self.started_at.elapsed() > TIMEOUT {
             bail!("it does not come to an end; so far: {}", self.output()?);
         }
-        Ok(self.process.try_wait()?.is_some())
+        Ok(self.process.child.try_wait()?.is_some())
     }
 
     /// What it has printed so far.
     pub(crate) fn output(&self) -> Result<String> {
-        Ok(std::fs::read_to_string(&self.log)?)
-    }
-}
-
-impl Drop for BackgroundCommand {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        drop(self.process.kill());
-        drop(self.process.wait());
+        self.process.log()
     }
 }

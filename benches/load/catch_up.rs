@@ -9,8 +9,8 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 };
 use kafka_protocol::messages::{BrokerId, FetchSnapshotRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use testkit::client::check_error_code;
 
-use crate::client::check_error_code;
 use crate::observer::{Observer, next_batch};
 
 /// Its id among the replicas; no other observer has it.

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Request};
+use testkit::client::{Client, REQUEST_TIMEOUT, Versions};
 
-use crate::client::{Client, REQUEST_TIMEOUT, Versions};
 use crate::stats::Samples;
 
 /// Concurrency and duration of a load.

@@ -12,11 +12,10 @@ use kafka_protocol::messages::{
     AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::{Cluster, Environment, Subject};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
-
-use crate::client::{Client, check_error_code};
-use crate::subject::{Cluster, Environment, Subject};
 
 /// Between two heartbeats of a broker; the default of both.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -60,19 +59,17 @@ impl Broker {
     }
 }
 
-impl<'a> Cluster<'a> {
-    /// As [`Cluster::start`], with so many brokers that are registered, unfenced and send heartbeats.
-    pub(crate) async fn with_brokers(
-        env: &'a Environment,
-        subject: Subject,
-        nodes: usize,
-        extra: &str,
-        brokers: i32,
-    ) -> Result<(Self, FakeBrokers)> {
-        let mut cluster = Self::start(env, subject, nodes, extra).await?;
-        let fake_brokers = FakeBrokers::register(&mut cluster, 1..=brokers).await?;
-        Ok((cluster, fake_brokers))
-    }
+/// As [`Cluster::start`], with so many brokers that are registered, unfenced and send heartbeats.
+pub(crate) async fn start_with_brokers<'a>(
+    env: &'a Environment,
+    subject: Subject,
+    nodes: usize,
+    extra: &str,
+    brokers: i32,
+) -> Result<(Cluster<'a>, FakeBrokers)> {
+    let mut cluster = Cluster::start(env, subject, nodes, extra).await?;
+    let fake_brokers = FakeBrokers::register(&mut cluster, 1..=brokers).await?;
+    Ok((cluster, fake_brokers))
 }
 
 impl FakeBrokers {
@@ -219,7 +216,7 @@ fn lock(stopped: &StoppedBrokers) -> MutexGuard<'_, BTreeSet<BrokerId>> {
 
 async fn connect_to_leader(addresses: &[String]) -> Option<Client> {
     for address in addresses {
-        if crate::subject::quorum_state(address).await.is_ok() {
+        if testkit::cluster::quorum_state(address).await.is_ok() {
             return Client::connect(address).await.ok();
         }
     }

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
+use testkit::cluster::Subject;
+
 use crate::chart::{COLOURS, escape_xml};
 use crate::report::Results;
-use crate::subject::Subject;
 
 /// One figure at several sizes.
 pub(crate) struct Growth {

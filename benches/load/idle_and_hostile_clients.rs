@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
+use testkit::client::Client;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::client::Client;
 use crate::observer::{MAX_BYTES, Observer};
 
 /// Below the limit of both subjects, so that neither refuses it at sight.

@@ -9,10 +9,9 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Replic
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::quorum_state;
 use uuid::Uuid;
-
-use crate::client::{Client, check_error_code};
-use crate::subject::quorum_state;
 
 /// How long a Fetch may be parked; a broker's value.
 const MAX_WAIT_MS: i32 = 500;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
+use testkit::cluster::{Environment, Subject};
 
 use crate::process::Machine;
 use crate::report::{self, Results};
 use crate::stages::{self, Stage};
-use crate::subject::{Environment, Subject};
 use crate::write_docs;
 
 /// Measures YAKt, and Apache Kafka's controller beside it in the same run: first YAKt, then Apache

@@ -3,11 +3,12 @@
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use testkit::cluster::Subject;
+
 use crate::figures::{self, Better, Figure, TABLE};
 use crate::growth;
 use crate::process::Machine;
 use crate::stats::median;
-use crate::subject::Subject;
 
 /// Where the charts are, beside `docs/benchmarks.md`.
 pub(crate) const CHARTS: &str = "charts";

@@ -26,11 +26,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use clap::ValueEnum;
 use futures::FutureExt;
+use testkit::cluster::{Environment, Subject};
 
 use crate::floor;
 use crate::plan::Workload;
 use crate::report::Results;
-use crate::subject::{Environment, Subject};
 
 /// Brokers that are registered wherever topics are created.
 const BROKERS: i32 = 10;

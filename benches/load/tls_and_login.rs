@@ -1,9 +1,12 @@
 //! Creates certificates, keys and client settings for controllers that require TLS and authentication.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use rcgen::{CertificateParams, KeyPair};
+use testkit::client::{Connector, REQUEST_TIMEOUT, Stream};
+use yakt::ids::Endpoint;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::{listener_security, parse_properties};
 
@@ -12,7 +15,7 @@ pub(crate) struct SecuredSetup {
     /// Further lines of a controller's properties.
     pub(crate) properties: String,
     /// How clients connect and authenticate.
-    pub(crate) client_security: ConnectionSecurity,
+    pub(crate) connector: Connector,
 }
 
 impl SecuredSetup {
@@ -40,8 +43,15 @@ impl SecuredSetup {
         );
         let parsed = parse_properties(properties.as_bytes())?;
         let (listener, keys) = listener_security::of_broker(&parsed).map_err(anyhow::Error::msg)?;
-        let client_security =
-            ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
-        Ok(Self { properties, client_security })
+        let security = ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
+        let connector: Connector =
+            Arc::new(move |address| Box::pin(connect(security.clone(), address)));
+        Ok(Self { properties, connector })
     }
+}
+
+async fn connect(security: ConnectionSecurity, address: String) -> Result<Box<dyn Stream>> {
+    let (host, port) = address.rsplit_once(':').context("an address without port")?;
+    let endpoint = Endpoint { name: String::new(), host: host.to_owned(), port: port.parse()? };
+    Ok(Box::new(security.connect(&[endpoint], REQUEST_TIMEOUT).await?))
 }

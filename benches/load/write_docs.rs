@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use testkit::cluster::Subject;
 
 use crate::chart;
 use crate::figures::{self, Better, TABLE};
 use crate::growth::{self, GROWTHS};
 use crate::report::{self, CHARTS, Results};
 use crate::stages::Stage;
-use crate::subject::Subject;
 
 const BENCHMARKS: &str = "docs/benchmarks.md";
 const README: &str = "README.md";

@@ -7,11 +7,10 @@ use anyhow::{Context, Result, bail};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::quorum_state;
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use yakt::records::batch::{Batch, CutTail};
-
-use crate::client::{Client, check_error_code};
-use crate::subject::quorum_state;
 
 /// Most bytes of one answer.
 const BYTES_MAX: i32 = 1 << 20;

@@ -27,18 +27,6 @@ mod options;
 mod run;
 mod writers;
 
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/client.rs"]
-mod client;
-#[path = "../../benches/load/ports.rs"]
-mod ports;
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/process.rs"]
-mod process;
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/subject.rs"]
-mod subject;
-
 use std::process::ExitCode;
 use std::time::Instant;
 

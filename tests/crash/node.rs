@@ -3,23 +3,22 @@
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use rand::Rng;
 use rand::rngs::SmallRng;
-use rustix::process::{Pid, Signal, kill_process};
+use testkit::ports;
+use testkit::process::{Process, Signal};
 
 use crate::disk::Disk;
 use crate::options::Environment;
-use crate::ports;
 
 /// A node whose disk fails has ended within this time: a write, or a vote, comes up sooner.
 const DISK_FAILURE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After SIGTERM a node has ended within this time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A snapshot every so many bytes, so that there is always one being written, sent or purged for.
 const SNAPSHOT_BYTES: u64 = 16 * 1024;
 
@@ -32,7 +31,7 @@ pub(crate) struct QuorumConfig {
 
 impl QuorumConfig {
     pub(crate) fn new(count: usize) -> Self {
-        let addresses = || (0..count).map(|_| format!("127.0.0.1:{}", ports::allocate())).collect();
+        let addresses = || (0..count).map(|_| ports::address()).collect();
         let cluster_id = "crash-test-of-YAKt-000".to_owned();
         Self { cluster_id, kafka: addresses(), http: addresses() }
     }
@@ -78,7 +77,7 @@ pub(crate) struct Node {
     directory: PathBuf,
     /// `None` where nothing can be mounted.
     disk: Option<Disk>,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -104,16 +103,10 @@ impl Node {
     }
 
     pub(crate) fn start(&mut self, yakt: &Path, quorum: &QuorumConfig) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
-        let child = Command::new(yakt)
-            .arg("run")
-            .arg(self.directory.join("properties"))
-            .args(["--cluster-id", &quorum.cluster_id])
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn();
-        self.process = Some(child.with_context(|| yakt.display().to_string())?);
+        let mut command = Command::new(yakt);
+        command.arg("run").arg(self.directory.join("properties"));
+        command.args(["--cluster-id", &quorum.cluster_id]);
+        self.process = Some(Process::spawn_with_log(&mut command, &self.directory.join("log"))?);
         Ok(())
     }
 
@@ -123,20 +116,8 @@ impl Node {
 
     /// Returns an error with the process's last output if it exited on its own.
     pub(crate) fn ensure_alive(&mut self) -> Result<()> {
-        let Some(process) = &mut self.process else {
-            return Ok(());
-        };
-        let Some(status) = process.try_wait()? else {
-            return Ok(());
-        };
-        bail!("node {} ended with {status}: {}", self.index + 1, self.log_tail())
-    }
-
-    fn log_tail(&self) -> String {
-        let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-        let mut lines: Vec<_> = log.lines().rev().take(3).collect();
-        lines.reverse();
-        lines.join(" / ")
+        let result = self.process.as_mut().map_or(Ok(()), Process::ensure_alive);
+        result.with_context(|| format!("node {}", self.index + 1))
     }
 
     /// Ends it.
@@ -144,20 +125,20 @@ impl Node {
         match fault {
             Fault::Kill => self.kill(),
             Fault::Stop => {
-                let pid = Pid::from_child(self.process.as_ref().context("it does not run")?);
-                kill_process(pid, Signal::TERM)?;
-                let status = self.wait_for_exit(STOP_TIMEOUT).await?;
+                self.process.as_ref().context("it does not run")?.signal(Signal::TERM)?;
                 // The process may not have installed its SIGTERM handler yet.
-                let killed_before_handler = status.signal() == Some(Signal::TERM.as_raw());
-                self.check_exit(status, killed_before_handler || status.code() == Some(0))?;
+                let is_expected = |status: ExitStatus| {
+                    status.signal() == Some(Signal::TERM.as_raw()) || status.code() == Some(0)
+                };
+                self.expect_exit(STOP_TIMEOUT, is_expected).await?;
             }
             Fault::PowerLoss | Fault::DiskFails => {
                 if let Some(disk) = &mut self.disk {
                     disk.cut_power(random.random())?;
                 }
                 if fault == Fault::DiskFails && self.disk.is_some() {
-                    let status = self.wait_for_exit(DISK_FAILURE_TIMEOUT).await?;
-                    self.check_exit(status, status.code() == Some(1))?;
+                    self.expect_exit(DISK_FAILURE_TIMEOUT, |status| status.code() == Some(1))
+                        .await?;
                 } else {
                     // It goes on for a moment, on a disk that gives nothing but errors.
                     let delay = Duration::from_millis(random.random_range(0..20));
@@ -179,34 +160,21 @@ impl Node {
     }
 
     fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // It may have ended by itself.
-            drop(process.kill());
-            drop(process.wait());
-        }
-    }
-
-    /// Waits until the process has ended by itself: how.
-    async fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
-        let process = self.process.as_mut().context("it does not run")?;
-        let start = Instant::now();
-        let status = loop {
-            if let Some(status) = process.try_wait()? {
-                break status;
-            }
-            if start.elapsed() > timeout {
-                bail!("node {} does not end: {}", self.index + 1, self.log_tail());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        };
         self.process = None;
-        Ok(status)
     }
 
-    fn check_exit(&self, status: ExitStatus, is_expected: bool) -> Result<()> {
-        if !is_expected {
-            bail!("node {} ended with {status}: {}", self.index + 1, self.log_tail());
-        }
+    /// Waits until the process has exited by itself, and checks its status.
+    async fn expect_exit(
+        &mut self,
+        timeout: Duration,
+        is_expected: impl FnOnce(ExitStatus) -> bool,
+    ) -> Result<()> {
+        let id = self.index + 1;
+        let process = self.process.as_mut().context("it does not run")?;
+        let status = process.wait_for_exit(timeout).await.with_context(|| format!("node {id}"))?;
+        let log_tail = process.log_tail();
+        self.process = None;
+        ensure!(is_expected(status), "node {id} ended with {status}: {log_tail}");
         Ok(())
     }
 

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use testkit::cluster::quorum_state;
 
 use crate::log::Log;
 use crate::node::{Fault, Node, QuorumConfig};
 use crate::options::Environment;
-use crate::subject::quorum_state;
 use crate::writers::{Clients, compare, lock};
 
 /// A cluster that has no leader after this is a finding.

@@ -15,13 +15,12 @@ use kafka_protocol::messages::{
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use testkit::client::Client;
+use testkit::http;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::client::Client;
 use crate::node::QuorumConfig;
 
 /// Clients that write at the same time.
@@ -261,22 +260,10 @@ impl Worker {
     }
 }
 
-/// Asks over HTTP; the status of the answer.
+/// Sends a POST request; returns the status of the response.
 async fn post(address: &str, path: &str, body: &str) -> Result<u16> {
-    let request = async {
-        let mut stream = TcpStream::connect(address).await?;
-        let head = format!(
-            "POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-            body.len()
-        );
-        stream.write_all((head + body).as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        let status = response.split(' ').nth(1).and_then(|code| code.parse().ok());
-        status.context("no answer")
-    };
-    timeout(REQUEST_TIMEOUT, request).await?
+    let request = http::send(address, "POST", path, &[("Content-Type", "application/json")], body);
+    Ok(timeout(REQUEST_TIMEOUT, request).await??.status)
 }
 
 /// Compares the topics on this node with the acknowledged writes.

@@ -9,10 +9,10 @@ use kafka_protocol::messages::{
     DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
+use testkit::client::Client;
 use yakt::ids::ApiKey;
 
 use super::tree::Node;
-use crate::client::Client;
 
 /// Time limit for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -40,23 +40,10 @@ mod snapshots;
 mod tables;
 mod tree;
 
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/client.rs"]
-mod client;
-#[path = "../../benches/load/foreground.rs"]
-mod foreground;
-#[path = "../../benches/load/ports.rs"]
-mod ports;
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/process.rs"]
-mod process;
-#[allow(dead_code, reason = "shared with benches/load")]
-#[path = "../../benches/load/subject.rs"]
-mod subject;
-
 use std::process::ExitCode;
 
 use clap::Parser;
+use testkit::foreground;
 
 fn main() -> ExitCode {
     match foreground::run(options::Plan::parse().execute()) {

@@ -5,11 +5,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
+use testkit::cluster::Environment;
 
 use super::coverage::Coverage;
 use super::known_differences::KnownDifferences;
 use super::{run, tables};
-use crate::subject::Environment;
 
 /// Sends the same admin requests to YAKt and to Apache Kafka's controller, and compares.
 #[derive(Parser)]

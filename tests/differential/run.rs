@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use kafka_protocol::messages::BrokerId;
+use testkit::cluster::{Environment, Subject};
 use yakt::ids::ApiKey;
 use yakt::records::Record;
 
@@ -15,7 +16,6 @@ use super::options::{Findings, Plan};
 use super::side::{Outcome, Side};
 use super::tree::Node;
 use super::{print_results, random_placement, snapshots};
-use crate::subject::{Environment, Subject};
 
 /// Nothing may happen by itself while requests are compared: no session ends, no idle record is
 /// written, no leadership is balanced.

@@ -7,14 +7,14 @@ use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use yakt::image::Image;
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
 
 use super::encoded_request::{EncodedRequest, Reply};
-use crate::client::{Client, check_error_code};
-use crate::subject::{Cluster, Environment, Subject, quorum_state};
 
 /// Most bytes of the log in one answer.
 const FETCH_BYTES_MAX: i32 = 16 * 1024 * 1024;

@@ -10,15 +10,15 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, TopicName};
 use serde_json::json;
+use testkit::node::{CLUSTER, Node};
 
-use crate::cli::{directory, stdout_of, yakt};
+use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
 use crate::ports;
-use crate::process::{CLUSTER, Node, YAKT};
 use crate::requests::{self, TOPIC};
 
 /// A node on fixed ports with the brokers 101, 102 and 103, and the address of its HTTP listener.
 pub(super) fn start(root: &Path, rack: &str) -> (Node, String) {
-    let [kafka, http] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::allocate()));
+    let [kafka, http] = [(); 2].map(|()| ports::address());
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{kafka}\n\
          controller.quorum.bootstrap.servers={kafka}\nyakt.http.listeners=http://{http}\n\
@@ -199,8 +199,8 @@ fn tail_without_http_warns_about_omissions() {
     let directory = directory();
     let root = directory.path();
     // The node does not name an HTTP port that the system has chosen.
-    let kafka = format!("127.0.0.1:{}", ports::allocate());
-    let node = Node::start(
+    let kafka = ports::address();
+    let node = start_standalone(
         root,
         "info",
         &format!("listeners=CONTROLLER://{kafka}\ncontroller.quorum.bootstrap.servers={kafka}"),

@@ -8,10 +8,10 @@ use kafka_protocol::messages::DeleteAclsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use serde_json::Value;
+use testkit::node::Node;
 
-use crate::cli::{self, directory, stdout_of, yakt};
+use crate::binary::{YAKT, directory, start_node, start_standalone, stdout_of, yakt};
 use crate::ports;
-use crate::process::{Node, YAKT};
 use crate::requests::{self, ALLOW, READ, TOPIC};
 use crate::service_manager::write_sasl_configs;
 
@@ -120,7 +120,7 @@ fn deleted_topic_is_restored_from_older_backup() {
 
 /// A node with a broker that has no listener, and so no records.
 fn node_with_broker(root: &Path, extra_config: &str) -> Node {
-    let node = Node::start(root, "info", extra_config);
+    let node = start_standalone(root, "info", extra_config);
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
     assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
     node
@@ -217,7 +217,7 @@ fn topic_is_restored_from_history_before_snapshots() {
 #[test]
 fn restore_is_refused_while_broker_has_records() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord",
         "fields":{"brokerId":1,"brokerHost":"127.0.0.1","brokerPort":9092}}"#;
     assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
@@ -305,7 +305,7 @@ fn running_cluster_is_backed_up_and_restored() {
 
     // The only controller loses its disk.
     fs::remove_dir_all(root.path().join("data")).unwrap();
-    let address = format!("127.0.0.1:{}", ports::allocate());
+    let address = ports::address();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
@@ -324,13 +324,13 @@ fn running_cluster_is_backed_up_and_restored() {
 
     let other = directory();
     write_sasl_configs(other.path());
-    let address = format!("127.0.0.1:{}", ports::allocate());
+    let address = ports::address();
     let overrides = [
         format!("listeners=CONTROLLER://{address}"),
         format!("controller.quorum.voters=1@{address}"),
     ];
     let args = ["run", "node.properties", "--override", &overrides[0], "--override", &overrides[1]];
-    let node = cli::Node::start(other.path(), &args);
+    let node = start_node(other.path(), &args);
     node.wait_until_ready();
     let login = other.path().join("node.properties");
     let login_args =

@@ -40,10 +40,11 @@ use kafka_protocol::messages::{
     FetchResponse, FetchSnapshotRequest, TopicName, UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use testkit::node::{CLUSTER, Node, framed};
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID, Uuid};
 
-use super::process::{CLUSTER, Node, framed};
 use super::requests::{self, directory_of};
+use crate::binary::start_standalone;
 
 const NODE: i32 = 3000;
 /// A broker whose registration is rejected.
@@ -66,7 +67,7 @@ impl Fixture {
         // A slow machine causes unrelated warnings about slow votes and controller pauses.
         let log_level =
             "info,openraft=error,yakt::quorum=error,yakt::controller::quorum_controller=error";
-        let node = Node::start(directory, log_level, "");
+        let node = start_standalone(directory, log_level, "");
         let registered = node.request(&registration(HEALTHY_BROKER), 4);
         assert_eq!(registered.error_code, 0);
         let stale = node.request(&fetch(0, 0), 17);

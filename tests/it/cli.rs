@@ -1,112 +1,13 @@
 //! Tests the command line: its output and exit status.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-/// The binary, in a directory of its own and with an environment that sets nothing.
-pub(super) fn yakt(directory: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_yakt"));
-    command.args(args).current_dir(directory).env_clear().stdin(Stdio::null());
-    command
-}
+use testkit::node::Node;
+use testkit::process::Signal;
 
-pub(super) fn directory() -> tempfile::TempDir {
-    tempfile::tempdir().expect("a directory")
-}
-
-/// Runs to the end; must fail with status 1 and this sentence alone on standard error.
-#[track_caller]
-pub(super) fn assert_refused(directory: &Path, args: &[&str], expected: &str) {
-    let output = yakt(directory, args).output().expect("yakt runs");
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let stderr = String::from_utf8(output.stderr).expect("text");
-    let path = format!("{}/", directory.display());
-    assert_eq!(stderr.replace(&path, "").trim_end(), format!("yakt: {expected}"));
-    assert_eq!(stderr.lines().count(), 1, "{stderr}");
-}
-
-#[track_caller]
-pub(super) fn stdout_of(output: Output) -> String {
-    assert_eq!(output.status.code(), Some(0), "{output:?}");
-    String::from_utf8(output.stdout).expect("text")
-}
-
-/// A node that is up. It is ended when this is dropped.
-pub(super) struct Node {
-    pub(super) process: Child,
-    banner: Vec<String>,
-}
-
-impl Node {
-    pub(super) fn start(directory: &Path, args: &[&str]) -> Self {
-        Self::from_command(yakt(directory, args))
-    }
-
-    pub(super) fn from_command(mut command: Command) -> Self {
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut node = Self { process: command.spawn().expect("yakt starts"), banner: Vec::new() };
-        let lines = BufReader::new(node.process.stdout.take().expect("piped")).lines();
-        for line in lines {
-            node.banner.push(line.expect("text"));
-            if node.banner.last().is_some_and(|line| line.contains("kafka-storage.sh format")) {
-                return node;
-            }
-        }
-        let mut stderr = String::new();
-        node.process.stderr.as_mut().expect("piped").read_to_string(&mut stderr).expect("text");
-        panic!("it did not come up: {stderr}");
-    }
-
-    /// The text after this word of the banner.
-    pub(super) fn banner_value(&self, prefix: &str) -> &str {
-        let line = self.banner.iter().find_map(|line| line.trim().strip_prefix(prefix));
-        line.unwrap_or_else(|| panic!("no {prefix} in {:?}", self.banner)).trim()
-    }
-
-    /// Waits until the node is a caught-up member of a live quorum.
-    #[expect(clippy::disallowed_methods, reason = "another process tells us only when asked")]
-    pub(super) fn wait_until_ready(&self) {
-        for _ in 0..1_200 {
-            let mut stream =
-                TcpStream::connect(self.banner_value("HTTP")).expect("the listener is up");
-            let request = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-            stream.write_all(request).expect("sent");
-            let mut response = String::new();
-            stream.read_to_string(&mut response).expect("answered");
-            if response.starts_with("HTTP/1.1 200") {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        panic!("it does not become ready");
-    }
-
-    /// Sends the signal and gives back the status.
-    pub(super) fn stop(mut self, signal: &str) -> Option<i32> {
-        let pid = self.process.id().to_string();
-        Command::new("kill").args(["-s", signal, &pid]).status().expect("kill runs");
-        self.process.wait().expect("it ends").code()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.process.kill().ok(); // it may have ended
-        self.process.wait().ok();
-    }
-}
-
-/// A properties file for one node on ports that the system chooses.
-pub(super) fn properties(directory: &Path, extra_config: &str) {
-    let text = format!(
-        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\n\
-         yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{extra_config}\n"
-    );
-    std::fs::write(directory.join("node.properties"), text).expect("written");
-}
+use crate::binary::{assert_refused, directory, properties, start_node, stdout_of, yakt};
 
 #[test]
 fn first_start_prepares_a_broker() {
@@ -116,7 +17,7 @@ fn first_start_prepares_a_broker() {
     std::fs::write(&existing_file, "node.id=7").unwrap();
     let args = "run --override listeners=CONTROLLER://127.0.0.1:0 \
                 --override yakt.http.listeners=http://127.0.0.1:0";
-    let node = Node::start(&root, &args.split(' ').collect::<Vec<_>>());
+    let node = start_node(&root, &args.split(' ').collect::<Vec<_>>());
     assert_eq!(node.banner_value("Console"), format!("http://{}/", node.banner_value("HTTP")));
     let file = root.join("yakt-broker/broker.properties");
     assert!(
@@ -131,7 +32,7 @@ fn first_start_prepares_a_broker() {
 fn node_starts_prints_addresses_and_stops() {
     let directory = directory();
     properties(directory.path(), "");
-    let node = Node::start(directory.path(), &["run", "node.properties"]);
+    let node = start_node(directory.path(), &["run", "node.properties"]);
     let kafka = node.banner_value("Kafka").to_owned();
     assert!(kafka.starts_with("127.0.0.1:") && !kafka.ends_with(":0"), "{kafka}");
     assert!(
@@ -148,12 +49,12 @@ fn node_starts_prints_addresses_and_stops() {
         "{stderr}"
     );
     assert_eq!(second.status.code(), Some(1));
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
 
     let restarted =
-        Node::start(directory.path(), &["run", "node.properties", "--cluster-id", &cluster]);
+        start_node(directory.path(), &["run", "node.properties", "--cluster-id", &cluster]);
     assert!(restarted.banner[0].contains(&cluster), "{:?}", restarted.banner);
-    assert_eq!(restarted.stop("INT"), Some(0));
+    assert_eq!(restarted.stop_with(Signal::INT), Some(0));
     assert_refused(
         directory.path(),
         &["run", "node.properties", "--cluster-id", "other"],
@@ -209,12 +110,12 @@ fn unread_stderr_does_not_block_node() {
         stream.read_exact(&mut response).expect("answered, though nobody reads the log");
         assert_eq!(response[4..], [0, 0, 0, 7]);
     }
-    let mut log = node.process.stderr.take().expect("piped");
+    let mut log = node.process.child.stderr.take().expect("piped");
     let reader = std::thread::spawn(move || {
         let mut log_text = String::new();
         log.read_to_string(&mut log_text).map(|_| log_text)
     });
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     let log_text = reader.join().expect("no panic").expect("text");
     assert!(log_text.len() > 1 << 16, "a pipe holds {} bytes", log_text.len());
     let lines = log_text.lines().filter(|line| line.contains("connection closed"));
@@ -277,7 +178,7 @@ fn environment_sets_cluster_id() {
     };
     let node = Node::from_command(run("from-the-environment", &[]));
     assert_eq!(node.banner_value("YAKt node 1 of cluster"), "from-the-environment is up.");
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     for (cluster_id, args, expected_id) in
         [("other", &[][..], "other"), ("from-the-environment", &["--cluster-id=own"], "own")]
     {
@@ -309,7 +210,7 @@ fn help_lists_commands_and_keys() {
 fn node_disables_huge_pages() {
     let directory = directory();
     properties(directory.path(), "");
-    let node = Node::start(directory.path(), &["run", "node.properties"]);
+    let node = start_node(directory.path(), &["run", "node.properties"]);
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id()));
     let status = status.expect("it runs");
     assert!(status.contains("THP_enabled:\t0"), "{status}");
@@ -319,9 +220,9 @@ fn node_disables_huge_pages() {
 fn directory_with_log_is_not_formatted() {
     let directory = directory();
     properties(directory.path(), "");
-    let node = Node::start(directory.path(), &["run", "node.properties"]);
+    let node = start_node(directory.path(), &["run", "node.properties"]);
     node.wait_until_ready();
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     let meta = directory.path().join("data/meta.properties");
     std::fs::remove_file(&meta).expect("it is there");
     let format = ["format", "-t", "other", "-c", "node.properties", "--standalone"];
@@ -338,7 +239,7 @@ fn directory_with_log_is_not_formatted() {
     let (lines, _) = lines.split_once(" and cluster.id=").expect("they end with the cluster");
     let text = format!("{}\ncluster.id=other\n", lines.replace(", ", "\n"));
     std::fs::write(&meta, text).expect("written");
-    let node = Node::start(directory.path(), &["run", "node.properties"]);
+    let node = start_node(directory.path(), &["run", "node.properties"]);
     assert_eq!(node.banner_value("YAKt node 1 of cluster"), "other is up.");
     node.wait_until_ready();
 }
@@ -348,9 +249,9 @@ fn accept_loss_restarts_controller_without_quorum_state() {
     let directory = directory();
     properties(directory.path(), "");
     let start = || {
-        let node = Node::start(directory.path(), &["run", "node.properties"]);
+        let node = start_node(directory.path(), &["run", "node.properties"]);
         node.wait_until_ready();
-        assert_eq!(node.stop("TERM"), Some(0));
+        assert_eq!(node.stop_with(Signal::TERM), Some(0));
     };
     start();
     std::fs::remove_file(directory.path().join("data/quorum-state")).expect("it is there");
@@ -375,9 +276,9 @@ fn stopped_node_exports_log_and_snapshot() {
         &["export", "--log", "-c", "node.properties", "-o", "out"],
         "data is not formatted for node 1",
     );
-    let node = Node::start(directory.path(), &["run", "node.properties"]);
+    let node = start_node(directory.path(), &["run", "node.properties"]);
     node.wait_until_ready();
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     let log = stdout_of(export("--log").expect("yakt runs"));
     assert_eq!(log, "out/00000000000000000000.log\n");
     let snapshot = stdout_of(export("--snapshot").expect("yakt runs"));

@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
+use testkit::node::Node;
 use yakt::api::yakt_only::{YaktRequest, YaktResponse};
 use yakt::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
 };
 use yakt::rules::Caller;
 
-use crate::process::{self, Node, YAKT};
+use crate::binary::{YAKT, start_standalone};
 use crate::requests;
 
 const CLUSTER: (i8, &str) = (4, "kafka-cluster");
@@ -36,7 +37,7 @@ fn login(user: &str) -> String {
 
 /// A controller on which the test is a super user, and the address of its listener for [`USERS`].
 fn start(directory: &Path) -> (Node, String) {
-    let [voter, address] = [(); 2].map(|()| format!("127.0.0.1:{}", crate::ports::allocate()));
+    let [voter, address] = [(); 2].map(|()| crate::ports::address());
     let passwords = USERS.map(|(user, _)| format!(" user_{user}=\"test\"")).concat();
     let keys = format!(
         "listeners=CONTROLLER://{voter},ADMIN://{address}\ncontroller.quorum.voters=3000@{voter}\n\
@@ -48,7 +49,7 @@ fn start(directory: &Path) -> (Node, String) {
          super.users=User:ANONYMOUS",
         login("controller")
     );
-    let node = Node::start(directory, "info", &keys);
+    let node = start_standalone(directory, "info", &keys);
     for (user, operations) in USERS {
         let file = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={};\n",
@@ -125,8 +126,9 @@ fn audit_trail_names_the_user_of_a_command() {
 fn requests_of_http_routes_are_refused_as_commands() {
     let directory = tempfile::tempdir().unwrap();
     let keys = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
-    let node = Node::start(directory.path(), "info", keys);
-    let body = put_change(process::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
+    let node = start_standalone(directory.path(), "info", keys);
+    let body =
+        put_change(testkit::node::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
     let header = [CHANGE_KEY, COMMAND_VERSION, 0, 1, -1].map(i16::to_be_bytes).concat();
     let response = node.send([&header[..], &body].concat().into()).slice(4..);
     let refusal = YaktResponse::of(take_done(response).unwrap().1).unwrap_err();

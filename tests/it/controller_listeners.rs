@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use kafka_protocol::messages::DescribeClusterRequest;
+use testkit::node::{CLUSTER, Node, body, framed};
 
-use crate::process::{CLUSTER, Node, YAKT, body, framed};
+use crate::binary::{YAKT, start_standalone};
 use crate::{ports, requests};
 
 const BROKER_RESOURCE: i8 = 4;
@@ -34,7 +35,7 @@ fn client_of_the_second_listener_gets_its_port() {
         "controller.quorum.voters=3000@localhost:{first}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
          listeners=CONTROLLER://127.0.0.1:{first},ADMIN://127.0.0.1:{second}"
     );
-    let node = Node::start(directory.path(), "info", &keys);
+    let node = start_standalone(directory.path(), "info", &keys);
     node.wait_for("/v1/audit", "controller.register");
     let request = framed(&DescribeClusterRequest::default().with_endpoint_type(2), 1);
     for port in [first, second] {
@@ -48,7 +49,7 @@ fn client_of_the_second_listener_gets_its_port() {
 /// Sets a dynamic limit of 5. Returns which of 10 new connections are served once it applies.
 fn served_connections(key: &str) -> [bool; 10] {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(directory.path(), "info", "");
+    let node = start_standalone(directory.path(), "info", "");
     for (key, value) in [(key, "5"), ("num.io.threads", "9")] {
         let request = requests::set_config(BROKER_RESOURCE, "3000", key, value);
         assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
@@ -78,7 +79,7 @@ fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
 #[test]
 fn first_request_of_a_new_cluster_has_an_address_in_the_audit_trail() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(directory.path(), "info", "");
+    let node = start_standalone(directory.path(), "info", "");
     node.request(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
     let entries = node.json("/v1/audit?principal=User:ANONYMOUS").to_string();
     assert!(entries.contains("alice") && !entries.contains("\"host\":null"), "{entries}");
@@ -91,7 +92,7 @@ fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
         ["AAAAAAAAAAAAAAAAAAABAQ", "AAAAAAAAAAAAAAAAAAABAg", "AAAAAAAAAAAAAAAAAAABAw"];
     const REPLACEMENT: &str = "AAAAAAAAAAAAAAAAAAABBA";
     let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", ports::allocate()));
+    let addresses = [(); 3].map(|()| ports::address());
     let voters: [_; 3] = std::array::from_fn(|index| {
         format!("{index}@{}:{}", addresses[index], DIRECTORY_IDS[index])
     });

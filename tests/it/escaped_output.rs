@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::audit_trail::{run, start};
-use crate::cli::{directory, stdout_of};
+use crate::binary::{directory, stdout_of};
 use crate::requests::{self, ALLOW, TOPIC};
 
 /// Clears the screen, reverses the text, and begins a line of its own.

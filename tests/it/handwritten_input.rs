@@ -6,7 +6,10 @@ mod over_http;
 
 use std::path::Path;
 
-use super::cli::{Node, assert_refused, directory, stdout_of, yakt};
+use testkit::node::Node;
+use testkit::process::Signal;
+
+use crate::binary::{assert_refused, directory, start_node, stdout_of, yakt};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 /// A controller that can be alone, on ports that the system chooses.
@@ -124,7 +127,7 @@ fn bitnami_environment_is_accepted() {
 fn log_dir_is_split_at_commas() {
     let directory = directory();
     write(directory.path(), "controller.properties", format!("{STANDALONE}log.dir=one,two\n"));
-    let node = Node::start(directory.path(), &["run", "controller.properties"]);
+    let node = start_node(directory.path(), &["run", "controller.properties"]);
     assert_eq!(node.banner_value("Data"), "one");
     assert!(directory.path().join("two/meta.properties").exists());
     assert!(!directory.path().join("one,two").exists());
@@ -180,7 +183,7 @@ fn cluster_id_ignores_trailing_newline() {
         command.env("CLUSTER_ID", id);
         let node = Node::from_command(command);
         assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
-        assert_eq!(node.stop("TERM"), Some(0));
+        assert_eq!(node.stop_with(Signal::TERM), Some(0));
     };
     start(&format!("{CLUSTER}\r\n"));
     start(CLUSTER);
@@ -191,7 +194,7 @@ fn cluster_id_ignores_trailing_newline() {
     for id in [CLUSTER, &format!("{CLUSTER}\n")] {
         let mut command = yakt(directory.path(), &["run", "controller.properties"]);
         command.env("CLUSTER_ID", id);
-        assert_eq!(Node::from_command(command).stop("TERM"), Some(0));
+        assert_eq!(Node::from_command(command).stop_with(Signal::TERM), Some(0));
     }
 }
 
@@ -201,7 +204,7 @@ fn utf16_properties_file_is_accepted() {
     let text = format!("\u{feff}# für die Küche\r\n{}", STANDALONE.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     write(directory.path(), "controller.properties", utf_16);
-    let node = Node::start(directory.path(), &["run", "controller.properties"]);
+    let node = start_node(directory.path(), &["run", "controller.properties"]);
     assert!(node.banner_value("YAKt node 1 of cluster").ends_with("is up."));
 }
 
@@ -245,9 +248,9 @@ fn config_file_is_option_or_argument() {
     assert!(stdout_of(formatted).contains("yakt-data"));
     assert!(stdout_of(run(&["info", "controller.properties"])).contains(CLUSTER));
     for option in ["-c", "--config"] {
-        let node = Node::start(directory.path(), &["run", option, "controller.properties"]);
+        let node = start_node(directory.path(), &["run", option, "controller.properties"]);
         assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
-        assert_eq!(node.stop("TERM"), Some(0));
+        assert_eq!(node.stop_with(Signal::TERM), Some(0));
     }
     let output = run(&["controller.properties"]);
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
+use testkit::node::{Node, three_voters};
 use yakt::ids::Uuid;
 
-use crate::cli::{directory, yakt};
-use crate::process::{Node, YAKT, three_voters};
+use crate::binary::{YAKT, directory, start_standalone, yakt};
 use crate::requests;
 
 /// Waits until every interface of this node shows these problems and no others. The web console shows `/v1/health`.
@@ -63,7 +63,7 @@ fn all_nodes_report_offline_controller() {
 #[test]
 fn refused_broker_is_reported_as_problem() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     let registration = requests::registration(1, "another-cluster", Uuid::from_u128(7));
     assert_ne!(node.request(&registration, 4).error_code, 0);
     assert_problems_reported(&node, &["refused_brokers"]);

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use kafka_protocol::messages::DescribeAclsRequest;
+use testkit::node::{CLUSTER, Node};
 
-use super::cli::{self, directory, stdout_of, yakt};
 use super::ports;
-use super::process::{CLUSTER, Node, YAKT};
+use crate::binary::{YAKT, directory, stdout_of, yakt};
 
 const AUTHORIZER: &str = "process.roles=controller\ncontroller.listener.names=CONTROLLER\n\
      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
@@ -155,7 +155,7 @@ fn jaas_file_from_kafka_opts_is_used() {
         command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf");
         command
     };
-    let node = cli::Node::from_command(with_file(&["run", "node.properties"]));
+    let node = Node::from_command(with_file(&["run", "node.properties"]));
     node.wait_until_ready();
     let kafka = node.banner_value("Kafka");
     for login in ["client.properties", "node.properties"] {

@@ -5,6 +5,7 @@
 mod audit_trail;
 mod backup;
 mod bad_brokers;
+mod binary;
 mod cli;
 mod command_permissions;
 mod controller_listeners;
@@ -23,10 +24,7 @@ mod maintenance;
 mod manual;
 mod model;
 mod old_paths;
-#[path = "../../benches/load/ports.rs"]
-mod ports;
 mod policy;
-mod process;
 mod quorum;
 mod recover;
 mod released;
@@ -47,6 +45,7 @@ mod partition_transitions;
 mod handwritten_input;
 mod wire;
 
+use testkit::ports;
 use yakt::format::initial_feature_levels::InitialFeatureLevels;
 use yakt::records::Record;
 

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use testkit::node::{Node, three_voters};
 
-use crate::cli::{directory, stdout_of, yakt};
-use crate::process::{Node, YAKT, three_voters};
+use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
 use crate::requests;
 
 const BROKER_RESOURCE: i8 = 4;
@@ -59,7 +59,7 @@ fn run(root: &Path, node: &Node, line: &str) -> (i32, String) {
 #[test]
 fn commands_check_demote_and_cancel() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     populate(&node);
     let run = |line| run(root.path(), &node, line);
     assert_eq!(run("can-stop 101"), (0, "Yes: broker 101 can be stopped.\n".to_owned()));
@@ -110,7 +110,7 @@ fn commands_check_demote_and_cancel() {
 #[test]
 fn only_one_concurrent_demotion_succeeds() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     populate(&node);
     for (path, status) in [
         ("101/demote?if_can_stop=true&dry_run=true", 200),
@@ -171,7 +171,7 @@ fn demotion_survives_failover_and_can_stop_protects_majority() {
 #[test]
 fn demotion_is_recovered_but_not_restored() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     populate(&node);
     let command = |args: &[&str]| stdout_of(yakt(root.path(), args).output().unwrap());
     command(&["demote", "101", node.kafka(), "--yes", "--wait"]);
@@ -186,7 +186,7 @@ fn demotion_is_recovered_but_not_restored() {
     let recover = ["recover", "-c", "node.properties", "--from", "kept"];
     let plan = command(&recover);
     command(&[&recover[..], &["--confirm", plan.split_whitespace().next_back().unwrap()]].concat());
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([101]));
 }
 

@@ -6,9 +6,10 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Stdio;
 
+use testkit::node::{CLUSTER, Node};
+
 use crate::backup::create_topic;
-use crate::cli::{assert_refused, directory, stdout_of, yakt};
-use crate::process::{CLUSTER, Node, YAKT};
+use crate::binary::{YAKT, assert_refused, directory, stdout_of, yakt};
 
 const SEGMENT: &str = "data/__cluster_metadata-0/00000000000000000000.log";
 

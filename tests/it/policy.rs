@@ -5,14 +5,14 @@ use std::path::Path;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde_json::{Value, json};
+use testkit::node::{CLUSTER, Node, three_voters};
 use yakt::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
 use yakt::controller::forwarded_request_codec::{CHANGE_KEY, put_change, take_done};
 use yakt::rules::Caller;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 
-use crate::cli::{directory, stdout_of, yakt};
-use crate::process::{CLUSTER, Node, YAKT, three_voters};
+use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
 use crate::requests::{self, ALLOW, TOPIC};
 
 const RULES: &str = "all.replication.factor=2..\nprod.topics=prod[.].*\nprod.protect=true\n";
@@ -39,7 +39,7 @@ fn register_brokers(node: &Node) {
 }
 
 fn start(root: &Path, extra_config: &str) -> Node {
-    let node = Node::start(root, "info", extra_config);
+    let node = start_standalone(root, "info", extra_config);
     register_brokers(&node);
     node
 }
@@ -224,7 +224,7 @@ fn policy_change_needs_alter_and_alter_configs() {
     const CLUSTER_RESOURCE: (i8, &str) = (4, "kafka-cluster");
     let (alter, alter_configs) = (7, 11);
     let root = directory();
-    let node = Node::start(
+    let node = start_standalone(
         root.path(),
         "info",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS",
@@ -325,7 +325,7 @@ fn rules_are_restored_from_backup() {
     };
     let plan = recover(&[]);
     recover(&["--confirm", plan.split_whitespace().next_back().unwrap()]);
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     assert_eq!(node.json("/v1/policy"), before);
     assert_eq!(delete(&node, "named"), POLICY_VIOLATION);
 }

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
+use testkit::node::{CLUSTER, Node};
 use yakt::admin::log_files::kafka_quorum_state;
 use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::records::batch::{Batch, CutTail};
 
 use crate::bad_brokers::registration;
-use crate::cli::{assert_refused, directory, stdout_of, yakt};
+use crate::binary::{YAKT, assert_refused, directory, start_standalone, stdout_of, yakt};
 use crate::ports;
-use crate::process::{CLUSTER, Node, YAKT};
 
 const RECOVER: [&str; 3] = ["recover", "-c", "node.properties"];
 const RECOVER_FROM_BROKER: [&str; 5] = ["recover", "-c", "node.properties", "--from", "broker"];
@@ -32,7 +32,7 @@ fn export_log(root: &Path, to: &str) -> Vec<Batch> {
 
 /// The lines of a quorum of one at a port that stays.
 pub(crate) fn standalone_config() -> String {
-    let address = format!("127.0.0.1:{}", ports::allocate());
+    let address = ports::address();
     format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
@@ -100,7 +100,7 @@ fn controller_recovers_from_broker_log() {
 fn unusable_copies_are_reported() {
     let root = directory();
     let root = root.path();
-    Node::start(root, "info", "").stop();
+    start_standalone(root, "info", "").stop();
     export_log(root, LOG);
     let write_meta = |cluster: &str| {
         let meta = MetaProperties::new(cluster.to_owned(), BrokerId(1), Uuid::from_u128(1));

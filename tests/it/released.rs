@@ -11,10 +11,10 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::node::Node;
 
-use super::cli::{stdout_of, yakt};
 use super::ports;
-use super::process::{Node, YAKT};
+use crate::binary::{YAKT, stdout_of, yakt};
 
 /// Brokers of long ago stay as they were left.
 const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=86400000";

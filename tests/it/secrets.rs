@@ -5,10 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, RenewDelegationTokenRequest};
+use testkit::node::Node;
 use yakt::rules::derive_scram_keys::ScramHash;
 
-use super::process::Node;
 use super::requests;
+use crate::binary::start_standalone;
 
 const SECRET_KEY: &str = "the-secret-key-of-tokens";
 const SALT: &str = "the-salt-of-alice";
@@ -19,7 +20,7 @@ const KEYSTORE_PASSWORD: &str = "the-password-of-a-keystore";
 fn no_secret_is_logged_or_reported() {
     let directory = tempfile::tempdir().unwrap();
     let key = format!("delegation.token.secret.key={SECRET_KEY}");
-    let node = Node::start(directory.path(), "trace", &key);
+    let node = start_standalone(directory.path(), "trace", &key);
     let (salt, salted) = (SALT.as_bytes().to_vec(), SALTED_PASSWORD.as_bytes());
     let credential = ScramHash::Sha256.credential("alice", salt, salted, 4096);
     let hmac = write_secrets(&node);
@@ -41,7 +42,8 @@ fn no_secret_is_logged_or_reported() {
     assert!(node.get(&snapshot).contains(KEYSTORE_PASSWORD));
     let mut log = node.stop();
     assert!(log.contains("DEBUG"), "everything is logged");
-    let node = Node::start(directory.path(), "trace", &format!("{key}\nyakt.http.writes=false"));
+    let node =
+        start_standalone(directory.path(), "trace", &format!("{key}\nyakt.http.writes=false"));
     let refused = node.http("GET", &snapshot, "");
     assert!(refused.starts_with("HTTP/1.1 403"), "{refused}");
     responses.push_str(&refused);

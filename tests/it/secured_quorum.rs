@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
+use testkit::node::{Node, three_voters};
 
-use super::process::{Node, YAKT, three_voters};
+use crate::binary::YAKT;
 
 /// Whose certificates there are.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -132,7 +133,8 @@ fn assert_quorum_survives(kind: Certificates) {
 fn plaintext_command_reports_tls_listener() {
     let quorum = Quorum::new(Certificates::Shared);
     let node = quorum.start(Path::new(YAKT), 0);
-    let output = super::cli::yakt(&quorum.node_dir(0), &["status", node.kafka()]).output().unwrap();
+    let output =
+        crate::binary::yakt(&quorum.node_dir(0), &["status", node.kafka()]).output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
         stderr.contains("the listener uses TLS; name a file with security.protocol"),

@@ -5,10 +5,13 @@ use std::io::Read;
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
-use super::cli::{Node, assert_refused, directory, stdout_of, yakt};
+use testkit::node::Node;
+use testkit::process::Signal;
+
+use crate::binary::{assert_refused, directory, start_node, stdout_of, yakt};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -45,7 +48,7 @@ fn status_and_doctor_inspect_secured_node() {
     assert!(doctor.contains("data is not formatted yet, and is writable"), "{doctor}");
     assert!(!root.join("data").exists(), "it only looks");
 
-    let node = Node::start(root, &["run", "node.properties"]);
+    let node = start_node(root, &["run", "node.properties"]);
     node.wait_until_ready();
     let kafka = node.banner_value("Kafka").to_owned();
     // With the file of a user that has credentials, and with the node's own file.
@@ -67,7 +70,7 @@ fn status_and_doctor_inspect_secured_node() {
         &["status", &kafka, "--command-config", "odd.properties"],
         "security.protocol=TLS: it must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL",
     );
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     let after_stop = run(root, &["status", &kafka, "--command-config", "alice.properties"]);
     let stderr = String::from_utf8_lossy(&after_stop.stderr);
     assert!(stderr.contains("cannot be reached") && stderr.lines().count() == 1, "{stderr}");
@@ -143,15 +146,14 @@ fn service_manager_receives_status_notifications() {
     let mut text = std::fs::read_to_string(root.join("node.properties")).expect("it is there");
     text += "yakt.log=yakt::wire=debug,yakt::cli=info\n";
     std::fs::write(root.join("node.properties"), text).expect("written");
-    let pid = node.process.id().to_string();
-    Command::new("kill").args(["-s", "HUP", &pid]).status().expect("kill runs");
+    node.process.signal(Signal::HUP).expect("it runs");
     expect_notifications(&["RELOADING=1", "READY=1"]);
     let mut client = TcpStream::connect(node.banner_value("Kafka")).expect("it listens");
     client.shutdown(Shutdown::Write).expect("it is open");
     client.read_to_end(&mut Vec::new()).expect("the node closes it as well");
 
-    let mut log = node.process.stderr.take().expect("piped");
-    assert_eq!(node.stop("TERM"), Some(0));
+    let mut log = node.process.child.stderr.take().expect("piped");
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
     expect_notifications(&["STOPPING=1"]);
     let mut log_text = String::new();
     log.read_to_string(&mut log_text).expect("text");

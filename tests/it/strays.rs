@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use testkit::node::{CLUSTER, Node};
 use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid, base64};
 
 use crate::bad_brokers::registration;
-use crate::cli::{assert_refused, directory, stdout_of, yakt};
+use crate::binary::{YAKT, assert_refused, directory, stdout_of, yakt};
 use crate::ports;
-use crate::process::{CLUSTER, Node, YAKT};
 
 const STRAYS: [&str; 3] = ["strays", "-c", "broker.properties"];
 
@@ -26,7 +26,7 @@ fn create_stray(disk: &Path, partition: &str, digit: char, topic_id: u128) {
 
 /// A controller with one registered broker, and the broker's log directory.
 fn stopped_broker(root: &Path) -> (Node, PathBuf) {
-    let address = format!("127.0.0.1:{}", ports::allocate());
+    let address = ports::address();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"

@@ -1,15 +1,16 @@
 //! Tests `yakt tail`, `yakt dump` and `yakt diff` on a running node, on its directory after it stops, and on Kafka's files.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Output, Stdio};
 
 use serde_json::Value;
+use testkit::node::Node;
+use testkit::process::Signal;
 
-use super::cli::{Node, directory, properties, stdout_of, yakt};
 use super::ports;
+use crate::binary::{directory, properties, start_node, stdout_of, yakt};
 
 fn run(directory: &Path, args: &[&str]) -> Output {
     yakt(directory, args).env("TMPDIR", directory).output().expect("yakt runs")
@@ -17,14 +18,7 @@ fn run(directory: &Path, args: &[&str]) -> Output {
 
 fn create(node: &Node, topic: &str) {
     let body = format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{topic}"}}}}"#);
-    let mut stream = TcpStream::connect(node.banner_value("HTTP")).expect("the listener is up");
-    let length = body.len();
-    let head = format!(
-        "POST /create_topic HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
-    );
-    stream.write_all((head + &body).as_bytes()).expect("sent");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("answered");
+    let response = node.http("POST", "/create_topic", &body);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
@@ -32,12 +26,12 @@ fn create(node: &Node, topic: &str) {
 fn tail_dump_diff_read_nodes_directories_and_files() {
     let directory = directory();
     let root = directory.path();
-    let kafka = format!("127.0.0.1:{}", ports::allocate());
+    let kafka = ports::address();
     properties(
         root,
         &format!("listeners=CONTROLLER://{kafka}\ncontroller.quorum.bootstrap.servers={kafka}"),
     );
-    let node = Node::start(root, &["run", "node.properties"]);
+    let node = start_node(root, &["run", "node.properties"]);
     node.wait_until_ready();
     create(&node, "Likes");
 
@@ -62,7 +56,7 @@ fn tail_dump_diff_read_nodes_directories_and_files() {
     assert_eq!(topics.collect::<Vec<_>>(), ["Comments", "Likes"]);
     assert_eq!(run(root, &["diff", &kafka, &web]).status.code(), Some(0), "HTTP gives the same");
     assert_eq!(stdout_of(run(root, &["dump", &web])), dumped);
-    assert_eq!(node.stop("TERM"), Some(0));
+    assert_eq!(node.stop_with(Signal::TERM), Some(0));
 
     // The directory gives the same output, and so do Kafka's files, without the principal.
     assert_eq!(stdout_of(run(root, &["dump", "data"])), dumped);

@@ -7,12 +7,13 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use kafka_protocol::messages::VoteRequest;
+use testkit::node::{CLUSTER, Node, framed, three_voters};
+use testkit::process::Process;
 use yakt::ids::BrokerId;
 use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::ControlRecord;
 
-use crate::cli::{assert_refused, directory, stdout_of, yakt};
-use crate::process::{CLUSTER, Node, YAKT, framed, three_voters};
+use crate::binary::{YAKT, assert_refused, directory, start_standalone, stdout_of, yakt};
 
 const LOG: &str = "00000000000000000000.log";
 const LATER_SEGMENT: &str = "00000000000000004553.log";
@@ -206,11 +207,11 @@ fn live_takeover_follows_majority_and_adds_voters() {
         "{checked}"
     );
 
-    let mut first = KilledOnDrop(yakt(root, &follow).stdout(Stdio::piped()).spawn().unwrap());
-    let mut stdout = BufReader::new(first.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut first = Process::spawn(yakt(root, &follow).stdout(Stdio::piped())).unwrap();
+    let mut stdout = BufReader::new(first.child.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(stdout.any(|line| line.starts_with("Stop all controllers except the leader")));
     let second = yakt(root, &follow).output().unwrap();
-    let refusal = format!("is in use by process {}", first.0.id());
+    let refusal = format!("is in use by process {}", first.id());
     assert!(String::from_utf8_lossy(&second.stderr).contains(&refusal), "{second:?}");
     assert!(second.stdout.is_empty() && !second.status.success(), "{second:?}");
     old.remove(2 - leader).kill();
@@ -218,7 +219,7 @@ fn live_takeover_follows_majority_and_adds_voters() {
     assert!(next.ends_with(&format!("Stop controller {leader} now.")), "{next}");
     old.remove(0).kill();
     assert!(stdout.any(|line| line.contains("now has all metadata for node 11")));
-    assert!(first.0.wait().unwrap().success());
+    assert!(first.child.wait().unwrap().success());
 
     let first = run(root, &dynamic(0));
     first.wait_until_ready();
@@ -226,19 +227,10 @@ fn live_takeover_follows_majority_and_adds_voters() {
     first.wait_for("/metrics", "\nkafka_server_raft_metrics_number_of_voters 2\n");
 }
 
-struct KilledOnDrop(std::process::Child);
-
-impl Drop for KilledOnDrop {
-    fn drop(&mut self) {
-        self.0.kill().ok(); // it may have ended
-        self.0.wait().ok();
-    }
-}
-
 #[test]
 fn vote_from_old_controller_is_logged_once() {
     let root = directory();
-    let node = Node::start(root.path(), "info", "");
+    let node = start_standalone(root.path(), "info", "");
     for _ in 0..3 {
         node.assert_closes_on(&framed(&VoteRequest::default(), 2));
     }
@@ -252,7 +244,7 @@ fn empty_kafka_log_in_data_directory_is_moved() {
     let root = directory();
     let data = root.path().join("data");
     let log = data.join("__cluster_metadata-0");
-    Node::start(root.path(), "info", "").stop();
+    start_standalone(root.path(), "info", "").stop();
     let guard = || fs::read_to_string(log.join("leader-epoch-checkpoint")).unwrap();
     assert!(guard().contains("belongs to a YAKt controller"));
 
@@ -269,7 +261,7 @@ fn empty_kafka_log_in_data_directory_is_moved() {
         fs::write(log.join(LOG), segment).unwrap();
     };
     begin_log(&first.0);
-    let output = Node::start(root.path(), "info", "").stop();
+    let output = start_standalone(root.path(), "info", "").stop();
     assert!(
         output.contains("began an empty metadata log there. It was moved to data/kafka-log-"),
         "{output}"

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use crate::cli::{directory, stdout_of, yakt};
+use crate::binary::{directory, stdout_of, yakt};
 
 const LOG: &str = "__cluster_metadata-0";
 const SEGMENT: &str = "00000000000000000000.log";

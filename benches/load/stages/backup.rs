@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
+use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
@@ -12,10 +13,10 @@ use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Delete};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::{LoadConfig, run_load};
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 1_000_000;
 /// The load that is felt, or not.
@@ -28,7 +29,7 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, _fake_brokers) =
-        Cluster::with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
     let work_dir = tempfile::tempdir_in(env.work_dir())?;

@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::{self, Cluster, Environment, Subject};
+use testkit::ports;
 
 use crate::background_command::BackgroundCommand;
-use crate::client::{Client, check_error_code};
-use crate::ports;
 use crate::report::Results;
-use crate::subject::{self, Cluster, Environment, Subject};
 
 const TOPIC: &str = "orders";
 const LEADER: BrokerId = BrokerId(1);
@@ -43,7 +43,7 @@ pub(super) async fn measure(
     let mut cluster = Cluster::start_standalone(env, subject, "", "").await?;
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
     let work_dir = work_dir.path();
-    subject::configure_logging(work_dir)?;
+    cluster::configure_logging(work_dir)?;
     let (leader, _) = start_broker(env, &cluster, work_dir, LEADER)?;
     let (_follower, address) = start_broker(env, &cluster, work_dir, FOLLOWER)?;
     let mut follower = wait_for_both_brokers(&address).await;
@@ -77,7 +77,7 @@ fn start_broker(
     work_dir: &Path,
     id: BrokerId,
 ) -> Result<(BackgroundCommand, String)> {
-    let (id, address) = (id.0, format!("127.0.0.1:{}", ports::allocate()));
+    let (id, address) = (id.0, ports::address());
     let properties = work_dir.join(format!("{id}.properties"));
     let text = format!(
         "process.roles=broker\n\
@@ -91,8 +91,8 @@ fn start_broker(
     );
     std::fs::write(&properties, text)?;
     let mut format = env.java(work_dir, "kafka.tools.StorageTool", &["-Xmx256m"]);
-    subject::output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
-    let mut broker = env.java(work_dir, "kafka.Kafka", subject::JVM);
+    cluster::output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
+    let mut broker = env.java(work_dir, "kafka.Kafka", cluster::JVM);
     Ok((
         BackgroundCommand::start(broker.arg(properties), &work_dir.join(format!("{id}.log")))?,
         address,

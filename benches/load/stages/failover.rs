@@ -4,15 +4,15 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use testkit::client::Client;
+use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::load::Bench;
 use super::topics::Allocate;
-use crate::client::Client;
-use crate::fake_brokers::Broker;
+use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject, quorum_state};
 
 const NODES: usize = 3;
 const BROKERS: i32 = 1;
@@ -39,8 +39,7 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) =
-        Cluster::with_brokers(env, subject, NODES, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, NODES, "", BROKERS).await?;
     let broker = fake_brokers.broker(0);
     let (mut kill_latencies, mut stop_latencies) = (Samples::default(), Samples::default());
     // Others take three times as long for each.
@@ -69,7 +68,7 @@ pub(super) async fn measure_lan(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, fake_brokers) =
-        Cluster::with_brokers(env, subject, NODES, LAN_PROPERTIES, BROKERS).await?;
+        start_with_brokers(env, subject, NODES, LAN_PROPERTIES, BROKERS).await?;
     let broker = fake_brokers.broker(0);
     let mut bench = Bench::new(&mut cluster, workload).await?;
     let start = Instant::now();

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use testkit::client::{Client, REQUEST_TIMEOUT, check_error_code};
+use testkit::cluster::{Environment, Subject};
 use tokio::task::JoinHandle;
 use yakt::ids::BrokerId;
 use yakt::records::Record;
@@ -14,13 +16,11 @@ use yakt::records::batch::{Batch, CutTail};
 
 use super::BROKERS;
 use super::topics::Assigned;
-use crate::client::{Client, REQUEST_TIMEOUT, check_error_code};
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::fake_brokers::Broker;
+use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::observer::Observer;
 use crate::plan::Workload;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 
 /// `broker.session.timeout.ms` of both.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(9_000);
@@ -48,7 +48,7 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let address = cluster.nodes[0].address.clone();
     let sequence = Arc::default();

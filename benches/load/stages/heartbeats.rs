@@ -4,15 +4,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::{Cluster, Environment, Subject};
 use tokio::task::JoinSet;
 
-use crate::client::{Client, check_error_code};
 use crate::fake_brokers::{Broker, FakeBrokers, HEARTBEAT_INTERVAL};
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject};
 
 /// Brokers; the controller's share of a core; how long a heartbeat waits.
 const CASES: [(i32, &str, &str); 3] = [

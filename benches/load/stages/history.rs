@@ -4,17 +4,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::future::{join_all, try_join_all};
+use testkit::client::Client;
+use testkit::cluster::{Environment, Subject};
+use testkit::http::{self, Watcher};
 
 use super::BROKERS;
 use super::scale::{LONG_SESSION_TIMEOUT, create_partitions};
 use super::topics::{CREATE_ONE_TOPIC, name};
-use crate::client::Client;
 use crate::closed_loop::Job;
-use crate::http_client::{self, Watcher};
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject};
 
 /// As the figures are called.
 const PARTITIONS: usize = 100_000;
@@ -31,7 +32,7 @@ pub(super) async fn measure(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        Cluster::with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start_with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     create_partitions(&mut cluster, workload.history_partitions).await?;
     let mut client = cluster.connect().await?;
     let http_address = cluster.nodes[0].http_address()?;
@@ -42,14 +43,14 @@ pub(super) async fn measure(
         ));
     }
 
-    let end = http_client::offset(&http_client::get(&http_address, "/v1/cluster").await?)?;
+    let end = http::get(&http_address, "/v1/cluster").await?.offset();
     let mut numbers = FIRST_NUMBER..;
     create_topics(&mut client, &mut numbers, workload.propagations).await?;
     for (key, offset) in
         [("history.past", end), ("history.next", end + workload.propagations as i64)]
     {
         let start = Instant::now();
-        http_client::get(&http_address, &format!("/v1/cluster?at={offset}")).await?;
+        http::get(&http_address, &format!("/v1/cluster?at={offset}")).await?;
         results.record(subject, key, ms(start.elapsed()));
     }
 

@@ -4,18 +4,18 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use testkit::client::{Client, check_error_code};
+use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::Allocate;
-use crate::client::{Client, check_error_code};
-use crate::fake_brokers::Broker;
+use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::idle_and_hostile_clients::{self, HostileClients};
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject};
 
 const CONNECTIONS: usize = 64;
 /// Numbers of idle and hostile connections.
@@ -46,7 +46,7 @@ async fn measure_large_frames(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let node = &cluster.nodes[0];
     // What a few ordinary requests make grow is not the attack's.
@@ -76,7 +76,7 @@ async fn measure_many_connections(
     results: &mut Results,
 ) -> Result<()> {
     process::raise_open_file_limit();
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let (address, pid) = (&cluster.nodes[0].address, cluster.nodes[0].pid());
     let allocate = Allocate(fake_brokers.broker(0));

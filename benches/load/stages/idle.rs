@@ -1,9 +1,10 @@
 //! Measures memory and CPU time of new, empty controllers that receive no requests.
 
+use testkit::cluster::{Cluster, Environment, Subject};
+
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 
 /// Starts all subjects, leaves them idle, and measures them.
 pub(super) async fn measure(

@@ -4,10 +4,10 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use testkit::cluster::Subject;
 
 use crate::report::Results;
 use crate::shape::SHAPES;
-use crate::subject::Subject;
 
 /// The option by which this program builds one shape in a process of its own.
 pub(crate) const SHAPE_OPTION: &str = "--image-shape";

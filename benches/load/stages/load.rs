@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use kafka_protocol::protocol::Request;
+use testkit::client::Client;
+use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::BROKERS;
 use super::topics::{Allocate, CREATE_ONE_TOPIC};
-use crate::client::Client;
 use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
+use crate::fake_brokers::start_with_brokers;
 use crate::floor;
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject, quorum_state};
 use crate::warm_up::WarmUp;
 
 /// The names of these topics begin above those that others have made.
@@ -32,7 +33,7 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let allocate = Allocate(fake_brokers.broker(0));
     let cold = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
@@ -80,7 +81,7 @@ pub(super) async fn measure_three_nodes(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 3, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 3, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let warm_up = bench.warm_up(Allocate(fake_brokers.broker(0))).await?;
     results.record(subject, "three.warm_up", warm_up.as_secs_f64());

@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use testkit::cluster::{Environment, Subject};
+use testkit::http;
 
 use super::load::Bench;
 use super::scale;
 use super::topics::CREATE_ONE_TOPIC;
-use crate::http_client;
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::median;
-use crate::subject::{Cluster, Environment, Subject};
 
 const BROKERS: i32 = 1_000;
 const PARTITIONS: usize = 1_000_000;
@@ -26,7 +27,7 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, _fake_brokers) =
-        Cluster::with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let http_address = cluster.nodes[0].http_address()?;
     // Some partitions have all their replicas on the first third of the brokers.
@@ -34,9 +35,11 @@ pub(super) async fn measure(
     let broker_ids = broker_ids.join(",");
     let check = async |ids: &str, can_stop: bool| {
         let start = Instant::now();
-        let response =
-            http_client::get(&http_address, &format!("/v1/brokers/{ids}/can-stop")).await?;
-        ensure!(response.contains(&format!("\"can_stop\":{can_stop},")), "the result is wrong");
+        let response = http::get(&http_address, &format!("/v1/brokers/{ids}/can-stop")).await?;
+        ensure!(
+            response.body.contains(&format!("\"can_stop\":{can_stop},")),
+            "the result is wrong"
+        );
         Ok(start.elapsed().as_secs_f64() * 1e3)
     };
     for (key, ids, can_stop) in [("can_stop.1", "1", true), ("can_stop.333", &broker_ids, false)] {

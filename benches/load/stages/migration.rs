@@ -3,19 +3,19 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use testkit::cluster::{Environment, Subject};
 
 use super::{BROKERS, scale};
 use crate::background_command::BackgroundCommand;
+use crate::fake_brokers::start_with_brokers;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 100_000;
 
 /// Nothing can be written from the moment in which a majority is gone until YAKt leads.
 pub(super) async fn measure(env: &Environment, results: &mut Results) -> Result<()> {
     let (mut cluster, fake_brokers) =
-        Cluster::with_brokers(env, Subject::Apache, 3, scale::LONG_SESSION_TIMEOUT, BROKERS)
-            .await?;
+        start_with_brokers(env, Subject::Apache, 3, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let leader = cluster.leader().await?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address.clone()).collect();

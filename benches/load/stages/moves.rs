@@ -3,14 +3,15 @@
 //! The brokers replicate nothing, so the whole plan stays pending and every round processes it.
 
 use anyhow::{Result, ensure};
+use testkit::cluster::{self, Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Heartbeat};
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
-use crate::subject::{self, Cluster, Environment, Subject};
 
 const PARTITIONS: usize = 100_000;
 
@@ -22,7 +23,7 @@ pub(super) async fn measure(
     let subject = Subject::Yakt;
     let properties = format!("{}yakt.moves.sizes=false\n", scale::LONG_SESSION_TIMEOUT);
     let (mut cluster, fake_brokers) =
-        Cluster::with_brokers(env, subject, 1, &properties, BROKERS).await?;
+        start_with_brokers(env, subject, 1, &properties, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let latencies = async || {
@@ -43,9 +44,9 @@ pub(super) async fn measure(
     bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
     let before = latencies().await?;
     let address = &cluster.nodes[0].address;
-    subject::output(env.yakt().args(["decommission", "1", address, "--yes"]))?;
+    cluster::output(env.yakt().args(["decommission", "1", address, "--yes"]))?;
     let during = latencies().await?;
-    let report = subject::output(env.yakt().args(["moves", address, "--json"]))?;
+    let report = cluster::output(env.yakt().args(["moves", address, "--json"]))?;
     let report: serde_json::Value = report.parse()?;
     ensure!(report["partitions_moving"].as_u64() > Some(0), "no partition moves");
     let keys =

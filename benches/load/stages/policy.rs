@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use testkit::cluster::{self, Cluster, Environment, Subject};
+use testkit::http;
 
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Create};
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::http_client;
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::median;
-use crate::subject::{self, Cluster, Environment, Subject};
 
 const RULES: usize = 100;
 /// So many of them apply to all topics; each of the others applies to the topics of one team.
@@ -40,7 +41,7 @@ async fn measure_creation(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        Cluster::with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
     let (mut latencies, mut rates) = (Vec::new(), Vec::new());
@@ -70,7 +71,7 @@ async fn measure_creation(
 
 async fn measure_list(env: &Environment, workload: &Workload, results: &mut Results) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        Cluster::with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let client = cluster.connect().await?;
     let requests_max = TOPICS / BATCH.topics;
     let config =
@@ -81,9 +82,9 @@ async fn measure_list(env: &Environment, workload: &Workload, results: &mut Resu
     set_rules(env, &cluster, Some(rules(violated_rule))).await?;
     let http_address = cluster.nodes[0].http_address()?;
     let list = async || {
-        let response = http_client::get(&http_address, "/v1/policy?limit=100").await?;
+        let response = http::get(&http_address, "/v1/policy?limit=100").await?;
         ensure!(
-            response.contains(&format!("\"violation_count\":{TOPICS},")),
+            response.body.contains(&format!("\"violation_count\":{TOPICS},")),
             "violations are missing"
         );
         Ok(())
@@ -149,5 +150,5 @@ async fn set_rules(env: &Environment, cluster: &Cluster<'_>, rules: Option<Strin
         Some(rules) => std::fs::write(&file, rules).map(|()| command.arg("--file").arg(&file))?,
         None => command.arg("--clear"),
     };
-    tokio::task::spawn_blocking(move || subject::output(&mut command)).await?.map(drop)
+    tokio::task::spawn_blocking(move || cluster::output(&mut command)).await?.map(drop)
 }

@@ -5,17 +5,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::future::try_join_all;
+use testkit::client::{Client, REQUEST_TIMEOUT};
+use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
 use super::topics::{CREATE_ONE_TOPIC, name};
-use crate::client::{Client, REQUEST_TIMEOUT};
 use crate::closed_loop::{Job, LoadConfig, run_load};
+use crate::fake_brokers::start_with_brokers;
 use crate::floor;
 use crate::observer::Observer;
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject};
 
 const OBSERVERS: usize = 50;
 /// Pause before each creation: everything is at rest then.
@@ -33,7 +34,7 @@ pub(super) async fn measure(
     results.record(subject, "floor.rested", sync_latencies.quantile_ms(0.5));
     let baseline = floor::measure_round_trip(env.work_dir(), workload.propagations, PAUSE, 0)?;
     results.record(subject, "floor.way.rested", baseline.quantile_ms(0.5));
-    let (mut cluster, _fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, _fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let mut client = cluster.connect().await?;
     let address = &cluster.nodes[0].address;
     let warm_up = LoadConfig {

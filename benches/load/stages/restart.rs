@@ -3,12 +3,13 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
 use crate::stats::Samples;
-use crate::subject::{Cluster, Environment, Subject};
 
 pub(super) async fn measure(
     subject: Subject,
@@ -16,7 +17,7 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let request = fake_brokers.broker(0).producer_ids_request();
     drop(fake_brokers);
     let (mut responses, mut writes) = (Samples::default(), Samples::default());

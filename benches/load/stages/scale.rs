@@ -6,18 +6,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use kafka_protocol::messages::AllocateProducerIdsRequest;
+use testkit::client::Client;
+use testkit::cluster::{Cluster, Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::{CREATE_ONE_TOPIC, Create};
 use crate::catch_up::{CatchUpStats, catch_up};
-use crate::client::Client;
 use crate::closed_loop::{LoadConfig, run_load};
+use crate::fake_brokers::start_with_brokers;
 use crate::observer::MAX_BYTES;
 use crate::plan::Workload;
 use crate::process;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 
 /// Ten topics of a hundred partitions.
 pub(super) const BATCH: Create = Create { topics: 10, partitions: 100 };
@@ -100,7 +101,7 @@ async fn measure_case(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = Cluster::with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     measure_creation(case, subject, &mut cluster, results).await?;
     let address = cluster.nodes[0].address.clone();
     let small = catch_up(&address, &cluster.id, MAX_BYTES).await?;
@@ -148,8 +149,8 @@ async fn measure_creation(
     let node = &cluster.nodes[0];
     results.record(subject, case.resident, process::resident_mb(node.pid()));
     let records = case.partitions / BATCH_PARTITIONS * BATCH_RECORDS;
-    results.record(subject, case.disk, node.disk_mb());
-    let per_record = node.disk_mb() * 1e6 / records as f64;
+    results.record(subject, case.disk, process::disk_mb(&node.data_dir()));
+    let per_record = process::disk_mb(&node.data_dir()) * 1e6 / records as f64;
     results.record(subject, case.per_record, per_record);
     Ok(())
 }

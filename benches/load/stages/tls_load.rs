@@ -1,15 +1,16 @@
 //! Measures the same load with and without TLS and authentication, back to back, to get their ratio.
 
 use anyhow::Result;
+use testkit::client::set_connector;
+use testkit::cluster::{Cluster, Environment, Subject};
 
 use super::BROKERS;
 use super::heartbeats::Brokers;
 use super::load::Bench;
 use super::topics::CREATE_ONE_TOPIC;
-use crate::client::set_security;
+use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::report::Results;
-use crate::subject::{Cluster, Environment, Subject};
 use crate::tls_and_login::SecuredSetup;
 
 /// Brokers whose heartbeats are compared.
@@ -23,9 +24,9 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let secured = SecuredSetup::create(env.work_dir())?;
     let (plain_rate, plain_cpu) = measure_rate_and_cpu(subject, env, workload, "").await?;
-    set_security(Some(secured.client_security));
+    set_connector(Some(secured.connector));
     let result = measure_rate_and_cpu(subject, env, workload, &secured.properties).await;
-    set_security(None);
+    set_connector(None);
     let (rate, cpu) = result?;
     results.record(subject, "locked.64", rate);
     results.record(subject, "locked.64.share", rate / plain_rate);
@@ -42,7 +43,7 @@ async fn measure_rate_and_cpu(
     extra_properties: &str,
 ) -> Result<(f64, f64)> {
     let (mut cluster, fake_brokers) =
-        Cluster::with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
+        start_with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(64, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
     let rate = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.per_second;

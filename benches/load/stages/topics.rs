@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
+use testkit::client::check_error_code;
 
-use crate::client::check_error_code;
 use crate::closed_loop::Job;
 use crate::fake_brokers::Broker;
 

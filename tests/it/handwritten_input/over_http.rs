@@ -8,9 +8,10 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use serde_json::{Value, json};
+use testkit::node::Node;
 
 use super::{STANDALONE, write};
-use crate::cli::{Node, directory, yakt};
+use crate::binary::{directory, start_node, yakt};
 
 /// The version of DescribeConfigs that is spoken.
 const VERSION: i16 = 3;
@@ -31,10 +32,10 @@ fn post(node: &Node, path: &str, body: &[u8]) -> (u16, Value) {
 }
 
 /// A node that takes writes, in a directory that lives as long.
-fn start_node() -> (tempfile::TempDir, Node) {
+fn start_ready_node() -> (tempfile::TempDir, Node) {
     let directory = directory();
     write(directory.path(), "controller.properties", STANDALONE);
-    let node = Node::start(directory.path(), &["run", "controller.properties"]);
+    let node = start_node(directory.path(), &["run", "controller.properties"]);
     node.wait_until_ready();
     (directory, node)
 }
@@ -80,7 +81,7 @@ fn kafka_keys_from_environment_are_described() {
 
 #[test]
 fn broker_host_is_validated_and_trimmed() {
-    let (_directory, node) = start_node();
+    let (_directory, node) = start_ready_node();
     let register = |host: &str| {
         let fields = json!({"brokerId": 2, "brokerHost": host, "brokerPort": 9093});
         let record = json!({"type": "metadata", "name": "RegisterBrokerRecord", "fields": fields});
@@ -103,7 +104,7 @@ fn broker_host_is_validated_and_trimmed() {
 
 #[test]
 fn timestamp_in_microseconds_is_rejected() {
-    let (_directory, node) = start_node();
+    let (_directory, node) = start_ready_node();
     for (time, expected) in [
         ("1700000000", 200),
         ("1700000000000", 200),
@@ -118,7 +119,7 @@ fn timestamp_in_microseconds_is_rejected() {
 
 #[test]
 fn json_with_byte_order_mark_is_accepted() {
-    let (_directory, node) = start_node();
+    let (_directory, node) = start_ready_node();
     let topic =
         |name: &str| format!("{{\"name\":\"TopicRecord\",\"fields\":{{\"name\":\"{name}\"}}}}");
     let utf_16 = format!("\u{feff}{}", topic("Likes"));

@@ -1,46 +1,17 @@
-//! A minimal HTTP client that gives tests the raw bytes, and a check that every response matches `/openapi.json`.
+//! An HTTP client that checks that every response matches `/openapi.json`.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use testkit::http;
+pub(super) use testkit::http::{HttpResponse, TIMEOUT};
 
 use super::schema;
-
-/// How long a response may take, beyond the requested wait time.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Talks to one node and knows its OpenAPI document.
 pub(super) struct Client {
     address: SocketAddr,
     document: Value,
-}
-
-/// What came back.
-#[derive(Debug)]
-pub(super) struct HttpResponse {
-    pub(super) status: u16,
-    head: String,
-    pub(super) body: String,
-}
-
-impl HttpResponse {
-    pub(super) fn json(&self) -> Value {
-        serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
-    }
-    /// A header's value.
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        let mut lines = self.head.lines().skip(1).filter_map(|line| line.split_once(": "));
-        lines.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-    }
-    /// The end offset it is true for.
-    pub(super) fn offset(&self) -> i64 {
-        self.header("YAKt-Offset")
-            .and_then(|value| value.parse().ok())
-            .expect("every answer has it")
-    }
 }
 
 impl Client {
@@ -107,41 +78,5 @@ pub(super) async fn send_raw(
     headers: &[(&str, &str)],
     body: &str,
 ) -> HttpResponse {
-    let mut request = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
-    if !headers.iter().any(|(name, _)| *name == "Host") {
-        request += &format!("Host: {address}\r\n");
-    }
-    for (name, value) in headers {
-        request += &format!("{name}: {value}\r\n");
-    }
-    request += &format!("Content-Length: {}\r\n\r\n{body}", body.len());
-    let exchange = async {
-        let mut stream = TcpStream::connect(address).await.expect("it listens");
-        // A server that refuses early closes while we still write; its answer is what counts.
-        let _ = stream.write_all(request.as_bytes()).await;
-        let mut bytes = Vec::new();
-        let _ = stream.read_to_end(&mut bytes).await;
-        bytes
-    };
-    let bytes = tokio::time::timeout(TIMEOUT, exchange).await.expect("an answer in time");
-    let text = String::from_utf8_lossy(&bytes).into_owned();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no answer: {text:?}"));
-    let status =
-        head.split(' ').nth(1).and_then(|value| value.parse().ok()).expect("a status line");
-    let chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
-    let body = if chunked { unchunk(body) } else { body.to_owned() };
-    HttpResponse { status, head: head.to_owned(), body }
-}
-
-fn unchunk(mut text: &str) -> String {
-    let mut body = String::new();
-    while let Some((size, rest)) = text.split_once("\r\n") {
-        let size = usize::from_str_radix(size, 16).expect("a chunk's size");
-        if size == 0 {
-            break;
-        }
-        body += &rest[..size];
-        text = &rest[size + 2..];
-    }
-    body
+    http::send(&address.to_string(), method, path, headers, body).await.expect("a response")
 }

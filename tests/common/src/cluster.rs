@@ -1,8 +1,7 @@
 //! Formats, starts and kills controller processes. YAKt and Kafka use the same properties file.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -12,21 +11,21 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::describe_quorum_response::PartitionData as QuorumState;
 use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use rustix::process::{Pid, Signal, kill_process};
 
 use crate::client::{Client, check_error_code};
-use crate::{ports, process};
+use crate::ports;
+use crate::process::{Process, Signal};
 
 /// The node ids begin here.
 const FIRST_ID: usize = 3000;
 /// A controller that is not up after this is a failure.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks at a controller that is not up yet.
+/// Between two polls of a controller that is not up yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After SIGTERM, before SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// What kafka-server-start.sh gives a controller.
-pub(crate) const JVM: &[&str] = &[
+pub const JVM: &[&str] = &[
     "-Xmx1G",
     "-Xms1G",
     "-server",
@@ -40,9 +39,10 @@ pub(crate) const JVM: &[&str] = &[
 const LOG4J: &str = "Configuration:\n  Appenders:\n    Console: {name: C, PatternLayout: {pattern: \"%d %p %m%n\"}}\n  \
                      Loggers:\n    Root: {level: WARN, AppenderRef: {ref: C}}\n";
 
-/// Who is measured.
+/// The controller that is tested or measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub enum Subject {
+    /// YAKt with its defaults.
     Yakt,
     /// Apache's controller with `controller.quorum.append.linger.ms=0`: as quick as it can be set.
     Tuned,
@@ -51,8 +51,8 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// As the table calls it.
-    pub(crate) fn name(self) -> &'static str {
+    /// The name in tables.
+    pub fn name(self) -> &'static str {
         match self {
             Self::Yakt => "YAKt",
             Self::Tuned => "Apache, linger 0",
@@ -70,34 +70,38 @@ impl Subject {
 }
 
 /// Where the programs are, and where the data goes.
-pub(crate) struct Environment {
+pub struct Environment {
     yakt: PathBuf,
     kafka_libs: PathBuf,
     work_dir: PathBuf,
 }
 
 impl Environment {
-    pub(crate) fn new(yakt: &Path, kafka_libs: &Path) -> Result<Self> {
-        let work_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/bench");
+    /// Uses this YAKt binary and the jars in this directory. Creates the work directory.
+    pub fn new(yakt: &Path, kafka_libs: &Path) -> Result<Self> {
+        let repository = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+        let work_dir = repository.context("no repository")?.join("target/bench");
         std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
         Ok(Self { yakt: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work_dir })
     }
 
-    pub(crate) fn work_dir(&self) -> &Path {
+    /// The parent of the directories of all nodes.
+    pub fn work_dir(&self) -> &Path {
         &self.work_dir
     }
 
-    pub(crate) fn has_apache(&self) -> bool {
+    /// Whether Apache Kafka's jars are installed.
+    pub fn has_apache(&self) -> bool {
         self.kafka_libs.is_dir()
     }
 
     /// YAKt's command line.
-    pub(crate) fn yakt(&self) -> Command {
+    pub fn yakt(&self) -> Command {
         Command::new(&self.yakt)
     }
 
     /// A Java program with the jars of Apache Kafka. [`configure_logging`] must have prepared the directory.
-    pub(crate) fn java(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
+    pub fn java(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
         let mut command = Command::new("java");
         let log4j =
             format!("-Dlog4j2.configurationFile={}", directory.join("log4j2.yaml").display());
@@ -108,7 +112,7 @@ impl Environment {
 }
 
 /// Controllers that form one quorum. Dropping it ends their processes and removes their data.
-pub(crate) struct Cluster<'a> {
+pub struct Cluster<'a> {
     env: &'a Environment,
     subject: Subject,
     /// Formatted as a quorum of one that is in the log, instead of one in the configuration.
@@ -117,24 +121,27 @@ pub(crate) struct Cluster<'a> {
     format: String,
     /// Lines of the properties file that only this cluster has.
     extra_properties: String,
-    pub(crate) id: String,
-    pub(crate) nodes: Vec<Node>,
+    /// The cluster id.
+    pub id: String,
+    /// The controllers, in the order of their ids.
+    pub nodes: Vec<Node>,
 }
 
 /// One controller.
-pub(crate) struct Node {
+pub struct Node {
     id: usize,
-    pub(crate) address: String,
+    /// The address of the controller listener.
+    pub address: String,
     directory: PathBuf,
     /// The name of its data directory.
     data_dir_name: &'static str,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl<'a> Cluster<'a> {
     /// Formats and starts so many controllers with these further properties, and waits until one of
     /// them leads.
-    pub(crate) async fn start(
+    pub async fn start(
         env: &'a Environment,
         subject: Subject,
         nodes: usize,
@@ -145,7 +152,7 @@ impl<'a> Cluster<'a> {
 
     /// Formats one controller with `--standalone` and these further arguments, and starts it with
     /// these further properties.
-    pub(crate) async fn start_standalone(
+    pub async fn start_standalone(
         env: &'a Environment,
         subject: Subject,
         format: &str,
@@ -162,12 +169,11 @@ impl<'a> Cluster<'a> {
         format: &str,
         extra_properties: &str,
     ) -> Result<Self> {
-        let addresses = free_addresses(nodes);
         let id = cluster_id();
         let directory = |node| env.work_dir.join(format!("{id}-{node}"));
-        let nodes = addresses.into_iter().enumerate().map(|(node, address)| Node {
+        let nodes = (0..nodes).map(|node| Node {
             id: FIRST_ID + node,
-            address,
+            address: ports::address(),
             directory: directory(node),
             data_dir_name: "data",
             process: None,
@@ -221,7 +227,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Writes YAKt's snapshot of a node that was stopped into a directory, as Kafka's own file.
-    pub(crate) fn export_snapshot(&self, node: usize, path: &Path) -> Result<()> {
+    pub fn export_snapshot(&self, node: usize, path: &Path) -> Result<()> {
         let mut command = self.env.yakt();
         command.args(["export", "--snapshot", "-c"]);
         command.arg(self.nodes[node].properties()).arg("-o").arg(path);
@@ -229,7 +235,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// What Kafka's kafka-dump-log says of a file of the metadata log.
-    pub(crate) fn dump(&self, file: &Path) -> Result<String> {
+    pub fn dump(&self, file: &Path) -> Result<String> {
         let directory = file.parent().context("a file without directory")?;
         configure_logging(directory)?;
         let main_class = "org.apache.kafka.tools.DumpLogSegments";
@@ -256,14 +262,14 @@ impl<'a> Cluster<'a> {
              {}{}",
             node.id,
             node.address,
-            node.directory.join(node.data_dir_name).display(),
+            node.data_dir().display(),
             self.subject.properties(),
             self.extra_properties,
         )
     }
 
     /// From its next start on each node is YAKt's, with an empty directory and the same address.
-    pub(crate) fn switch_to_yakt(&mut self) -> Result<()> {
+    pub fn switch_to_yakt(&mut self) -> Result<()> {
         self.subject = Subject::Yakt;
         for node in &mut self.nodes {
             node.data_dir_name = "yakt";
@@ -275,7 +281,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Starts the process of one node; it is not up yet when this returns.
-    pub(crate) fn start_node(&mut self, node: usize) -> Result<()> {
+    pub fn start_node(&mut self, node: usize) -> Result<()> {
         let node = &mut self.nodes[node];
         let mut command = match self.subject {
             Subject::Yakt => {
@@ -285,17 +291,13 @@ impl<'a> Cluster<'a> {
             }
             _ => self.env.java(&node.directory, "kafka.Kafka", JVM),
         };
-        let log = File::options().create(true).append(true).open(node.directory.join("log"))?;
-        command.arg(node.properties()).stdin(Stdio::null());
-        command.stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn();
-        node.process =
-            Some(child.with_context(|| format!("cannot start {}", self.subject.name()))?);
+        command.arg(node.properties());
+        node.process = Some(Process::spawn_with_log(&mut command, &node.directory.join("log"))?);
         Ok(())
     }
 
     /// The node that leads, waiting for one if need be.
-    pub(crate) async fn leader(&mut self) -> Result<usize> {
+    pub async fn leader(&mut self) -> Result<usize> {
         let start = Instant::now();
         while start.elapsed() < START_TIMEOUT {
             for index in 0..self.nodes.len() {
@@ -313,81 +315,65 @@ impl<'a> Cluster<'a> {
     }
 
     /// A connection to the leader.
-    pub(crate) async fn connect(&mut self) -> Result<Client> {
+    pub async fn connect(&mut self) -> Result<Client> {
         let leader = self.leader().await?;
         Client::connect(&self.nodes[leader].address).await
     }
 }
 
 impl Node {
-    /// Where YAKt's HTTP listens, as it said at its start.
-    pub(crate) fn http_address(&self) -> Result<String> {
+    /// Where YAKt's HTTP listens, as the startup banner says.
+    pub fn http_address(&self) -> Result<String> {
         let log = std::fs::read_to_string(self.directory.join("log"))?;
         let mut lines = log.lines().rev();
         let address = lines.find_map(|line| line.trim().strip_prefix("HTTP "));
-        Ok(address.context("no HTTP listener was told")?.trim().to_owned())
+        Ok(address.context("no HTTP listener is in the log")?.trim().to_owned())
     }
 
-    pub(crate) fn pid(&self) -> u32 {
-        self.process.as_ref().map_or(0, Child::id)
+    /// The process id; 0 if the node is stopped.
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().map_or(0, Process::id)
     }
 
-    /// What its data takes on the disk, in MB of a million bytes: blocks in use, not lengths.
-    pub(crate) fn disk_mb(&self) -> f64 {
-        process::disk_mb(&self.directory.join(self.data_dir_name))
+    /// Its `log.dirs`.
+    pub fn data_dir(&self) -> PathBuf {
+        self.directory.join(self.data_dir_name)
     }
 
     /// The directory of its metadata log, as Kafka lays it out.
-    pub(crate) fn metadata_log(&self) -> PathBuf {
-        self.directory.join(self.data_dir_name).join("__cluster_metadata-0")
+    pub fn metadata_log(&self) -> PathBuf {
+        self.data_dir().join("__cluster_metadata-0")
     }
 
-    pub(crate) fn properties(&self) -> PathBuf {
+    /// The path of the configuration file.
+    pub fn properties(&self) -> PathBuf {
         self.directory.join("controller.properties")
     }
 
     fn ensure_alive(&mut self) -> Result<()> {
-        let Some(process) = &mut self.process else {
-            return Ok(());
-        };
-        let Some(status) = process.try_wait()? else {
-            return Ok(());
-        };
-        let log = std::fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-        let last_lines: Vec<&str> = log.lines().rev().take(3).collect();
-        bail!("a controller ended with {status}: {}", last_lines.join(" / "))
+        let result = self.process.as_mut().map_or(Ok(()), Process::ensure_alive);
+        result.with_context(|| format!("controller {}", self.id))
     }
 
-    /// Ends the process at once.
-    pub(crate) fn kill(&mut self) {
+    /// Kills the process with SIGKILL.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// Sends SIGTERM, and does not wait.
+    pub fn terminate(&self) -> Result<()> {
+        self.process.as_ref().context("it does not run")?.signal(Signal::TERM)
+    }
+
+    /// Waits until the process has exited after [`Self::terminate`]. Kills it after a timeout.
+    pub async fn wait(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // It may have ended by itself.
-            drop(process.kill());
-            drop(process.wait());
+            process.wait_for_exit(STOP_TIMEOUT).await.ok();
         }
-    }
-
-    /// Asks the process to end; it has not when this returns.
-    pub(crate) fn terminate(&self) -> Result<()> {
-        let process = self.process.as_ref().context("it does not run")?;
-        kill_process(Pid::from_child(process), Signal::TERM)?;
-        Ok(())
-    }
-
-    /// Waits until the process has ended after [`Self::terminate`].
-    pub(crate) async fn wait(&mut self) {
-        let start = Instant::now();
-        while start.elapsed() < STOP_TIMEOUT
-            && let Some(process) = &mut self.process
-            && matches!(process.try_wait(), Ok(None))
-        {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        self.kill();
     }
 
     /// Waits until the node answers ApiVersions.
-    pub(crate) async fn wait_until_serving(&mut self) -> Result<Client> {
+    pub async fn wait_until_serving(&mut self) -> Result<Client> {
         let start = Instant::now();
         loop {
             match Client::connect(&self.address).await {
@@ -409,7 +395,7 @@ impl Drop for Node {
 }
 
 /// The quorum as this node knows it; only a leader answers.
-pub(crate) async fn quorum_state(address: &str) -> Result<QuorumState> {
+pub async fn quorum_state(address: &str) -> Result<QuorumState> {
     let topic = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
@@ -435,19 +421,15 @@ fn cluster_id() -> String {
 }
 
 /// Writes the file that makes Kafka's programs log only warnings and errors.
-pub(crate) fn configure_logging(directory: &Path) -> Result<()> {
+pub fn configure_logging(directory: &Path) -> Result<()> {
     Ok(std::fs::write(directory.join("log4j2.yaml"), LOG4J)?)
 }
 
 /// What a command prints that is over soon and must succeed.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+pub fn output(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{stdout}{stderr}");
     Ok(stdout)
-}
-
-fn free_addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| format!("127.0.0.1:{}", ports::allocate())).collect()
 }

@@ -17,8 +17,13 @@ const EPHEMERAL_PORT_MIN: u16 = 32_768;
 
 static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// A port of 127.0.0.1.
-pub(crate) fn allocate() -> u16 {
+/// A free port with its host, `127.0.0.1:PORT`.
+pub fn address() -> String {
+    format!("127.0.0.1:{}", allocate())
+}
+
+/// A free port of 127.0.0.1.
+pub fn allocate() -> u16 {
     let mut allocated = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut random = SmallRng::from_os_rng();
     loop {

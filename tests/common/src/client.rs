@@ -5,28 +5,26 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, ApiVersionsRequest, ApiVersionsResponse, RequestHeader,
     ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use yakt::ids::Endpoint;
-use yakt::security::ConnectionSecurity;
-use yakt::sockets::ConnectionStream;
 
-/// An answer that takes longer is an error.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two questions to a controller that does not lead yet.
+/// A response that takes longer is an error.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Between two requests to a controller that does not lead yet.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
-/// No answer is bigger.
+/// The largest response.
 const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Every subject knows ApiVersions in this version; older ones leave out features that may be absent.
 const API_VERSIONS: i16 = 4;
 
-/// What a controller said about itself.
-pub(crate) struct Versions {
+/// The API versions and features that a controller supports.
+pub struct Versions {
     response: ApiVersionsResponse,
 }
 
@@ -39,36 +37,40 @@ impl Versions {
     }
 
     /// The oldest and the newest version of an API that the controller serves.
-    pub(crate) fn range(&self, api_key: i16) -> Option<(i16, i16)> {
+    pub fn range(&self, api_key: i16) -> Option<(i16, i16)> {
         let api = self.response.api_keys.iter().find(|api| api.api_key == api_key);
         api.map(|api| (api.min_version, api.max_version))
     }
 
     /// Features with the range of levels that the controller supports.
-    pub(crate) fn features(&self) -> impl Iterator<Item = (StrBytes, i16, i16)> {
+    pub fn features(&self) -> impl Iterator<Item = (StrBytes, i16, i16)> {
         let features = self.response.supported_features.iter();
         features.map(|feature| (feature.name.clone(), feature.min_version, feature.max_version))
     }
 }
 
-/// What all connections go through from now on; `None`: nothing.
-pub(crate) fn set_security(security: Option<ConnectionSecurity>) {
-    *shared_security() = security;
+/// A byte stream to a server.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// Opens a connection to an address, for example with TLS and SASL.
+pub type Connector =
+    Arc<dyn Fn(String) -> BoxFuture<'static, Result<Box<dyn Stream>>> + Send + Sync>;
+
+/// Sets how all clients connect from now on; `None` is plain TCP.
+pub fn set_connector(connector: Option<Connector>) {
+    *shared_connector() = connector;
 }
 
-fn shared_security() -> MutexGuard<'static, Option<ConnectionSecurity>> {
-    static SECURITY: Mutex<Option<ConnectionSecurity>> = Mutex::new(None);
-    SECURITY.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn endpoint(address: &str) -> Result<Endpoint> {
-    let (host, port) = address.rsplit_once(':').context("an address without port")?;
-    Ok(Endpoint { name: String::new(), host: host.to_owned(), port: port.parse()? })
+fn shared_connector() -> MutexGuard<'static, Option<Connector>> {
+    static CONNECTOR: Mutex<Option<Connector>> = Mutex::new(None);
+    CONNECTOR.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A connection.
-pub(crate) struct Client {
-    stream: ConnectionStream,
+pub struct Client {
+    stream: Box<dyn Stream>,
     versions: Arc<Versions>,
     correlation_id: i32,
     read_buffer: BytesMut,
@@ -76,8 +78,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects and asks what is spoken.
-    pub(crate) async fn connect(address: &str) -> Result<Self> {
+    /// Connects and requests the API versions.
+    pub async fn connect(address: &str) -> Result<Self> {
         let versions = Arc::new(Versions { response: ApiVersionsResponse::default() });
         let mut client = Self::connect_with_versions(address, &versions).await?;
         let request = ApiVersionsRequest::default()
@@ -96,18 +98,15 @@ impl Client {
     }
 
     /// Another connection to the same kind of controller.
-    pub(crate) async fn connect_with_versions(
-        address: &str,
-        versions: &Arc<Versions>,
-    ) -> Result<Self> {
-        let security = shared_security().clone();
-        let stream = match security {
-            Some(security) => security.connect(&[endpoint(address)?], REQUEST_TIMEOUT).await?,
+    pub async fn connect_with_versions(address: &str, versions: &Arc<Versions>) -> Result<Self> {
+        let connector = shared_connector().clone();
+        let stream: Box<dyn Stream> = match connector {
+            Some(connect) => connect(address.to_owned()).await?,
             None => {
                 let stream = tokio::time::timeout(REQUEST_TIMEOUT, TcpStream::connect(address));
                 let stream = stream.await.context("connecting takes too long")??;
                 stream.set_nodelay(true)?;
-                ConnectionStream::Plain(stream)
+                Box::new(stream)
             }
         };
         Ok(Self {
@@ -119,20 +118,21 @@ impl Client {
         })
     }
 
-    pub(crate) fn versions(&self) -> &Arc<Versions> {
+    /// The response of the server to ApiVersions.
+    pub fn versions(&self) -> &Arc<Versions> {
         &self.versions
     }
 
-    /// Asks, and waits for the answer.
-    pub(crate) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
+    /// Sends a request, and waits for the response.
+    pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
         self.enqueue(request)?;
         self.send().await?;
         let response = tokio::time::timeout(REQUEST_TIMEOUT, self.receive::<R>()).await;
         response.with_context(|| format!("no answer to api {} in {REQUEST_TIMEOUT:?}", R::KEY))?
     }
 
-    /// Asks again and again until the controller leads and says yes.
-    pub(crate) async fn retry_until_allocated(
+    /// Repeats the request until the controller is active and allocates the ids.
+    pub async fn retry_until_allocated(
         &mut self,
         request: &AllocateProducerIdsRequest,
     ) -> Result<()> {
@@ -146,13 +146,13 @@ impl Client {
     }
 
     /// Puts a request behind those that [`Self::send`] will send.
-    pub(crate) fn enqueue<R: Request>(&mut self, request: &R) -> Result<()> {
+    pub fn enqueue<R: Request>(&mut self, request: &R) -> Result<()> {
         self.encode_request(request, self.versions.highest_common::<R>()?)
     }
 
     /// Sends a body that is encoded already, behind a header of this version, and waits for the
-    /// answer's frame: header and body.
-    pub(crate) async fn exchange(
+    /// response frame: header and body.
+    pub async fn exchange(
         &mut self,
         api_key: i16,
         version: i16,
@@ -196,28 +196,28 @@ impl Client {
         Ok(())
     }
 
-    /// Sends what was begun.
-    pub(crate) async fn send(&mut self) -> Result<()> {
+    /// Sends the enqueued requests.
+    pub async fn send(&mut self) -> Result<()> {
         self.stream.write_all(&self.write_buffer).await?;
         self.stream.flush().await?;
         self.write_buffer.clear();
         Ok(())
     }
 
-    /// The answer to the oldest request under way. Waits without end: callers bound it.
-    pub(crate) async fn receive<R: Request>(&mut self) -> Result<R::Response> {
+    /// The response to the oldest request in flight. It has no timeout: callers set one.
+    pub async fn receive<R: Request>(&mut self) -> Result<R::Response> {
         let version = self.versions.highest_common::<R>()?;
         self.read_response::<R>(version).await
     }
 
-    /// The same as it came, without its header, and its version.
-    pub(crate) async fn receive_body<R: Request>(&mut self) -> Result<(Bytes, i16)> {
+    /// The body of that response, not decoded, and its version.
+    pub async fn receive_body<R: Request>(&mut self) -> Result<(Bytes, i16)> {
         let version = self.versions.highest_common::<R>()?;
         Ok((self.read_body::<R>(version).await?, version))
     }
 
-    /// Whether a further answer has arrived whole.
-    pub(crate) fn has_response(&self) -> bool {
+    /// Whether a complete response is in the buffer.
+    pub fn has_response(&self) -> bool {
         self.read_buffer.len() >= 4
             && (&self.read_buffer[..4]).get_i32() as usize <= self.read_buffer.len() - 4
     }
@@ -252,7 +252,7 @@ impl Client {
 }
 
 /// An error code as an error.
-pub(crate) fn check_error_code(code: i16) -> Result<()> {
+pub fn check_error_code(code: i16) -> Result<()> {
     match kafka_protocol::ResponseError::try_from_code(code) {
         None => Ok(()),
         Some(error) => bail!("{error}"),

@@ -1,0 +1,13 @@
+//! Processes and clients that the integration tests, the crash test, the differential test and the load benchmark share.
+//!
+//! The kit reaches YAKt only through its command line and its listeners, so it can run the binary of any release.
+
+#![expect(clippy::disallowed_methods, reason = "other processes are polled in real time")]
+
+pub mod ports;
+pub mod process;
+pub mod client;
+pub mod http;
+pub mod node;
+pub mod cluster;
+pub mod foreground;

@@ -1,0 +1,245 @@
+//! One YAKt process for an integration test, with blocking Kafka and HTTP requests. Every failure panics.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
+
+use crate::http::format_request;
+use crate::ports;
+use crate::process::{Process, Signal};
+
+/// The cluster id of the nodes that [`Node::spawn`] starts.
+pub const CLUSTER: &str = "the-cluster";
+
+/// The last line of the startup banner has this text.
+const BANNER_END: &str = "kafka-storage.sh format";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLLS_MAX: usize = 1_200;
+
+/// A YAKt node that has printed its startup banner. It is killed when it is dropped.
+pub struct Node {
+    /// Its process.
+    pub process: Process,
+    /// The lines of its startup banner.
+    pub banner: Vec<String>,
+}
+
+impl Node {
+    /// Starts this program in this directory, with these lines in its configuration file besides the data directory and
+    /// the HTTP listener. It logs to a file. It listens when this returns, but may not be ready.
+    pub fn spawn(program: &Path, directory: &Path, log_level: &str, lines: &str) -> Self {
+        let text = format!("yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{lines}");
+        std::fs::write(directory.join("node.properties"), text).unwrap();
+        let log = directory.join("log");
+        let mut command = Command::new(program);
+        command
+            .args(["run", "node.properties", "--cluster-id", CLUSTER])
+            .current_dir(directory)
+            .env_clear()
+            .env("RUST_LOG", log_level)
+            .stdout(Stdio::piped())
+            .stderr(File::create(&log).unwrap());
+        let mut process = Process::spawn(&mut command).unwrap();
+        process.log = Some(log);
+        Self::read_banner(process)
+    }
+
+    /// Starts a command that runs a node. Its standard error is a pipe that the caller may read.
+    pub fn from_command(mut command: Command) -> Self {
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        Self::read_banner(Process::spawn(&mut command).unwrap())
+    }
+
+    fn read_banner(mut process: Process) -> Self {
+        let mut banner = Vec::new();
+        for line in BufReader::new(process.child.stdout.take().unwrap()).lines() {
+            banner.push(line.unwrap());
+            if banner.last().is_some_and(|line| line.contains(BANNER_END)) {
+                return Self { process, banner };
+            }
+        }
+        let stderr = process.child.stderr.take().map(|pipe| io::read_to_string(pipe).unwrap());
+        process.child.wait().unwrap();
+        panic!("the node did not start: {}", stderr.unwrap_or_else(|| process.log().unwrap()));
+    }
+
+    /// The rest of the line of the banner that has this prefix.
+    pub fn banner_value(&self, prefix: &str) -> &str {
+        let line = self.banner.iter().find_map(|line| line.trim().strip_prefix(prefix));
+        line.unwrap_or_else(|| panic!("no {prefix} in {:?}", self.banner)).trim()
+    }
+
+    /// Waits until the node is a caught-up member of a quorum with a leader.
+    pub fn wait_until_ready(&self) {
+        self.wait_for("/readyz", "HTTP/1.1 200");
+    }
+
+    /// Waits until the HTTP response for this path has this text.
+    pub fn wait_for(&self, path: &str, text: &str) {
+        for _ in 0..POLLS_MAX {
+            if self.http("GET", path, "").contains(text) {
+                return;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        panic!("{path} does not say {text:?}");
+    }
+
+    /// Waits until its log has this text.
+    pub fn wait_for_log(&self, text: &str) {
+        for _ in 0..POLLS_MAX {
+            if self.process.log().unwrap().contains(text) {
+                return;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        panic!("the log does not have {text:?}");
+    }
+
+    /// The address of its first Kafka listener.
+    pub fn kafka(&self) -> &str {
+        self.banner_value("Kafka").split([',', ' ']).next().unwrap()
+    }
+
+    /// Sends a request of a flexible version on a connection of its own.
+    pub fn request<R: Request>(&self, request: &R, version: i16) -> R::Response {
+        body(self.send(framed(request, version)), version)
+    }
+
+    /// Sends a frame; returns the response frame.
+    pub fn send(&self, frame: Bytes) -> Bytes {
+        let mut stream = TcpStream::connect(self.kafka()).unwrap();
+        let length = (frame.len() as u32).to_be_bytes();
+        stream.write_all(&length).unwrap();
+        stream.write_all(&frame).unwrap();
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut response).unwrap();
+        response.into()
+    }
+
+    /// Sends a frame that is not answered, and waits until the node has closed the connection.
+    pub fn assert_closes_on(&self, frame: &[u8]) {
+        let mut stream = TcpStream::connect(self.kafka()).unwrap();
+        stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
+        stream.write_all(frame).unwrap();
+        assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap_or_default(), 0);
+    }
+
+    /// Sends a request in an envelope, as a broker does for this user.
+    pub fn forward<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        user: &'static str,
+    ) -> R::Response {
+        let response = self.forward_bytes(framed(request, version), user);
+        assert_eq!(response.error_code, 0);
+        body(response.response_data.unwrap(), version)
+    }
+
+    /// Sends any bytes in an envelope.
+    pub fn forward_bytes(&self, request: Bytes, user: &'static str) -> EnvelopeResponse {
+        let mut principal = BytesMut::new();
+        principal.put_i16(0);
+        DefaultPrincipalData::default()
+            .with_type("User".into())
+            .with_name(user.into())
+            .encode(&mut principal, 0)
+            .unwrap();
+        let envelope = EnvelopeRequest::default()
+            .with_request_data(request)
+            .with_request_principal(Some(principal.freeze()))
+            .with_client_host_address(vec![127, 0, 0, 1].into());
+        self.request(&envelope, 0)
+    }
+
+    /// The HTTP response for this path, with its head. The status must be 200.
+    pub fn get(&self, path: &str) -> String {
+        let response = self.http("GET", path, "");
+        assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
+        response
+    }
+
+    /// The JSON body for this path.
+    pub fn json(&self, path: &str) -> serde_json::Value {
+        serde_json::from_str(self.get(path).split_once("\r\n\r\n").unwrap().1).unwrap()
+    }
+
+    /// Sends an HTTP request; returns the response with its head.
+    pub fn http(&self, method: &str, path: &str, body: &str) -> String {
+        let address = self.banner_value("HTTP");
+        let headers = [("Host", "localhost"), ("Content-Type", "application/json")];
+        let request = format_request(address, method, path, &headers, body);
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).unwrap();
+        String::from_utf8_lossy(&response).into_owned()
+    }
+
+    /// Kills the node with SIGKILL.
+    pub fn kill(self) {
+        drop(self);
+    }
+
+    /// Stops the node with SIGTERM, and returns its log file.
+    pub fn stop(mut self) -> String {
+        self.signal_and_wait(Signal::TERM);
+        self.process.log().unwrap()
+    }
+
+    /// Stops the node with this signal, and returns its exit code.
+    pub fn stop_with(mut self, signal: Signal) -> Option<i32> {
+        self.signal_and_wait(signal)
+    }
+
+    fn signal_and_wait(&mut self, signal: Signal) -> Option<i32> {
+        self.process.signal(signal).unwrap();
+        self.process.child.wait().unwrap().code()
+    }
+}
+
+/// The lines of the files of the static voters 1 to 3, each with a free port, and the addresses of all.
+pub fn three_voters() -> ([String; 3], [String; 3]) {
+    let addresses = [(); 3].map(|()| ports::address());
+    let voters = (1..).zip(&addresses).map(|(id, address)| format!("{id}@{address}"));
+    let voters = voters.collect::<Vec<_>>().join(",");
+    let lines = std::array::from_fn(|index| {
+        let (id, address) = (index + 1, &addresses[index]);
+        format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
+        )
+    });
+    (lines, addresses)
+}
+
+/// A request with the header of flexible versions.
+pub fn framed<R: Request>(request: &R, version: i16) -> Bytes {
+    let mut frame = BytesMut::new();
+    frame.put_i16(R::KEY);
+    frame.put_i16(version);
+    frame.put_i32(1); // correlation id
+    frame.put_i16(6);
+    frame.put_slice(b"broker"); // client id
+    frame.put_u8(0); // no tags
+    request.encode(&mut frame, version).unwrap();
+    frame.freeze()
+}
+
+/// Decodes the response body that follows such a header.
+pub fn body<R: Decodable>(mut response: Bytes, version: i16) -> R {
+    response.advance(4 + 1);
+    R::decode(&mut response, version).unwrap()
+}
