@@ -11,21 +11,21 @@ use crate::report::Results;
 pub(crate) struct Growth {
     /// Its name in the code, and of its picture.
     pub(crate) key: &'static str,
-    /// What it is, for people, with its unit.
-    pub(crate) about: &'static str,
-    /// What there is more and more of.
-    of: &'static str,
+    /// The title in tables and charts, with the unit of the figure.
+    pub(crate) title: &'static str,
+    /// What the size counts, for example partitions.
+    size_unit: &'static str,
     digits: usize,
-    /// How much of it, and the figure's key in [`figures`](crate::figures).
+    /// Each size, and the figure's key in [`figures`](crate::figures).
     points: &'static [(u32, &'static str)],
 }
 
 macro_rules! at_partitions {
-    ($key:literal, $about:literal, $digits:literal, $figure:literal) => {
+    ($key:literal, $title:literal, $digits:literal, $figure:literal) => {
         Growth {
             key: $key,
-            about: $about,
-            of: "partitions",
+            title: $title,
+            size_unit: "partitions",
             digits: $digits,
             points: &[
                 (10_000, concat!("scale.10k.", $figure)),
@@ -48,15 +48,15 @@ pub(crate) static GROWTHS: &[Growth] = &[
     at_partitions!("growth.cpu", "CPU time for 10,000 topics, 64 connections, s", 3, "create.cpu"),
     Growth {
         key: "growth.fence",
-        about: "From the end of a silent broker's session to the last new leader, ms",
-        of: "partitions that it led",
+        title: "From the end of a silent broker's session to the last new leader, ms",
+        size_unit: "partitions that it led",
         digits: 0,
         points: &[(1_000, "fence.1k"), (10_000, "fence.10k"), (100_000, "fence.100k")],
     },
     Growth {
         key: "growth.beats",
-        about: "CPU use of heartbeats, % of one core",
-        of: "brokers",
+        title: "CPU use of heartbeats, % of one core",
+        size_unit: "brokers",
         digits: 2,
         points: &[(10, "beats.10.cpu"), (100, "beats.100.cpu"), (1_000, "beats.1k.cpu")],
     },
@@ -81,14 +81,14 @@ pub(crate) fn tables(text: &mut String, results: &Results, charts: &str) {
     if has_data {
         text.push_str("\nHow cost grows, in medians:\n");
     }
-    for family in GROWTHS.chunk_by(|previous, next| previous.of == next.of) {
+    for family in GROWTHS.chunk_by(|previous, next| previous.size_unit == next.size_unit) {
         let measured = |growth: &&Growth| !growth.lines(results).is_empty();
         let Some(first_measured) = family.iter().find(measured) else {
             continue;
         };
         let sizes: Vec<u32> = first_measured.points.iter().map(|(size, _)| *size).collect();
         let headers: Vec<String> = sizes.iter().map(|size| format_thousands(*size)).collect();
-        let _ = writeln!(text, "\n| {} | | {} |", first_measured.of, headers.join(" | "));
+        let _ = writeln!(text, "\n| {} | | {} |", first_measured.size_unit, headers.join(" | "));
         let _ = writeln!(text, "|{}", " --- |".repeat(headers.len() + 2));
         for growth in family {
             for (subject, points) in growth.lines(results) {
@@ -101,7 +101,7 @@ pub(crate) fn tables(text: &mut String, results: &Results, charts: &str) {
                 let _ = writeln!(
                     text,
                     "| [{}]({charts}/{}.svg) | {} | {} |",
-                    growth.about,
+                    growth.title,
                     growth.key,
                     subject.name(),
                     cells.join(" | ")
@@ -130,7 +130,7 @@ pub(crate) fn draw(growth: &Growth, results: &Results) -> Option<String> {
          font-family=\"sans-serif\" font-size=\"13\" fill=\"#808080\">\n\
          <text x=\"8\" y=\"22\" font-size=\"15\">{}</text>\n\
          <path d=\"M{LEFT} {BOTTOM}H{RIGHT}\" stroke=\"#808080\"/>\n",
-        escape_xml(growth.about)
+        escape_xml(growth.title)
     );
     for (size, _) in growth.points {
         let (position, label) = (x.position(f64::from(*size)), format_thousands(*size));
@@ -145,7 +145,7 @@ pub(crate) fn draw(growth: &Growth, results: &Results) -> Option<String> {
         "<text x=\"{}\" y=\"{}\">{} (both ways logarithmic)</text>",
         LEFT,
         BOTTOM + 40.0,
-        growth.of
+        growth.size_unit
     );
     for (index, (subject, points)) in lines.iter().enumerate() {
         draw_line(

@@ -1,32 +1,32 @@
-//! Tests invalid requests of brokers and observers, and their requests during controller failures. Each gets Kafka's
-//! response, logs one line with the sender and the cause if an operator should investigate, and affects no other
-//! client.
+//! Tests invalid requests of brokers and observers, and their requests during controller failures. The controller sends
+//! Kafka's response and keeps serving other clients. If an operator should investigate, it logs one line with the sender
+//! and the cause.
 //!
 //! For rows that name no test, `bad_requests_get_kafka_errors_and_log_once` sends the request to a running node
 //! three times, while another broker keeps sending heartbeats.
 //!
-//! | bad input | answer | in the log | shown by |
+//! | bad input | response | in the log | tested by |
 //! |---|---|---|---|
 //! | wrong cluster id: registration, Fetch, FetchSnapshot | INCONSISTENT_CLUSTER_ID | both ids | |
 //! | node id of a live broker | DUPLICATE_BROKER_REGISTRATION | the broker | |
 //! | node id of a controller | INVALID_REGISTRATION; as a replica DUPLICATE_BROKER_REGISTRATION, and no leader | the id | |
 //! | log directory of another broker | INVALID_REGISTRATION | both | |
-//! | feature range without the finalized level, features not named | UNSUPPORTED_VERSION | feature and range | |
+//! | feature range without the finalized level, missing features | UNSUPPORTED_VERSION | feature and range | |
 //! | stale broker epoch: heartbeat, AlterPartition, AllocateProducerIds, AssignReplicasToDirs | STALE_BROKER_EPOCH | both epochs | |
 //! | heartbeat of a broker that is not registered | STALE_BROKER_EPOCH | the id | |
 //! | stale leader epoch | FENCED_LEADER_EPOCH, and the leader | nothing: brokers recover by themselves | |
 //! | future leader epoch | UNKNOWN_LEADER_EPOCH | nothing | |
-//! | future fetch offset, or one of another history | nothing, held: it would drop what is not here | an alarm | `diverged_broker_gets_no_records` |
-//! | … by a replica that an operator has admitted | where to truncate, once it starts | | `admitted_broker_truncates_only_at_startup` |
-//! | others that register meanwhile | INVALID_REGISTRATION | the diverged broker | `registrations_are_refused_while_a_broker_has_diverged` |
+//! | future fetch offset, or one of another history | no records; the fetch is delayed, because the broker would truncate records that the controller lacks | an error | `diverged_broker_gets_no_records` |
+//! | … by a replica that an operator has admitted | the diverging epoch, only at its startup | | `admitted_broker_truncates_only_at_startup` |
+//! | registrations of other brokers meanwhile | INVALID_REGISTRATION | the diverged broker | `registrations_are_refused_while_a_broker_has_diverged` |
 //! | unknown directory, assigned | none: it counts as failed, the broker leaves the ISR | the batch, with its writer | `replica_is_assigned_to_reported_directory` |
 //! | unknown directory, reported as failed | none | nothing | |
 //! | envelope with a broken inner frame, an unknown API, no principal | UNSUPPORTED_VERSION, PRINCIPAL_DESERIALIZATION_FAILURE | the forwarding broker | `invalid_envelopes_return_error_codes` |
 //! | observer that never reads | its connection waits, then is closed | | `non_reading_client_does_not_block_others`, `client_that_never_reads_is_closed`, `compat/cases/crowd` |
-//! | ten thousand fetches at once | each gets its own | | `compat/cases/crowd` |
-//! | leader that has just won | fetches are held, nothing that may be lost is served | the leader | `leader_before_barrier_returns_empty_responses`, `delayed_fetch_resumes_after_leader_barrier`, `resync_timeout_fails_waiting_requests` |
+//! | ten thousand fetches at once | each gets its response | | `compat/cases/crowd` |
+//! | newly elected leader | fetches are delayed, uncommitted records are not served | the leader | `leader_before_barrier_returns_empty_responses`, `delayed_fetch_resumes_after_leader_barrier`, `resync_timeout_fails_waiting_requests` |
 //! | isolated leader | brokers' connections are closed, writes refused | out of contact | `leader_without_quorum_closes_connections`, `isolated_leader_closes_only_broker_connections`, `leader_without_majority_rejects_writes`, `lost_quorum_contact_fails_requests_immediately`, `compat/cases/brokers-three` |
-//! | election in progress | NOT_LEADER_OR_FOLLOWER, NOT_CONTROLLER, held for a moment; Metadata waits a second for a leader | who leads | `leadership_errors_are_delayed_except_fenced_epoch`, `delayed_error_completes_on_leader_election`, `metadata_waits_for_a_leader` |
+//! | election in progress | NOT_LEADER_OR_FOLLOWER, NOT_CONTROLLER, after a delay; Metadata waits a second for a leader | the leader | `leadership_errors_are_delayed_except_fenced_epoch`, `delayed_error_completes_on_leader_election`, `metadata_waits_for_a_leader` |
 
 use std::path::Path;
 
@@ -163,13 +163,15 @@ const REGISTRATION_REFUSED: &str = "BrokerRegistration of broker 7 at 127.0.0.1 
 const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "registration in another cluster",
-        |it| it.register(|it| it.cluster_id = StrBytes::from_static_str("another")),
+        |fixture| {
+            fixture.register(|request| request.cluster_id = StrBytes::from_static_str("another"))
+        },
         104,
         &[REGISTRATION_REFUSED, "InconsistentClusterId", CLUSTER, "another"],
     ),
     bad_request(
         "fetch of another cluster",
-        |it| it.fetch(|it| it.cluster_id = Some("another".into())),
+        |fixture| fixture.fetch(|request| request.cluster_id = Some("another".into())),
         104,
         &[
             "Fetch of client \"broker\" at 127.0.0.1 is refused",
@@ -194,13 +196,13 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "id of a live broker",
-        |it| it.register(|it| it.broker_id = BrokerId(HEALTHY_BROKER)),
+        |fixture| fixture.register(|request| request.broker_id = BrokerId(HEALTHY_BROKER)),
         101,
         &["BrokerRegistration of broker 1 at 127.0.0.1 is refused", "DuplicateBrokerRegistration"],
     ),
     bad_request(
         "id of a controller",
-        |it| it.register(|it| it.broker_id = BrokerId(NODE)),
+        |fixture| fixture.register(|request| request.broker_id = BrokerId(NODE)),
         119,
         &[
             "BrokerRegistration of broker 3000 at 127.0.0.1 is refused",
@@ -209,7 +211,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "replica with the id of a controller",
-        |it| it.fetch(|it| it.replica_state.replica_id = BrokerId(NODE)),
+        |fixture| fixture.fetch(|request| request.replica_state.replica_id = BrokerId(NODE)),
         101,
         &[
             "Fetch of client \"broker\" at 127.0.0.1 is refused",
@@ -218,13 +220,13 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "directory of another broker",
-        |it| it.register(|it| it.log_dirs = vec![directory_of(HEALTHY_BROKER)]),
+        |fixture| fixture.register(|request| request.log_dirs = vec![directory_of(HEALTHY_BROKER)]),
         119,
         &[REGISTRATION_REFUSED, "Broker 1 is already registered with directory"],
     ),
     bad_request(
         "feature range without the finalized level",
-        |it| it.register(|it| it.features[0].max_supported_version = 29),
+        |fixture| fixture.register(|request| request.features[0].max_supported_version = 29),
         35,
         &[REGISTRATION_REFUSED, "UnsupportedVersion", "metadata.version", "29"],
     ),
@@ -297,13 +299,13 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "stale leader epoch",
-        |it| it.fetch(|it| partition(it).current_leader_epoch = 0),
+        |fixture| fixture.fetch(|request| partition(request).current_leader_epoch = 0),
         74,
         &[],
     ),
     bad_request(
         "leader epoch to come",
-        |it| it.fetch(|it| partition(it).current_leader_epoch += 1),
+        |fixture| fixture.fetch(|request| partition(request).current_leader_epoch += 1),
         75,
         &[],
     ),
@@ -322,13 +324,13 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "negative fetch offset",
-        |it| it.fetch(|it| partition(it).fetch_offset = -1),
+        |fixture| fixture.fetch(|request| partition(request).fetch_offset = -1),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
     bad_request(
         "another topic's fetch",
-        |it| it.fetch(|it| it.topics[0].topic_id = Uuid::from_u128(5)),
+        |fixture| fixture.fetch(|request| request.topics[0].topic_id = Uuid::from_u128(5)),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
@@ -415,7 +417,7 @@ fn bad_requests_get_kafka_errors_and_log_once() {
     let first = warnings.next().unwrap_or_default();
     assert!(
         first.contains("UnregisterBroker of broker 7"),
-        "what all_is_well asks in vain: {first}"
+        "the request of assert_healthy that is refused: {first}"
     );
     for BadRequest { name, log_fragments, .. } in
         BAD_REQUESTS.iter().filter(|case| !case.log_fragments.is_empty())
@@ -428,7 +430,7 @@ fn bad_requests_get_kafka_errors_and_log_once() {
     assert_eq!(warnings.next(), None, "each is told once");
 }
 
-/// A table that names tests is worth as much as the names.
+/// Every test that the table at the top of this file names must exist.
 #[test]
 fn doc_table_names_existing_tests() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -26,7 +26,7 @@ fn check(name: &str) {
             panic!("{name}: harm was done by {label}: {hex}");
         }
     };
-    let seeds = corpus::of(name);
+    let seeds = corpus::seeds(name);
     assert!(!seeds.is_empty(), "nothing is known for {name}");
     for (index, seed) in seeds.iter().enumerate() {
         run_input(seed, &format!("seed {index}"));

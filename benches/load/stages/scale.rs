@@ -40,7 +40,7 @@ pub(super) const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=60000\n
 struct Case {
     partitions: usize,
     rate: &'static str,
-    took: &'static str,
+    duration: &'static str,
     resident: &'static str,
     disk: &'static str,
     per_record: &'static str,
@@ -55,7 +55,7 @@ macro_rules! case {
         Case {
             partitions: $partitions,
             rate: concat!("scale.", $name, ".rate"),
-            took: concat!("scale.", $name, ".took"),
+            duration: concat!("scale.", $name, ".took"),
             resident: concat!("scale.", $name, ".rss"),
             disk: concat!("scale.", $name, ".disk"),
             per_record: concat!("scale.", $name, ".record"),
@@ -144,7 +144,7 @@ async fn measure_creation(
 ) -> Result<()> {
     let seconds = create_partitions(cluster, case.partitions).await?.as_secs_f64();
     results.record(subject, case.rate, case.partitions as f64 / seconds);
-    results.record(subject, case.took, seconds);
+    results.record(subject, case.duration, seconds);
     tokio::time::sleep(SETTLE_DELAY).await;
     let node = &cluster.nodes[0];
     results.record(subject, case.resident, process::resident_mb(node.pid()));

@@ -36,15 +36,15 @@ fn recorded_security_requests_match_kafka() {
 fn decide(step: &Step, image: &Image) -> Outcome {
     match step.api {
         DescribeAclsRequest::KEY => describe(step, image),
-        CreateAclsRequest::KEY => step.handle_write::<CreateAclsRequest>(image, |it| {
-            it.results.iter().map(|it| format!("{it:?}")).collect()
+        CreateAclsRequest::KEY => step.handle_write::<CreateAclsRequest>(image, |response| {
+            response.results.iter().map(|result| format!("{result:?}")).collect()
         }),
-        DeleteAclsRequest::KEY => step.handle_write::<DeleteAclsRequest>(image, |it| {
-            it.filter_results.iter().map(|it| format!("{it:?}")).collect()
+        DeleteAclsRequest::KEY => step.handle_write::<DeleteAclsRequest>(image, |response| {
+            response.filter_results.iter().map(|result| format!("{result:?}")).collect()
         }),
         AlterUserScramCredentialsRequest::KEY => step
-            .handle_write::<AlterUserScramCredentialsRequest>(image, |it| {
-                it.results.iter().map(|it| format!("{it:?}")).collect()
+            .handle_write::<AlterUserScramCredentialsRequest>(image, |response| {
+                response.results.iter().map(|result| format!("{result:?}")).collect()
             }),
         CreateDelegationTokenRequest::KEY => {
             step.handle_write::<CreateDelegationTokenRequest>(image, |mut response| {

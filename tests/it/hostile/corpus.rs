@@ -16,7 +16,7 @@ use yakt::records::batch::{Batch, CutTail};
 const BYTES_MAX: usize = 2_048;
 
 /// The seeds of a target.
-pub(super) fn of(name: &str) -> Vec<Vec<u8>> {
+pub(crate) fn seeds(name: &str) -> Vec<Vec<u8>> {
     match name {
         "requests" => requests(),
         "batches" => batches().map(|batch| batch.0.to_vec()).collect(),

@@ -260,13 +260,12 @@ impl World {
         let incarnation = self.random.uuid();
         let dies = self.random.below(3) == 0;
         let process = &mut self.history.brokers[broker];
-        match process.alive {
-            true if dies => *process = Broker::default(),
-            true => process.stopping = true,
-            false => {
-                *process =
-                    Broker { alive: true, incarnation: Some(incarnation), ..Broker::default() };
-            }
+        if !process.alive {
+            *process = Broker { alive: true, incarnation: Some(incarnation), ..Broker::default() };
+        } else if dies {
+            *process = Broker::default();
+        } else {
+            process.stopping = true;
         }
     }
 
@@ -291,7 +290,7 @@ impl World {
         for partition in image.partitions().map(|view| view.to_owned()) {
             let Some(leader) = partition.leader.and_then(|id| image.broker(id)) else { continue };
             let mut isr = partition.replicas.clone();
-            isr.retain(|it| image.broker(*it).is_some_and(|it| it.is_active()));
+            isr.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
             isr.retain(|id| self.history.brokers[id.0 as usize - 1].alive);
             if isr.len() > partition.isr.len() {
                 let request = alter_isr(&image, &partition, isr, leader.id, leader.epoch);

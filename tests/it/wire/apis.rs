@@ -28,7 +28,7 @@ fn decode<M: Message + Decodable>(mut body: Bytes, version: i16) -> anyhow::Resu
     Ok(message)
 }
 
-fn of<R: Request + Default>() -> Api
+fn api_for<R: Request + Default>() -> Api
 where
     R::Response: std::fmt::Debug,
 {
@@ -44,7 +44,7 @@ macro_rules! requests {
         /// What the crate knows of this API.
         pub(super) fn api(key: ApiKey) -> Api {
             let api = match key {
-                $(ApiKey::$key => of::<$request>(),)*
+                $(ApiKey::$key => api_for::<$request>(),)*
                 other => panic!("{other:?} is new: add it to this list"),
             };
             match key {

@@ -22,7 +22,7 @@ fn resident_kb() -> usize {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// The other tests of this binary run beside, so this one counts on its own process.
+/// Runs the test in a new process, where other tests do not add to its memory. Returns true in that process.
 fn run_in_own_process(test: &str) -> bool {
     const ALONE: &str = "YAKT_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
@@ -40,10 +40,8 @@ fn run_in_own_process(test: &str) -> bool {
 }
 
 #[test]
-fn announcing_99_mb_costs_nothing_until_it_arrives() {
-    if !run_in_own_process(
-        "wire::many_connections::announcing_99_mb_costs_nothing_until_it_arrives",
-    ) {
+fn announced_frame_size_allocates_no_memory() {
+    if !run_in_own_process("wire::many_connections::announced_frame_size_allocates_no_memory") {
         return;
     }
     runtime().block_on(async {
@@ -72,9 +70,9 @@ fn announcing_99_mb_costs_nothing_until_it_arrives() {
 }
 
 #[test]
-fn five_thousand_idle_connections_cost_little_and_block_no_client() {
+fn idle_connections_use_little_memory_and_block_no_client() {
     if !run_in_own_process(
-        "wire::many_connections::five_thousand_idle_connections_cost_little_and_block_no_client",
+        "wire::many_connections::idle_connections_use_little_memory_and_block_no_client",
     ) {
         return;
     }

@@ -1,10 +1,10 @@
 //! A file system that forgets what was not synced, for `scripts/suites/crash`: `lossy DIRECTORY` mounts an
-//! empty one and takes orders, a line each, which it answers with `done` or with what went wrong.
+//! empty one and reads one command per line. It responds with `done` or with an error.
 //!
-//! * `cut SEED`: the power goes; by this seed it is decided what of the rest is lost.
-//! * `restart`: what is left is there again, under the same name.
+//! * `cut SEED`: a power loss; the seed determines which unsynced changes are lost.
+//! * `restart`: mounts the remaining data at the same path.
 //!
-//! It goes when its input ends. [`disk`] is the model of what is kept, [`mount`] serves it by FUSE.
+//! It exits when its input ends. [`disk`] is the model of what is kept, [`mount`] serves it by FUSE.
 
 mod disk;
 mod mount;
@@ -35,13 +35,13 @@ fn main() -> ExitCode {
         }
     };
     println!("done");
-    for order in stdin().lines().map_while(Result::ok) {
-        match order.split_once(' ') {
+    for command in stdin().lines().map_while(Result::ok) {
+        match command.split_once(' ') {
             Some(("cut", seed)) => {
                 let seed = seed.parse().unwrap_or_default();
                 lock(&disk).cut(&mut SmallRng::seed_from_u64(seed));
             }
-            None if order == "restart" => {
+            None if command == "restart" => {
                 // What the kernel still remembers goes with the mount.
                 drop(mounted.take());
                 lock(&disk).power_on();
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
                 }
             }
             _ => {
-                println!("no such order: {order}");
+                println!("no such order: {command}");
                 continue;
             }
         }

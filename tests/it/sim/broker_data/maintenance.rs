@@ -86,9 +86,10 @@ impl Cluster {
 
     /// After a yes, each partition of the broker keeps its minimum without the demoted brokers, or all its other replicas.
     fn demote_if_can_stop(&mut self, broker: BrokerId) -> bool {
-        let action = match self.has_defect(Defect::SkipsStopCheck) {
-            true => MaintenanceAction::Demote,
-            false => MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(self.now_ms as u128)),
+        let action = if self.has_defect(Defect::SkipsStopCheck) {
+            MaintenanceAction::Demote
+        } else {
+            MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(self.now_ms as u128))
         };
         if !self.request(broker, action) {
             return false;
