@@ -5,12 +5,8 @@
 //! `tests/it/hostile.rs` runs the targets on recorded data and mutations of it; `scripts/suites/fuzz` runs them under
 //! libFuzzer.
 
-// Named in full because fuzz/ has this file as a module of its own.
-#[path = "targets/certificate_chains.rs"]
 pub(crate) mod certificate_chains;
-#[path = "targets/http.rs"]
 mod http;
-#[path = "targets/login.rs"]
 mod login;
 
 use std::cell::Cell;
