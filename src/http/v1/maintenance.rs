@@ -8,7 +8,7 @@ use axum::http::{Method, StatusCode, Uri};
 use serde::Deserialize;
 
 use super::dry_run::DryRun;
-use super::moves::NoBody;
+use super::moves::EmptyBody;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktRequest, YaktResponse};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
@@ -72,7 +72,7 @@ pub(crate) async fn demote(
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,
     uri: Uri,
-    body: Result<NoBody, HttpError>,
+    body: Result<EmptyBody, HttpError>,
 ) -> DemotionReply {
     check_writes(&client)?;
     // All changes need the same permissions. They are checked before the parameters, as on other routes.

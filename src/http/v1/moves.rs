@@ -162,9 +162,9 @@ fn topic_names(parameter: &str, text: Option<&str>) -> Result<Vec<String>, HttpE
 }
 
 /// Refuses a body, because parameters in it, such as `dry_run`, would be ignored.
-pub(crate) struct NoBody;
+pub(crate) struct EmptyBody;
 
-impl<S: Sync> FromRequest<S> for NoBody {
+impl<S: Sync> FromRequest<S> for EmptyBody {
     type Rejection = HttpError;
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, HttpError> {
@@ -199,7 +199,7 @@ pub(crate) async fn change_moves(
     State(context): State<HttpContext>,
     Extension(client): Client,
     uri: Uri,
-    _: NoBody,
+    _: EmptyBody,
 ) -> MovesReply {
     let action = |query: &MovesQuery| match (query.paused, &query.throttle) {
         (Some(true), _) => Ok(MovesAction::Pause),
@@ -217,7 +217,7 @@ pub(crate) async fn decommission(
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,
     uri: Uri,
-    _: NoBody,
+    _: EmptyBody,
 ) -> MovesReply {
     let action = |query: &MovesQuery| {
         let brokers = list(&ids)
@@ -247,7 +247,7 @@ pub(crate) async fn rebalance(
     Extension(client): Client,
     method: Method,
     uri: Uri,
-    _: NoBody,
+    _: EmptyBody,
 ) -> MovesReply {
     let action = |query: &MovesQuery| match method {
         Method::DELETE => Ok(MovesAction::CancelRebalance),
@@ -266,7 +266,7 @@ pub(crate) async fn replication_factor(
     Extension(client): Client,
     method: Method,
     uri: Uri,
-    _: NoBody,
+    _: EmptyBody,
 ) -> MovesReply {
     let action = |query: &MovesQuery| {
         let mut topics = topic_names("topics", query.topics.as_deref())?;

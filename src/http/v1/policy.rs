@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::describe_brokers_acls_users::limit;
 use super::dry_run::DryRun;
-use super::moves::NoBody;
+use super::moves::EmptyBody;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
@@ -98,7 +98,7 @@ pub(crate) async fn clear(
     Extension(client): Client,
     Extension(queue): Extension<ListQueue>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
-    body: Result<NoBody, HttpError>,
+    body: Result<EmptyBody, HttpError>,
 ) -> PolicyReply {
     check_permissions(&context, &client)?;
     body?;
@@ -113,7 +113,7 @@ pub(crate) async fn protection(
     CheckedExtractor(Path(topic)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     method: Method,
-    body: Result<NoBody, HttpError>,
+    body: Result<EmptyBody, HttpError>,
 ) -> PolicyReply {
     check_permissions(&context, &client)?;
     body?;
