@@ -7,6 +7,7 @@ mod bearer_tokens;
 mod peer_public_keys;
 mod dial;
 mod own_certificate;
+pub(crate) mod http_exchange;
 pub mod identity_provider;
 mod login_token;
 mod tls_errors;

@@ -1,23 +1,21 @@
 //! A client for a node's HTTP listener, with the login that the listener requires.
 
 use std::fmt;
-use std::future::poll_fn;
 use std::io::Write;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::ids::Endpoint;
+pub(crate) use crate::security::http_exchange::chunk;
+use crate::security::http_exchange::send_request;
 use crate::security::{ConnectionSecurity, LoginTokenSource};
 use crate::settings::listeners::HttpListener;
 use crate::settings::sasl::LoginCredentials;
@@ -102,10 +100,6 @@ impl HttpClient {
         let HttpListener { host, port, .. } = &self.listener;
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
         let stream = self.security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The connection makes progress only while it is polled, and ends with the response.
-        tokio::spawn(connection);
         let authority = self.listener.to_string();
         let authority = authority.split_once("://").map_or("", |(_, authority)| authority);
         let mut request =
@@ -113,7 +107,8 @@ impl HttpClient {
         if let Some(credentials) = &self.credentials {
             request = request.header(header::AUTHORIZATION, credentials.header().await?);
         }
-        let response = timeout(RESPONSE_TIMEOUT, sender.send_request(request.body(String::new())?));
+        let response =
+            timeout(RESPONSE_TIMEOUT, send_request(stream, request.body(String::new())?));
         let response = response.await.with_context(|| format!("{self} does not answer"))??;
         if !response.status().is_success() {
             let status = response.status();
@@ -173,10 +168,4 @@ async fn body(response: Response<Incoming>) -> Result<Vec<u8>> {
         ensure!(text.len() <= TEXT_BYTES_MAX, "an answer of more than {TEXT_BYTES_MAX} bytes");
     }
     Ok(text)
-}
-
-/// The next chunk of a response; `None`: it is complete.
-pub(crate) async fn chunk(body: &mut Incoming) -> Option<Result<Bytes>> {
-    let frame = poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await?;
-    Some(frame.map(|frame| frame.into_data().unwrap_or_default()).map_err(Into::into))
 }

@@ -1,16 +1,13 @@
 //! Fetches documents from an identity provider: its signing keys, or a token for this node.
 
-use std::future::poll_fn;
 use std::io::Read as _;
 use std::path::Path;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::{Request, Uri, header};
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::http_exchange::{chunk, send_request};
 use crate::sasl::{TokenRequest, error_in_response};
 use crate::settings::sasl::oauth::OauthEndpoint;
 use crate::settings::tls::TlsKeys;
@@ -99,11 +97,9 @@ async fn send(
 /// Sends one request on a new connection.
 async fn exchange(
     uri: &Uri,
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     token_request: Option<&TokenRequest>,
 ) -> Result<Vec<u8>> {
-    let stream = TokioIo::new(stream);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     let authority = uri.authority().context("it has no host")?;
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let mut request = Request::get(path)
@@ -121,41 +117,23 @@ async fn exchange(
         }
         form.clone_from(body);
     }
-    let request = request.body(form)?;
-    let response_body = async move {
-        let response = sender.send_request(request).await?;
-        let status = response.status();
-        if status.is_redirection() {
-            let location = response.headers().get(header::LOCATION);
-            bail!("it redirects ({status}); the key must contain the new address, {location:?}");
-        }
-        let response_body = body(response.into_body()).await;
-        if !status.is_success() {
-            bail!(
-                "its status is {status} {}",
-                error_in_response(&response_body.unwrap_or_default())
-            );
-        }
-        response_body
-    };
-    // The connection makes progress only while it is polled, and may end before its last bytes are read.
-    let mut connection = pin!(connection);
-    let mut response_body = pin!(response_body);
-    tokio::select! {
-        response_body = &mut response_body => response_body,
-        result = &mut connection => {
-            result?;
-            response_body.await
-        }
+    let response = send_request(stream, request.body(form)?).await?;
+    let status = response.status();
+    if status.is_redirection() {
+        let location = response.headers().get(header::LOCATION);
+        bail!("it redirects ({status}); the key must contain the new address, {location:?}");
     }
+    let document = body(response.into_body()).await;
+    if !status.is_success() {
+        bail!("its status is {status} {}", error_in_response(&document.unwrap_or_default()));
+    }
+    document
 }
 
 async fn body(mut incoming: Incoming) -> Result<Vec<u8>> {
     let mut document = Vec::new();
-    while let Some(frame) = poll_fn(|cx| Pin::new(&mut incoming).poll_frame(cx)).await {
-        if let Ok(data) = frame?.into_data() {
-            document.extend_from_slice(&data);
-        }
+    while let Some(chunk) = chunk(&mut incoming).await {
+        document.extend_from_slice(&chunk?);
         check_length(&document)?;
     }
     Ok(document)
