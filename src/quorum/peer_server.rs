@@ -114,72 +114,11 @@ impl PeerServer {
             return Ok(self.refuse(PeerStatus::Refused, header));
         }
         match key {
-            peer_messages::APPEND => {
-                shared.identities.note_leader_contact();
-                let request = match peer_messages::take_append(
-                    &mut input,
-                    shared.log_format.supported().newest,
-                ) {
-                    Err(error) if error.is::<NewerFormatError>() => {
-                        return Ok(self.refuse_as_too_old(header, "entries of a newer format"));
-                    }
-                    request => request?,
-                };
-                let term = request.vote.leader_id.term;
-                let has_valid_term = |entry: &LogEntry| term_of(&entry.log_id) <= term;
-                if !self.is_plausible(&request.vote) || !request.entries.iter().all(has_valid_term)
-                {
-                    return Ok(self.refuse(PeerStatus::Refused, header));
-                }
-                if shared.log.contradicts(&request) {
-                    shared.identities.divergence().set_diverged(header.from);
-                    return Ok(self.refuse(PeerStatus::Refused, header));
-                }
-                let Ok(response) = shared.replication.append(request).await else {
-                    return Ok(self.refuse(PeerStatus::Stopping, header));
-                };
-                Ok(self.accept(|out| peer_messages::put_append_response(out, &response)))
-            }
+            peer_messages::APPEND => self.handle_append(header, &mut input).await,
             peer_messages::VOTE | peer_messages::PRE_VOTE => {
                 self.handle_vote(key, header, &mut input).await
             }
-            peer_messages::SNAPSHOT => {
-                let step = peer_messages::take_snapshot_step(&mut input)?;
-                if let SnapshotStep::Begin { vote, meta, .. } = &step {
-                    if !self.is_plausible(vote) {
-                        return Ok(self.refuse(PeerStatus::Refused, header));
-                    }
-                    let last = meta.last_log_id;
-                    if last.is_some_and(|last| shared.log.contains_committed(&last) == Some(false))
-                    {
-                        shared.identities.divergence().set_diverged(header.from);
-                        return Ok(self.refuse(PeerStatus::Refused, header));
-                    }
-                }
-                match shared.replication.receive(header.from.node, step).await {
-                    Ok(vote) => Ok(self.accept(|out| raft_values::put_vote(out, &vote))),
-                    Err(error) => {
-                        if error.is::<NewerFormatError>() {
-                            return Ok(
-                                self.refuse_as_too_old(header, "a snapshot of a newer format")
-                            );
-                        }
-                        if error.is::<OtherLog>() {
-                            shared.identities.divergence().set_diverged(header.from);
-                            return Ok(self.refuse(PeerStatus::Refused, header));
-                        }
-                        let message =
-                            format!("a snapshot from node {}: {error:#}", header.from.node);
-                        // A disk that refuses a snapshot refuses the log as well.
-                        if error.chain().any(|cause| cause.is::<io::Error>()) {
-                            shared.fault.raise(message);
-                        } else {
-                            tracing::warn!("{message}");
-                        }
-                        Ok(self.refuse(PeerStatus::Refused, header))
-                    }
-                }
-            }
+            peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::take_transfer_request(&mut input)?;
                 let Ok(response) = shared.raft.handle_transfer_leader(request).await else {
@@ -187,17 +126,7 @@ impl PeerServer {
                 };
                 Ok(self.accept(|out| peer_messages::put_transfer_response(out, &response)))
             }
-            peer_messages::HELLO => {
-                let voters = input.string()?;
-                input.expect_end()?;
-                let initialized = shared.raft.is_initialized().await.unwrap_or(true);
-                let membership = self.membership();
-                let is_only_voter =
-                    membership.membership().voter_ids().eq([shared.identities.local().node]);
-                let same_voters = voters == shared.voters;
-                let hello = HelloResponse { empty: !initialized, same_voters, is_only_voter };
-                Ok(self.accept(|out| peer_messages::put_hello(out, hello)))
-            }
+            peer_messages::HELLO => self.handle_hello(&mut input).await,
             peer_messages::UPDATE_ENDPOINTS => {
                 let member = input.member()?;
                 input.expect_end()?;
@@ -206,33 +135,7 @@ impl PeerServer {
                     status => Ok(self.refuse(status, header)),
                 }
             }
-            peer_messages::FORMATS => {
-                let (from, local_id) = (header.from.node, shared.identities.local().node);
-                let (peer_formats, local_formats) =
-                    (peer_messages::take_formats(&mut input)?, shared.log_format.supported());
-                let problem = log_format_version::describe_incompatibility(
-                    (from, peer_formats),
-                    (local_id, local_formats),
-                );
-                shared.log_format.log_incompatibility(from, problem.as_deref());
-                let (hard_states, report) =
-                    (HardStateMessage::take(&mut input)?, LogReport::take(&mut input)?);
-                peer_status_exchange::on_peer_hard_state(
-                    &shared.identities,
-                    &shared.log,
-                    header.from,
-                    &hard_states,
-                    report.as_ref(),
-                );
-                let hard_states =
-                    shared.identities.hard_states().message_to(&shared.log, header.from);
-                let report = shared.identities.divergence().report_to(header.from);
-                Ok(self.accept(|out| {
-                    peer_messages::put_formats(out, local_formats);
-                    hard_states.put(out);
-                    report.put(out);
-                }))
-            }
+            peer_messages::FORMATS => self.handle_formats(header, &mut input),
             peer_messages::SHUTDOWN_NOTICE => {
                 let from = header.from.node;
                 ensure!(shared.identities.member(from).is_some(), "node {from} is not a member");
@@ -241,6 +144,34 @@ impl PeerServer {
             }
             _ => Ok(self.refuse_as_too_old(header, &format!("request {key}"))),
         }
+    }
+
+    async fn handle_append(
+        &self,
+        header: &PeerRequestHeader,
+        input: &mut ByteReader,
+    ) -> Result<Bytes> {
+        let shared = &*self.0;
+        shared.identities.note_leader_contact();
+        let request = match peer_messages::take_append(input, shared.log_format.supported().newest)
+        {
+            Err(error) if error.is::<NewerFormatError>() => {
+                return Ok(self.refuse_as_too_old(header, "entries of a newer format"));
+            }
+            request => request?,
+        };
+        let term = request.vote.leader_id.term;
+        let has_valid_term = |entry: &LogEntry| term_of(&entry.log_id) <= term;
+        if !self.is_plausible(&request.vote) || !request.entries.iter().all(has_valid_term) {
+            return Ok(self.refuse(PeerStatus::Refused, header));
+        }
+        if shared.log.contradicts(&request) {
+            return Ok(self.refuse_as_diverged(header));
+        }
+        let Ok(response) = shared.replication.append(request).await else {
+            return Ok(self.refuse(PeerStatus::Stopping, header));
+        };
+        Ok(self.accept(|out| peer_messages::put_append_response(out, &response)))
     }
 
     async fn handle_vote(
@@ -269,6 +200,86 @@ impl PeerServer {
         Ok(self.accept(|out| peer_messages::put_vote_response(out, &response)))
     }
 
+    async fn handle_snapshot(
+        &self,
+        header: &PeerRequestHeader,
+        input: &mut ByteReader,
+    ) -> Result<Bytes> {
+        let shared = &*self.0;
+        let step = peer_messages::take_snapshot_step(input)?;
+        if let SnapshotStep::Begin { vote, meta, .. } = &step {
+            if !self.is_plausible(vote) {
+                return Ok(self.refuse(PeerStatus::Refused, header));
+            }
+            let last = meta.last_log_id;
+            if last.is_some_and(|last| shared.log.contains_committed(&last) == Some(false)) {
+                return Ok(self.refuse_as_diverged(header));
+            }
+        }
+        match shared.replication.receive(header.from.node, step).await {
+            Ok(vote) => Ok(self.accept(|out| raft_values::put_vote(out, &vote))),
+            Err(error) => Ok(self.refuse_snapshot(header, &error)),
+        }
+    }
+
+    /// The response to a step of a snapshot transfer that failed.
+    fn refuse_snapshot(&self, header: &PeerRequestHeader, error: &anyhow::Error) -> Bytes {
+        if error.is::<NewerFormatError>() {
+            return self.refuse_as_too_old(header, "a snapshot of a newer format");
+        }
+        if error.is::<OtherLog>() {
+            return self.refuse_as_diverged(header);
+        }
+        let message = format!("a snapshot from node {}: {error:#}", header.from.node);
+        // A disk that refuses a snapshot refuses the log as well.
+        if error.chain().any(|cause| cause.is::<io::Error>()) {
+            self.0.fault.raise(message);
+        } else {
+            tracing::warn!("{message}");
+        }
+        self.refuse(PeerStatus::Refused, header)
+    }
+
+    async fn handle_hello(&self, input: &mut ByteReader) -> Result<Bytes> {
+        let shared = &*self.0;
+        let voters = input.string()?;
+        input.expect_end()?;
+        let initialized = shared.raft.is_initialized().await.unwrap_or(true);
+        let membership = self.membership();
+        let is_only_voter =
+            membership.membership().voter_ids().eq([shared.identities.local().node]);
+        let same_voters = voters == shared.voters;
+        let hello = HelloResponse { empty: !initialized, same_voters, is_only_voter };
+        Ok(self.accept(|out| peer_messages::put_hello(out, hello)))
+    }
+
+    fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {
+        let shared = &*self.0;
+        let (from, local_id) = (header.from.node, shared.identities.local().node);
+        let (peer_formats, local_formats) =
+            (peer_messages::take_formats(input)?, shared.log_format.supported());
+        let problem = log_format_version::describe_incompatibility(
+            (from, peer_formats),
+            (local_id, local_formats),
+        );
+        shared.log_format.log_incompatibility(from, problem.as_deref());
+        let (hard_states, report) = (HardStateMessage::take(input)?, LogReport::take(input)?);
+        peer_status_exchange::on_peer_hard_state(
+            &shared.identities,
+            &shared.log,
+            header.from,
+            &hard_states,
+            report.as_ref(),
+        );
+        let hard_states = shared.identities.hard_states().message_to(&shared.log, header.from);
+        let report = shared.identities.divergence().report_to(header.from);
+        Ok(self.accept(|out| {
+            peer_messages::put_formats(out, local_formats);
+            hard_states.put(out);
+            report.put(out);
+        }))
+    }
+
     fn is_plausible(&self, vote: &Vote) -> bool {
         let plausible =
             PeerIdentities::is_plausible(vote, self.0.replication.vote().leader_id.term);
@@ -289,6 +300,12 @@ impl PeerServer {
     fn refuse(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
         tracing::debug!("node {} is refused: {status:?}", header.from.node);
         peer_messages::encode_response(status, self.0.identities.local(), |_| {})
+    }
+
+    /// Notes that the sender has another log, and refuses its request.
+    fn refuse_as_diverged(&self, header: &PeerRequestHeader) -> Bytes {
+        self.0.identities.divergence().set_diverged(header.from);
+        self.refuse(PeerStatus::Refused, header)
     }
 
     /// The response to a request of a newer release.
