@@ -1,5 +1,5 @@
 use super::*;
-use crate::ids::{Stamp, Uuid};
+use crate::ids::{BrokerId, ConfigKind, Stamp, Uuid};
 use crate::records::{
     BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord,
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,

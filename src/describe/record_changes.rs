@@ -1,0 +1,291 @@
+//! Describes each type of record. Changes of partitions are in [`super::partition_changes`].
+
+use super::ChangeDescriber;
+use super::change_group::ChangeGroup;
+use super::resource_name_format::{config_key, id, mechanism, quota_key, resource_type};
+use crate::features::{self, METADATA_VERSION};
+use crate::ids::{BrokerId, ConfigKind, ConfigResource};
+use crate::image::QuotaEntity;
+use crate::records::{AccessControlEntryRecord, Record};
+use crate::rules::acls;
+use crate::rules::config_keys::{is_policy_key, is_secret};
+use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
+use crate::rules::policy::PROTECTED_PREFIX;
+
+/// Kafka's number for topics in access control entries.
+const TOPIC: i8 = 2;
+
+/// How a broker is that is fenced, and one that is not.
+const DOWN: &str = "down (fenced)";
+const UP: &str = "up";
+
+impl ChangeDescriber<'_, '_> {
+    pub(super) fn add(&mut self, record: &Record) {
+        match record {
+            Record::Topic(topic) => {
+                self.new_topics.insert(topic.topic_id, topic.name.clone());
+                // An earlier topic of this name has groups of its own.
+                for action in ["topic.create", "topic.delete"] {
+                    self.group_indexes.remove(&(action, topic.name.clone()));
+                }
+                self.topic_group("topic.create", topic.topic_id);
+            }
+            Record::RemoveTopic(removal) => {
+                let image = self.previous.as_ref().map(|previous| previous.image);
+                let group = self.topic_group("topic.delete", removal.topic_id);
+                let config =
+                    image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
+                for (key, value) in config.iter().flat_map(|config| config.iter()) {
+                    group.before.insert(key.to_owned(), Some(value.to_owned()));
+                }
+            }
+            Record::Partition(partition) => {
+                let is_new = self.new_topics.contains_key(&partition.topic_id);
+                let action = if is_new { "topic.create" } else { "partition.add" };
+                let group = self.topic_group(action, partition.topic_id);
+                group.partitions.push(partition.partition_id);
+                group.replicas = group.replicas.max(partition.replicas.len());
+            }
+            Record::PartitionChange(change) => self.add_partition_change(change),
+            Record::ClearElr(clear_elr) => {
+                self.set_text(
+                    "partition.elr",
+                    &clear_elr.topic_name,
+                    "eligible leader replicas are cleared".into(),
+                );
+            }
+            Record::Config(config) => {
+                let Some(kind) = ConfigKind::from_code(config.resource_type) else { return };
+                let resource = ConfigResource { kind, name: config.resource_name.clone() };
+                let value = config.value.as_deref();
+                let old_value = self
+                    .previous
+                    .as_mut()
+                    .map(|previous| previous.replace_config(&resource, &config.name, value));
+                self.end_groups_with(
+                    ["config.set", "config.unset"],
+                    &config_key(&resource),
+                    &config.name,
+                );
+                let group = self.add_config(&resource, &config.name, value);
+                if let Some(old_value) = old_value.filter(|_| group.action.starts_with("config.")) {
+                    group.set_before(&config.name, old_value, is_secret(kind, &config.name));
+                }
+            }
+            // A change over HTTP is written as a whole registration if it has a new address.
+            Record::RegisterBroker(registration) if registration.broker_epoch < self.since => {
+                let (id, state) =
+                    (registration.broker_id.0, if registration.fenced { DOWN } else { UP });
+                let address = registration
+                    .end_points
+                    .first()
+                    .map(|address| format!(", at {}:{}", address.host, address.port));
+                let text = format!("broker {id} is {state}{}", address.unwrap_or_default());
+                self.set_text("broker.change", &id.to_string(), text);
+            }
+            Record::RegisterBroker(registration) => {
+                let (id, rack) =
+                    (registration.broker_id.0, registration.rack.as_deref().unwrap_or_default());
+                let rack = if rack.is_empty() { "".into() } else { format!(", rack {rack}") };
+                self.set_text(
+                    "broker.register",
+                    &id.to_string(),
+                    format!("broker {id} started{rack}"),
+                );
+            }
+            Record::UnregisterBroker(removal) => {
+                self.add_broker_state("broker.remove", removal.broker_id, "removed")
+            }
+            Record::FenceBroker(fence) => self.add_broker_state("broker.fence", fence.id, DOWN),
+            Record::UnfenceBroker(unfence) => {
+                self.add_broker_state("broker.unfence", unfence.id, UP)
+            }
+            Record::BrokerRegistrationChange(change) => {
+                let (action, state) = match (change.fenced, change.in_controlled_shutdown) {
+                    (1, _) => ("broker.fence", DOWN),
+                    (-1, _) => ("broker.unfence", UP),
+                    (_, 1) => ("broker.stop", "shutting down"),
+                    _ => {
+                        let id = change.broker_id.0;
+                        let text = format!("broker {id} reported its log directories");
+                        return self.set_text("broker.directory", &id.to_string(), text);
+                    }
+                };
+                self.add_broker_state(action, change.broker_id, state);
+            }
+            Record::RegisterController(registration) => {
+                let id = registration.controller_id.0;
+                self.set_text(
+                    "controller.register",
+                    &id.to_string(),
+                    format!("controller {id} started"),
+                );
+            }
+            Record::UnregisterController(removal) => {
+                let id = removal.controller_id.0;
+                self.set_text(
+                    "controller.remove",
+                    &id.to_string(),
+                    format!("controller {id} is removed"),
+                );
+            }
+            Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
+            Record::RemoveAccessControlEntry(removal) => match self.names.acl(removal.id) {
+                Some(entry) => self.add_acl("acl.remove", &entry),
+                None => {
+                    self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
+                }
+            },
+            Record::ClientQuota(quota) => {
+                let value = (!quota.remove).then_some(quota.value);
+                let entity = QuotaEntity::new(&quota.entity);
+                let old_value = self
+                    .previous
+                    .as_mut()
+                    .map(|previous| previous.replace_quota(&entity, &quota.key, value));
+                self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
+                let group = self.add_quota(&entity, &quota.key, value);
+                if let Some(old_value) = old_value {
+                    group.set_before(
+                        &quota.key,
+                        old_value.map(|old_value| old_value.to_string()),
+                        false,
+                    );
+                }
+            }
+            Record::UserScramCredential(credential) => {
+                let key = format!("{}:{}", mechanism(credential.mechanism), credential.name);
+                let text = format!(
+                    "{} has a new {} password",
+                    credential.name,
+                    mechanism(credential.mechanism)
+                );
+                self.set_text("credential.set", &key, text);
+            }
+            Record::RemoveUserScramCredential(removal) => {
+                let key = format!("{}:{}", mechanism(removal.mechanism), removal.name);
+                let text =
+                    format!("{} has no {} password", removal.name, mechanism(removal.mechanism));
+                self.set_text("credential.remove", &key, text);
+            }
+            Record::DelegationToken(token) => {
+                self.set_text(
+                    "token.set",
+                    &token.token_id,
+                    format!("a delegation token of {}", token.owner),
+                );
+            }
+            Record::RemoveDelegationToken(removal) => {
+                self.set_text(
+                    "token.remove",
+                    &removal.token_id,
+                    "a delegation token was deleted".to_owned(),
+                );
+            }
+            Record::FeatureLevel(feature) => {
+                let text = match features::metadata_version(feature.feature_level) {
+                    Some(version) if feature.name == METADATA_VERSION => {
+                        format!("{} is {version}", feature.name)
+                    }
+                    _ => format!("{} is at level {}", feature.name, feature.feature_level),
+                };
+                self.set_text("feature.set", &feature.name, text);
+                let old_value = self
+                    .previous
+                    .as_ref()
+                    .map(|previous| previous.image.features().level(&feature.name));
+                if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
+                    let (old_value, level) =
+                        (Some(old_value.to_string()), Some(feature.feature_level.to_string()));
+                    self.group("feature.set", &feature.name).add_value("level", old_value, level);
+                }
+            }
+            Record::ProducerIds(block) => {
+                let (action, broker) = ("producer_ids.allocate", block.broker_id.0);
+                self.set_text(
+                    action,
+                    &broker.to_string(),
+                    format!("broker {broker} got producer ids"),
+                );
+            }
+            Record::NoOp(_)
+            | Record::ZkMigrationState(_)
+            | Record::BeginTransaction(_)
+            | Record::EndTransaction(_)
+            | Record::AbortTransaction(_) => {}
+        }
+    }
+
+    /// Adds a configuration value. The configuration of a new topic is part of its creation.
+    pub(super) fn add_config(
+        &mut self,
+        resource: &ConfigResource,
+        key: &str,
+        value: Option<&str>,
+    ) -> &mut ChangeGroup {
+        let ConfigResource { kind, name } = resource;
+        if let Some(topic) =
+            key.strip_prefix(PROTECTED_PREFIX).filter(|_| is_policy_key(resource, key))
+        {
+            let (action, verb) = match value {
+                Some(_) => ("topic.protect", "protected"),
+                None => ("topic.unprotect", "ended the protection by name of"),
+            };
+            let group = self.topic_group_by_name(action, topic);
+            group.text = format!("{verb} {topic}");
+            return group;
+        }
+        if let Some(BrokerId(id)) = broker_of_key(resource, key) {
+            let (action, verb) = match DemotionState::of(value) {
+                DemotionState::Demoted => ("broker.demote", "demoted"),
+                DemotionState::Returning => ("broker.undemote", "cancelled the demotion of"),
+                DemotionState::None => ("broker.undemote", "ended the demotion of"),
+            };
+            let group = self.group(action, &id.to_string());
+            group.text = format!("{verb} broker {id}");
+            return group;
+        }
+        let is_topic = *kind == ConfigKind::Topic;
+        let is_new = is_topic && self.group_indexes.contains_key(&("topic.create", name.clone()));
+        let group = match (is_new, value) {
+            (true, _) => self.group("topic.create", name),
+            (false, Some(_)) => self.group("config.set", &config_key(resource)),
+            (false, None) => self.group("config.unset", &config_key(resource)),
+        };
+        let value = value.filter(|_| !is_secret(*kind, key));
+        group.values.insert(key.to_owned(), value.map(str::to_owned));
+        group.topic = is_topic.then(|| name.clone());
+        group.text = match (resource_type(*kind), &**name) {
+            ("topic", name) => name.to_owned(),
+            (kind, "") => format!("all {kind}s"),
+            (kind, name) => format!("{kind} {name}"),
+        };
+        group
+    }
+
+    /// Adds a quota of an entity; `None`: it is removed.
+    pub(super) fn add_quota(
+        &mut self,
+        entity: &QuotaEntity,
+        key: &str,
+        value: Option<f64>,
+    ) -> &mut ChangeGroup {
+        let entity_key = quota_key(entity);
+        let action = if value.is_none() { "quota.unset" } else { "quota.set" };
+        let group = self.group(action, &entity_key);
+        group.values.insert(key.to_owned(), value.map(|value| value.to_string()));
+        group.text = entity_key;
+        group
+    }
+
+    fn add_broker_state(&mut self, action: &'static str, broker: BrokerId, state: &str) {
+        let id = broker.0;
+        self.set_text(action, &id.to_string(), format!("broker {id} is {state}"));
+    }
+
+    pub(super) fn add_acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
+        let group = self.group(action, &id(entry.id));
+        group.text = acls::ReadableAcl(entry).to_string();
+        group.topic = (entry.resource_type == TOPIC).then(|| entry.resource_name.clone());
+    }
+}
