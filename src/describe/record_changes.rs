@@ -6,7 +6,11 @@ use super::resource_name_format::{config_key, id, mechanism, quota_key, resource
 use crate::features::{self, METADATA_VERSION};
 use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::QuotaEntity;
-use crate::records::{AccessControlEntryRecord, Record};
+use crate::records::{
+    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
+    FeatureLevelRecord, PartitionRecord, Record, RegisterBrokerRecord, RemoveTopicRecord,
+    TopicRecord,
+};
 use crate::rules::acls;
 use crate::rules::config_keys::{is_policy_key, is_secret};
 use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
@@ -22,77 +26,16 @@ const UP: &str = "up";
 impl ChangeDescriber<'_, '_> {
     pub(super) fn add(&mut self, record: &Record) {
         match record {
-            Record::Topic(topic) => {
-                self.new_topics.insert(topic.topic_id, topic.name.clone());
-                // An earlier topic of this name has groups of its own.
-                for action in ["topic.create", "topic.delete"] {
-                    self.group_indexes.remove(&(action, topic.name.clone()));
-                }
-                self.topic_group("topic.create", topic.topic_id);
-            }
-            Record::RemoveTopic(removal) => {
-                let image = self.previous.as_ref().map(|previous| previous.image);
-                let group = self.topic_group("topic.delete", removal.topic_id);
-                let config =
-                    image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
-                for (key, value) in config.iter().flat_map(|config| config.iter()) {
-                    group.before.insert(key.to_owned(), Some(value.to_owned()));
-                }
-            }
-            Record::Partition(partition) => {
-                let is_new = self.new_topics.contains_key(&partition.topic_id);
-                let action = if is_new { "topic.create" } else { "partition.add" };
-                let group = self.topic_group(action, partition.topic_id);
-                group.partitions.push(partition.partition_id);
-                group.replicas = group.replicas.max(partition.replicas.len());
-            }
+            Record::Topic(topic) => self.add_topic(topic),
+            Record::RemoveTopic(removal) => self.add_topic_removal(removal),
+            Record::Partition(partition) => self.add_partition(partition),
             Record::PartitionChange(change) => self.add_partition_change(change),
             Record::ClearElr(clear_elr) => {
-                self.set_text(
-                    "partition.elr",
-                    &clear_elr.topic_name,
-                    "eligible leader replicas are cleared".into(),
-                );
+                let text = "eligible leader replicas are cleared".to_owned();
+                self.set_text("partition.elr", &clear_elr.topic_name, text);
             }
-            Record::Config(config) => {
-                let Some(kind) = ConfigKind::from_code(config.resource_type) else { return };
-                let resource = ConfigResource { kind, name: config.resource_name.clone() };
-                let value = config.value.as_deref();
-                let old_value = self
-                    .previous
-                    .as_mut()
-                    .map(|previous| previous.replace_config(&resource, &config.name, value));
-                self.end_groups_with(
-                    ["config.set", "config.unset"],
-                    &config_key(&resource),
-                    &config.name,
-                );
-                let group = self.add_config(&resource, &config.name, value);
-                if let Some(old_value) = old_value.filter(|_| group.action.starts_with("config.")) {
-                    group.set_before(&config.name, old_value, is_secret(kind, &config.name));
-                }
-            }
-            // A change over HTTP is written as a whole registration if it has a new address.
-            Record::RegisterBroker(registration) if registration.broker_epoch < self.since => {
-                let (id, state) =
-                    (registration.broker_id.0, if registration.fenced { DOWN } else { UP });
-                let address = registration
-                    .end_points
-                    .first()
-                    .map(|address| format!(", at {}:{}", address.host, address.port));
-                let text = format!("broker {id} is {state}{}", address.unwrap_or_default());
-                self.set_text("broker.change", &id.to_string(), text);
-            }
-            Record::RegisterBroker(registration) => {
-                let (id, rack) =
-                    (registration.broker_id.0, registration.rack.as_deref().unwrap_or_default());
-                let rack = if rack.is_empty() { "".into() } else { format!(", rack {rack}") };
-                self.set_text(
-                    "broker.register",
-                    &id.to_string(),
-                    format!("broker {id} started{rack}"),
-                );
-            }
+            Record::Config(config) => self.add_config_record(config),
+            Record::RegisterBroker(registration) => self.add_registration(registration),
             Record::UnregisterBroker(removal) => {
                 self.add_broker_state("broker.remove", removal.broker_id, "removed")
             }
@@ -100,34 +43,14 @@ impl ChangeDescriber<'_, '_> {
             Record::UnfenceBroker(unfence) => {
                 self.add_broker_state("broker.unfence", unfence.id, UP)
             }
-            Record::BrokerRegistrationChange(change) => {
-                let (action, state) = match (change.fenced, change.in_controlled_shutdown) {
-                    (1, _) => ("broker.fence", DOWN),
-                    (-1, _) => ("broker.unfence", UP),
-                    (_, 1) => ("broker.stop", "shutting down"),
-                    _ => {
-                        let id = change.broker_id.0;
-                        let text = format!("broker {id} reported its log directories");
-                        return self.set_text("broker.directory", &id.to_string(), text);
-                    }
-                };
-                self.add_broker_state(action, change.broker_id, state);
-            }
-            Record::RegisterController(registration) => {
-                let id = registration.controller_id.0;
-                self.set_text(
-                    "controller.register",
-                    &id.to_string(),
-                    format!("controller {id} started"),
-                );
-            }
+            Record::BrokerRegistrationChange(change) => self.add_registration_change(change),
+            Record::RegisterController(registration) => self.add_controller_state(
+                "controller.register",
+                registration.controller_id,
+                "started",
+            ),
             Record::UnregisterController(removal) => {
-                let id = removal.controller_id.0;
-                self.set_text(
-                    "controller.remove",
-                    &id.to_string(),
-                    format!("controller {id} is removed"),
-                );
+                self.add_controller_state("controller.remove", removal.controller_id, "is removed")
             }
             Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
             Record::RemoveAccessControlEntry(removal) => match self.names.acl(removal.id) {
@@ -136,77 +59,29 @@ impl ChangeDescriber<'_, '_> {
                     self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
                 }
             },
-            Record::ClientQuota(quota) => {
-                let value = (!quota.remove).then_some(quota.value);
-                let entity = QuotaEntity::new(&quota.entity);
-                let old_value = self
-                    .previous
-                    .as_mut()
-                    .map(|previous| previous.replace_quota(&entity, &quota.key, value));
-                self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
-                let group = self.add_quota(&entity, &quota.key, value);
-                if let Some(old_value) = old_value {
-                    group.set_before(
-                        &quota.key,
-                        old_value.map(|old_value| old_value.to_string()),
-                        false,
-                    );
-                }
-            }
-            Record::UserScramCredential(credential) => {
-                let key = format!("{}:{}", mechanism(credential.mechanism), credential.name);
-                let text = format!(
-                    "{} has a new {} password",
-                    credential.name,
-                    mechanism(credential.mechanism)
-                );
-                self.set_text("credential.set", &key, text);
-            }
+            Record::ClientQuota(quota) => self.add_quota_record(quota),
+            Record::UserScramCredential(credential) => self.add_credential(
+                "credential.set",
+                &credential.name,
+                credential.mechanism,
+                "a new",
+            ),
             Record::RemoveUserScramCredential(removal) => {
-                let key = format!("{}:{}", mechanism(removal.mechanism), removal.name);
-                let text =
-                    format!("{} has no {} password", removal.name, mechanism(removal.mechanism));
-                self.set_text("credential.remove", &key, text);
+                self.add_credential("credential.remove", &removal.name, removal.mechanism, "no")
             }
             Record::DelegationToken(token) => {
-                self.set_text(
-                    "token.set",
-                    &token.token_id,
-                    format!("a delegation token of {}", token.owner),
-                );
+                let text = format!("a delegation token of {}", token.owner);
+                self.set_text("token.set", &token.token_id, text);
             }
             Record::RemoveDelegationToken(removal) => {
-                self.set_text(
-                    "token.remove",
-                    &removal.token_id,
-                    "a delegation token was deleted".to_owned(),
-                );
+                let text = "a delegation token was deleted".to_owned();
+                self.set_text("token.remove", &removal.token_id, text);
             }
-            Record::FeatureLevel(feature) => {
-                let text = match features::metadata_version(feature.feature_level) {
-                    Some(version) if feature.name == METADATA_VERSION => {
-                        format!("{} is {version}", feature.name)
-                    }
-                    _ => format!("{} is at level {}", feature.name, feature.feature_level),
-                };
-                self.set_text("feature.set", &feature.name, text);
-                let old_value = self
-                    .previous
-                    .as_ref()
-                    .map(|previous| previous.image.features().level(&feature.name));
-                if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
-                    let (old_value, level) =
-                        (Some(old_value.to_string()), Some(feature.feature_level.to_string()));
-                    self.group("feature.set", &feature.name).add_value("level", old_value, level);
-                }
-            }
+            Record::FeatureLevel(feature) => self.add_feature_level(feature),
             Record::ProducerIds(block) => {
-                let (action, broker) = ("producer_ids.allocate", block.broker_id.0);
-                self.set_text(
-                    action,
-                    &broker.to_string(),
-                    format!("broker {broker} got producer ids"),
-                );
+                let broker = block.broker_id.0;
+                let text = format!("broker {broker} got producer ids");
+                self.set_text("producer_ids.allocate", &broker.to_string(), text);
             }
             Record::NoOp(_)
             | Record::ZkMigrationState(_)
@@ -214,6 +89,121 @@ impl ChangeDescriber<'_, '_> {
             | Record::EndTransaction(_)
             | Record::AbortTransaction(_) => {}
         }
+    }
+
+    fn add_topic(&mut self, topic: &TopicRecord) {
+        self.new_topics.insert(topic.topic_id, topic.name.clone());
+        // An earlier topic of this name has groups of its own.
+        for action in ["topic.create", "topic.delete"] {
+            self.group_indexes.remove(&(action, topic.name.clone()));
+        }
+        self.topic_group("topic.create", topic.topic_id);
+    }
+
+    fn add_topic_removal(&mut self, removal: &RemoveTopicRecord) {
+        let image = self.previous.as_ref().map(|previous| previous.image);
+        let group = self.topic_group("topic.delete", removal.topic_id);
+        let config = image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
+        for (key, value) in config.iter().flat_map(|config| config.iter()) {
+            group.before.insert(key.to_owned(), Some(value.to_owned()));
+        }
+    }
+
+    fn add_partition(&mut self, partition: &PartitionRecord) {
+        let is_new = self.new_topics.contains_key(&partition.topic_id);
+        let action = if is_new { "topic.create" } else { "partition.add" };
+        let group = self.topic_group(action, partition.topic_id);
+        group.partitions.push(partition.partition_id);
+        group.replicas = group.replicas.max(partition.replicas.len());
+    }
+
+    fn add_config_record(&mut self, config: &ConfigRecord) {
+        let Some(kind) = ConfigKind::from_code(config.resource_type) else { return };
+        let resource = ConfigResource { kind, name: config.resource_name.clone() };
+        let value = config.value.as_deref();
+        let old_value = self
+            .previous
+            .as_mut()
+            .map(|previous| previous.replace_config(&resource, &config.name, value));
+        self.end_groups_with(["config.set", "config.unset"], &config_key(&resource), &config.name);
+        let group = self.add_config(&resource, &config.name, value);
+        if let Some(old_value) = old_value.filter(|_| group.action.starts_with("config.")) {
+            group.set_before(&config.name, old_value, is_secret(kind, &config.name));
+        }
+    }
+
+    fn add_registration(&mut self, registration: &RegisterBrokerRecord) {
+        let id = registration.broker_id.0;
+        // A change over HTTP is written as a whole registration if it has a new address.
+        if registration.broker_epoch < self.since {
+            let state = if registration.fenced { DOWN } else { UP };
+            let address = registration
+                .end_points
+                .first()
+                .map(|address| format!(", at {}:{}", address.host, address.port));
+            let text = format!("broker {id} is {state}{}", address.unwrap_or_default());
+            self.set_text("broker.change", &id.to_string(), text);
+        } else {
+            let rack = registration.rack.as_deref().unwrap_or_default();
+            let rack = if rack.is_empty() { "".into() } else { format!(", rack {rack}") };
+            self.set_text("broker.register", &id.to_string(), format!("broker {id} started{rack}"));
+        }
+    }
+
+    fn add_registration_change(&mut self, change: &BrokerRegistrationChangeRecord) {
+        let (action, state) = match (change.fenced, change.in_controlled_shutdown) {
+            (1, _) => ("broker.fence", DOWN),
+            (-1, _) => ("broker.unfence", UP),
+            (_, 1) => ("broker.stop", "shutting down"),
+            _ => {
+                let id = change.broker_id.0;
+                let text = format!("broker {id} reported its log directories");
+                return self.set_text("broker.directory", &id.to_string(), text);
+            }
+        };
+        self.add_broker_state(action, change.broker_id, state);
+    }
+
+    fn add_quota_record(&mut self, quota: &ClientQuotaRecord) {
+        let value = (!quota.remove).then_some(quota.value);
+        let entity = QuotaEntity::new(&quota.entity);
+        let old_value = self
+            .previous
+            .as_mut()
+            .map(|previous| previous.replace_quota(&entity, &quota.key, value));
+        self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
+        let group = self.add_quota(&entity, &quota.key, value);
+        if let Some(old_value) = old_value {
+            group.set_before(&quota.key, old_value.map(|old_value| old_value.to_string()), false);
+        }
+    }
+
+    fn add_feature_level(&mut self, feature: &FeatureLevelRecord) {
+        let text = match features::metadata_version(feature.feature_level) {
+            Some(version) if feature.name == METADATA_VERSION => {
+                format!("{} is {version}", feature.name)
+            }
+            _ => format!("{} is at level {}", feature.name, feature.feature_level),
+        };
+        self.set_text("feature.set", &feature.name, text);
+        let old_value =
+            self.previous.as_ref().map(|previous| previous.image.features().level(&feature.name));
+        if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
+            let (old_value, level) =
+                (Some(old_value.to_string()), Some(feature.feature_level.to_string()));
+            self.group("feature.set", &feature.name).add_value("level", old_value, level);
+        }
+    }
+
+    fn add_controller_state(&mut self, action: &'static str, controller: BrokerId, state: &str) {
+        let id = controller.0;
+        self.set_text(action, &id.to_string(), format!("controller {id} {state}"));
+    }
+
+    fn add_credential(&mut self, action: &'static str, user: &str, code: i8, article: &str) {
+        let mechanism = mechanism(code);
+        let text = format!("{user} has {article} {mechanism} password");
+        self.set_text(action, &format!("{mechanism}:{user}"), text);
     }
 
     /// Adds a configuration value. The configuration of a new topic is part of its creation.
