@@ -1,7 +1,11 @@
 //! Each problem, and a cluster without any.
 
+use super::evaluation::{
+    BROKER_FETCH_TIMEOUT_MS, CERTIFICATE_WARNING_MS, DISK_LOW_DIVISOR, VOTER_FETCH_TIMEOUT_MS,
+};
 use super::*;
-use crate::ids::{ConfigResource, Uuid};
+use crate::ids::{ConfigResource, DivergedBroker, Millis, ReplicaState, Uuid, Voter};
+use crate::rules::kafka_3_9;
 use crate::rules::test_cluster::TestCluster;
 
 const MINUTE_MS: Millis = 60_000;
