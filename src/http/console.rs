@@ -1,8 +1,8 @@
 //! The web console: static files in the binary, which use `/v1` like any other client.
 //!
 //! There is no build step, no inline script or style, and nothing from other sites. At the first request the node joins
-//! the scripts ([`console_script`]) and compresses the files. The page names each file with its hash, so browsers keep
-//! it until a node of another release serves the page.
+//! the scripts ([`console_script`]) and the styles, and compresses the files. The page names each file with its hash, so
+//! browsers keep it until a node of another release serves the page.
 
 use std::sync::LazyLock;
 
@@ -16,6 +16,7 @@ use super::response::HttpError;
 use super::{HttpContext, console_script};
 
 const HTML: &str = "text/html; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The page runs only files of this node, and no other page may show it in a frame.
@@ -39,10 +40,18 @@ macro_rules! assets {
     };
 }
 
+/// The styles are joined in this order, which decides between rules of equal specificity.
 const ASSETS: &[Asset] = assets! {
     "index.html" HTML,
-    "console.css" "text/css; charset=utf-8",
     "icon.svg" "image/svg+xml",
+    "styles/base.css" STYLE,
+    "styles/header.css" STYLE,
+    "styles/time_bar.css" STYLE,
+    "styles/cards.css" STYLE,
+    "styles/page.css" STYLE,
+    "styles/lists.css" STYLE,
+    "styles/controls.css" STYLE,
+    "styles/media.css" STYLE,
     "access.js" SCRIPT,
     "address.js" SCRIPT,
     "brokers.js" SCRIPT,
@@ -95,9 +104,12 @@ static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
     let scripts = ASSETS.iter().filter(|asset| asset.kind == SCRIPT);
     let scripts: Vec<_> = scripts.map(|asset| (asset.name, asset.text)).collect();
     let script = console_script::join("main.js", &scripts).expect("a test joins the same text");
-    let others = ASSETS.iter().filter(|asset| ![SCRIPT, HTML].contains(&asset.kind));
+    let style = ASSETS.iter().filter(|asset| asset.kind == STYLE).map(|asset| asset.text).collect();
+    let joined =
+        [ServedFile::new("main.js", SCRIPT, script), ServedFile::new("console.css", STYLE, style)];
+    let others = ASSETS.iter().filter(|asset| ![SCRIPT, STYLE, HTML].contains(&asset.kind));
     let others = others.map(|asset| ServedFile::new(asset.name, asset.kind, asset.text.to_owned()));
-    let mut files: Vec<_> = others.chain([ServedFile::new("main.js", SCRIPT, script)]).collect();
+    let mut files: Vec<_> = others.chain(joined).collect();
     let page =
         files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
             page.replace(&format!("/console/{name}"), &format!("/console/{name}?{hash}"))
@@ -172,7 +184,7 @@ mod tests {
     fn all_assets_are_embedded_and_imported() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console");
         let mut on_disk = BTreeSet::new();
-        for inner in ["", "vendor/"] {
+        for inner in ["", "styles/", "vendor/"] {
             for file in fs::read_dir(folder.join(inner)).expect("it is there") {
                 let name = file.expect("it is readable").file_name().into_string().expect("text");
                 let ignored_suffixes = ["LICENSE", ".md", ".json", ".d.ts"];
