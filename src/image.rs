@@ -77,6 +77,30 @@ use stamped_map::StampedMap;
 use topics::TopicsImage;
 
 /// The whole metadata state at one offset. Clone is O(1).
+///
+/// # Examples
+///
+/// Records change an image, and a clone keeps the state that it was made from:
+///
+/// ```
+/// use yakt::ids::{Stamp, Uuid};
+/// use yakt::image::Image;
+/// use yakt::records::{Record, RemoveTopicRecord, TopicRecord};
+///
+/// let topic_id = Uuid::from_u128(42);
+/// let mut image = Image::default();
+/// let creation = Record::Topic(TopicRecord { name: "orders".to_owned(), topic_id });
+/// image.apply(&creation, Stamp { offset: 0, time: 1_000 })?;
+///
+/// let before = image.clone();
+/// let removal = Record::RemoveTopic(RemoveTopicRecord { topic_id });
+/// image.apply(&removal, Stamp { offset: 1, time: 2_000 })?;
+///
+/// assert_eq!(image.end_offset(), 2);
+/// assert!(image.topic_by_name("orders").is_none());
+/// assert_eq!(before.topic_by_name("orders").map(|topic| topic.id()), Some(topic_id));
+/// # Ok::<(), yakt::image::ApplyError>(())
+/// ```
 #[derive(Clone, Default)]
 pub struct Image {
     end_offset: Offset,

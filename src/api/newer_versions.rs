@@ -6,6 +6,9 @@
 //! ApiVersions 5 names the cluster and the node that the client expects (KIP-1242). A broker refuses clients
 //! that expect another one. A controller does not compare them, and clients often reach YAKt through a host
 //! name that stands for all its nodes.
+//!
+//! This file is unnecessary with a release of kafka-protocol that is generated from schemas with BrokerHeartbeat 2,
+//! AddRaftVoter 1 and ApiVersions 5.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,5 +1,5 @@
-//! Joins the modules of the web console into one script. A browser opens six connections and spends milliseconds on
-//! each request, so two dozen files would take longer than all the rest of the first screen.
+//! Joins the modules of the web console into one script. The browser could load them itself, but over HTTP/1 it opens six
+//! connections and spends milliseconds on each request, so 30 files would take longer than all the rest of the first screen.
 //!
 //! Each module becomes a function that returns its exports; no other text changes. Imports and exports must begin a
 //! line, or be the list of a minified library. Imports must not form a cycle.

@@ -2,6 +2,9 @@
 //!
 //! An entry is a single number. So a lookup in a table that is much larger than the processor's caches waits
 //! for memory once, not three times.
+//!
+//! `hashbrown::HashTable` keeps its control bytes apart from its entries, so a lookup in it reads two places in memory;
+//! only a run of `benches/image` can show whether that is as fast.
 
 use triomphe::Arc;
 

@@ -12,6 +12,9 @@
 //!        4, keyspace u64
 //! all numbers are little-endian; zeros follow the last batch
 //! ```
+//!
+//! This file is unnecessary with a release of fjall that discards a last batch with missing sectors or a wrong checksum
+//! when it opens the journal, and still refuses damage in earlier batches.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
