@@ -4,7 +4,7 @@
 //! probably stopping as well and still need this controller for their controlled shutdown. So a controller that stops
 //! tells the other voters, and learns whether they are stopping too.
 //!
-//! Nodes of the first release (cd7b911) close the connection at this request. Their state is unknown.
+//! Nodes of the first release (0.1.0) close the connection at this request. Their state is unknown.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -6,7 +6,7 @@
 //! A leader to which no other voter can connect, for example because of its certificate, hears so and resigns,
 //! provided that these voters are a majority.
 //!
-//! Nodes of the first release (cd7b911) do not know this request. They answer Hello and close the connection. They read
+//! Nodes of the first release (0.1.0) do not know this request. They answer Hello and close the connection. They read
 //! format 1 only. A node that stops at that moment does the same, but only once.
 
 use std::collections::BTreeMap;

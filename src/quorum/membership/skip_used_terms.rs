@@ -6,7 +6,7 @@
 //! one raises its term to that number at each start. Elections are rarer than one a second. Brokers may still have seen
 //! a later epoch, for example after other controllers were started by mistake. Then the leader skips past that epoch.
 //!
-//! The first release (cd7b911) counts from 1 and refuses terms far above its own. An empty node of that release is
+//! The first release (0.1.0) counts from 1 and refuses terms far above its own. An empty node of that release is
 //! raised to the current term in steps.
 
 use anyhow::{Context, Result, ensure};
