@@ -20,6 +20,7 @@ mod health;
 mod extractors;
 mod metrics_page;
 mod openapi;
+mod query_parameters;
 mod unsupported_query_params;
 mod query_warnings;
 mod response;
@@ -147,98 +148,90 @@ fn routes() -> Vec<Route> {
             .returns_map_of::<legacy::record_json::RecordJson>(),
         Route::get("/v1/deltas", SECRETS, get(v1::deltas::since))
             .describe("What changed after an offset or since a time, in the order of offsets.")
-            .parameters(v1::deltas::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::deltas::DeltasQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::deltas::Deltas>(),
         Route::get("/v1/audit", SECRETS, get(history::audit_trail::audit))
             .describe("The audit trail: who changed what.")
-            .parameters(history::audit_trail::PARAMETERS)
-            .parameters(history::change_filter::ORIGIN_PARAMETERS)
-            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .query::<history::audit_trail::AuditQuery>()
             .returns::<history::audit_trail::AuditJson>()
             .or_csv(csv_format::AUDIT),
         Route::get("/v1/watch", SECRETS, get(history::watch_stream::watch))
             .describe("New audit entries as server-sent events: hello, change, quorum, reset.")
-            .parameters(history::watch_stream::PARAMETERS)
-            .parameters(history::change_filter::ORIGIN_PARAMETERS)
-            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .query::<history::watch_stream::WatchQuery>()
             .returns_bytes("text/event-stream"),
         Route::get("/v1/diff", SECRETS, get(history::diff::diff))
             .describe("The differences between the states at two moments.")
-            .parameters(history::diff::PARAMETERS)
+            .query::<history::diff::DiffQuery>()
             .requires(&["from"])
-            .parameters(history::change_filter::ACTION_PARAMETERS)
             .returns::<history::diff::DiffJson>(),
         Route::get("/v1/timeline", SECRETS, get(history::change_histogram::timeline))
             .describe("The number of changes over time.")
-            .parameters(history::change_histogram::PARAMETERS)
-            .parameters(history::change_filter::ORIGIN_PARAMETERS)
-            .parameters(history::change_filter::ACTION_PARAMETERS)
+            .query::<history::change_histogram::TimelineQuery>()
             .returns::<history::change_histogram::TimelineJson>(),
         Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::time))
             .describe("The time that a text means, in the forms that all routes and commands take.")
-            .parameters(history::offset_or_time::PARAMETERS)
+            .query::<history::offset_or_time::TimeQuery>()
             .returns::<history::offset_or_time::TimeJson>(),
         Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::quorum))
             .describe("The quorum as this node sees it; only the leader knows all log positions.")
-            .parameters(history::state_at::AT)
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::cluster_quorum_snapshots::QuorumJson>(),
         Route::get("/v1/cluster", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_quorum_snapshots::cluster))
             .describe("A summary of the cluster.")
-            .parameters(history::state_at::AT)
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::cluster_quorum_snapshots::ClusterJson>(),
         Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::health))
             .describe("The problems of the cluster, the most urgent ones first.")
             .returns::<v1::cluster_health::ClusterHealthJson>(),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::brokers))
             .describe("The registered brokers, by id.")
-            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::describe_brokers_acls_users::ListQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_brokers_acls_users::BrokersJson>()
             .or_csv(csv_format::BROKERS),
         Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::broker_configs))
             .describe("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
-            .parameters(history::state_at::AT)
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::partitions))
             .describe("The partitions of all topics, by condition, broker and topic.")
-            .parameters(v1::list_partitions::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::list_partitions::PartitionListQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::list_partitions::PartitionsJson>()
             .or_csv(csv_format::ALL_PARTITIONS),
         Route::get("/v1/topics", Each("Describe on each topic; other topics are left out"), get(v1::list_topics::topics))
             .describe("The topics with their state and settings.")
-            .parameters(v1::list_topics::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::list_topics::TopicsQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::list_topics::TopicsJson>()
             .or_csv(csv_format::TOPICS),
         Route::get("/v1/topics/{name}", Each("Describe on the topic, and DescribeConfigs to see its configuration"), get(v1::describe_topics::topic))
             .describe("A topic with its configuration and its partitions.")
-            .parameters(v1::describe_topics::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::describe_topics::PartitionsQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::json_views::TopicDetailsJson>()
             .or_csv(csv_format::PARTITIONS),
         Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::topic_configs))
             .describe("The configuration that applies to a topic.")
-            .parameters(history::state_at::AT)
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/acls", Cluster(ApiKey::DescribeAcls, Describe), get(v1::describe_brokers_acls_users::acls))
             .describe("The ACLs.")
-            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
-            .parameters(v1::describe_brokers_acls_users::APPLIES_TO)
-            .parameters(history::state_at::AT)
+            .query::<v1::describe_brokers_acls_users::AclsQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_brokers_acls_users::AclsJson>()
             .or_csv(csv_format::ACLS),
         Route::get("/v1/users", Cluster(ApiKey::DescribeUserScramCredentials, Describe), get(v1::describe_brokers_acls_users::users))
             .describe("The users with SCRAM credentials.")
-            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::describe_brokers_acls_users::ListQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_brokers_acls_users::UsersJson>()
             .or_csv(csv_format::USERS),
         Route::get("/v1/quotas", Cluster(ApiKey::DescribeClientQuotas, DescribeConfigs), get(v1::describe_configs::quotas))
             .describe("The client quotas.")
-            .parameters(v1::describe_brokers_acls_users::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::describe_brokers_acls_users::ListQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<v1::describe_configs::QuotasJson>()
             .or_csv(csv_format::QUOTAS),
         Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
@@ -253,82 +246,82 @@ fn routes() -> Vec<Route> {
         Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::demote))
             .describe("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
             .parameters(v1::maintenance::IF_CAN_STOP)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<DemotionReport>(),
         Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::demote))
             .describe("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<DemotionReport>(),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
             .describe("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
             .returns::<MovesReport>(),
         Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::plan))
             .describe("The plan of a decommission or a rebalance, as its dry run gives it.")
-            .parameters(v1::move_plan::PARAMETERS)
+            .query::<v1::move_plan::PlanQuery>()
             .returns::<MovesReport>(),
         Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
             .describe("Pauses or resumes the moves, or changes their throttle.")
             .parameters(v1::moves::PAUSE)
             .parameters(v1::moves::THROTTLE)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::decommission))
             .describe("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
             .parameters(v1::moves::DECOMMISSION)
             .parameters(v1::moves::THROTTLE)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::decommission))
             .describe("Cancels the decommission: running moves are taken back.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::rebalance))
             .describe("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
             .parameters(v1::moves::REBALANCE)
             .parameters(v1::moves::THROTTLE)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::rebalance))
             .describe("Cancels the rebalance: running moves are taken back.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::post("/v1/replication-factor", Each(v1::moves::PERMISSIONS), post(v1::moves::replication_factor))
             .describe("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
             .parameters(v1::moves::FACTOR_TOPICS)
             .parameters(v1::moves::REPLICATION_FACTOR)
             .parameters(v1::moves::THROTTLE)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::replication_factor))
             .describe("Cancels the change of replication factors: running copies are taken back.")
             .parameters(v1::moves::FACTOR_TOPICS)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<MovesReport>(),
         Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::policy))
             .describe("The rules for topics, the topics that violate them, and the protected topics.")
-            .parameters(v1::policy::PARAMETERS)
-            .parameters(history::state_at::AT)
+            .query::<v1::policy::PolicyQuery>()
+            .query::<history::state_at::StateAtQuery>()
             .returns::<PolicyReport>(),
         Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace))
             .describe("Replaces all rules by those of the properties file in the body.")
             .accepts_text(v1::policy::EXAMPLE)
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<PolicyReport>(),
         Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear))
             .describe("Deletes all rules. Topics that are protected by name stay protected.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<PolicyReport>(),
         Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::protection))
             .describe("Protects a topic by name: its deletion and a lower retention are refused.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<PolicyReport>(),
         Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::protection))
             .describe("Ends the protection by name.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<PolicyReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
             .describe("Makes a snapshot of the state as it is now.")
-            .parameters(v1::dry_run::DRY_RUN)
+            .query::<v1::dry_run::DryRun>()
             .returns::<v1::cluster_quorum_snapshots::SnapshotJson>(),
         Route::post("/v1/plan", Each("the permissions of the planned request"), post(v1::dry_run::plan))
             .describe("A dry run of a Kafka request: its response and the changes that it would make.")

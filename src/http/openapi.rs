@@ -13,6 +13,7 @@ use utoipa::openapi::schema::Schema;
 
 use super::auth::authorization::RouteAccess;
 use super::csv_format::CsvFormat;
+use super::query_parameters::{Parameter, ParameterKind, QueryParameters};
 use super::unsupported_query_params::QueryCheck;
 use super::{HttpContext, MethodRouter, query_warnings};
 
@@ -23,7 +24,7 @@ pub(super) struct Route {
     pub(super) access: RouteAccess,
     method: &'static str,
     description: &'static str,
-    parameters: Vec<&'static Parameter>,
+    parameters: Vec<Parameter>,
     /// Parameters, or fields of the body, without which the request is refused. A dot leads into an object.
     required: &'static [&'static str],
     /// Whether it never changes anything.
@@ -36,16 +37,6 @@ pub(super) struct Route {
     response: RouteResponse,
 }
 
-/// A parameter of a query.
-pub(super) struct Parameter {
-    /// Its name.
-    pub(super) name: &'static str,
-    /// Its description.
-    pub(super) description: &'static str,
-    /// `string`, `integer` or `boolean`, or a JSON schema.
-    pub(super) kind: &'static str,
-}
-
 /// The content of a response.
 enum RouteResponse {
     Json { schema: Value, parts: Vec<(String, RefOr<Schema>)>, map: bool },
@@ -56,22 +47,14 @@ enum RouteResponse {
 const CONSISTENT: Parameter = Parameter {
     name: "consistent",
     description: "true: answer only after this node has caught up with the leader. Every other value but false, 0 and no does the same.",
-    kind: "{}",
+    kind: ParameterKind::Schema("{}"),
 };
-
-/// The schema of an offset, a time, or how long ago.
-pub(super) const POSITION_SCHEMA: &str = r#"{"anyOf": [
-    {"type": "integer", "minimum": 0, "maximum": 99999999999},
-    {"type": "string", "pattern": "^-[0-9]{1,9}[smhd]$"},
-    {"type": "string", "format": "date-time"},
-    {"type": "string", "examples": ["10 min ago", "yesterday", "2026-12-26 06:14", "@1798265640"]}
-]}"#;
 
 /// The parameter of routes that can respond in CSV.
 const FORMAT: &[Parameter] = &[Parameter {
     name: "format",
     description: "json or csv; with csv, the header YAKt-Next has the start of the next page.",
-    kind: r#"{"type": "string", "enum": ["json", "csv"]}"#,
+    kind: ParameterKind::OneOf(&["json", "csv"]),
 }];
 
 impl Route {
@@ -134,8 +117,12 @@ impl Route {
         self.description = description;
         self
     }
-    /// Adds query parameters.
-    pub(super) fn parameters(mut self, parameters: &'static [Parameter]) -> Self {
+    /// Adds the parameters of a query that the handler deserializes.
+    pub(super) fn query<T: QueryParameters>(self) -> Self {
+        self.parameters(&T::parameters())
+    }
+    /// Adds single query parameters.
+    pub(super) fn parameters(mut self, parameters: &[Parameter]) -> Self {
         self.parameters.extend(parameters);
         self
     }
@@ -202,8 +189,8 @@ impl Route {
         let in_path = in_path.map(|name| {
             json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})
         });
-        let in_query = self.parameters.iter().copied().chain([&CONSISTENT]).map(|parameter| {
-            let schema = parameter.schema();
+        let in_query = self.parameters.iter().chain([&CONSISTENT]).map(|parameter| {
+            let schema = parameter.kind.schema();
             let required = self.required.contains(&parameter.name);
             json!({"name": parameter.name, "in": "query", "required": required, "description": parameter.description, "schema": schema})
         });
@@ -249,16 +236,6 @@ impl Route {
             });
         }
         operation
-    }
-}
-
-impl Parameter {
-    fn schema(&self) -> Value {
-        if self.kind.starts_with('{') {
-            serde_json::from_str(self.kind).expect("schemas are JSON")
-        } else {
-            json!({"type": self.kind})
-        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
 use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
-use crate::http::openapi::{POSITION_SCHEMA, Parameter};
+use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply, end_of, set_state_headers};
 use crate::ids::Offset;
@@ -36,50 +36,25 @@ const PAGE_SIZE_MAX: usize = 50_000;
 /// Bytes at the end of the log that are searched without the index.
 const NEWEST_BYTES: u64 = 64 * 1024;
 
-/// The parameter for old values.
-pub(super) const BEFORE: Parameter = Parameter {
-    name: "before",
-    description: "true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.",
-    kind: "boolean",
-};
-
-/// The parameters, besides those of the filter.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "from",
-        description: "Start: an offset, a time, or how long ago, like -2h.",
-        kind: POSITION_SCHEMA,
-    },
-    Parameter { name: "to", description: "End, in the same forms.", kind: POSITION_SCHEMA },
-    Parameter {
-        name: "order",
-        description: "desc: newest first; asc: oldest first.",
-        kind: r#"{"type": "string", "enum": ["desc", "asc"]}"#,
-    },
-    BEFORE,
-    Parameter {
-        name: "fold",
-        description: "true: at most 20 changes in an entry, and one entry for an event that took several batches, like the \
-                fencing of a broker with many partitions. Only with the newest first.",
-        kind: "boolean",
-    },
-    Parameter {
-        name: "limit",
-        description: "Approximate maximum number of entries; default: 100 in JSON, all in CSV.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 1000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct AuditQuery {
-    from: Option<String>,
-    to: Option<String>,
-    order: Option<String>,
-    limit: Option<String>,
-    before: Option<String>,
-    fold: Option<String>,
-    #[serde(flatten)]
-    filter: ChangeFilter,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct AuditQuery {
+        /// Start: an offset, a time, or how long ago, like -2h.
+        from: Option<String> = Position,
+        /// End, in the same forms.
+        to: Option<String> = Position,
+        /// desc: newest first; asc: oldest first.
+        order: Option<String> = OneOf(&["desc", "asc"]),
+        /// true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.
+        before: Option<String> = Flag,
+        /// true: at most 20 changes in an entry, and one entry for an event that took several batches, like the fencing
+        /// of a broker with many partitions. Only with the newest first.
+        fold: Option<String> = Flag,
+        /// Approximate maximum number of entries; default: 100 in JSON, all in CSV.
+        limit: Option<String> = Limit(ENTRIES_MAX),
+        #[serde(flatten)]
+        filter: ChangeFilter,
+    }
 }
 
 /// Who changed what.

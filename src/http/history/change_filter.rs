@@ -7,7 +7,7 @@ use super::audit_entry::{EntryJson, api_name};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::{ACTIONS, ChangeDescription, is_routine};
 use crate::http::extractors::flag;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::ids::ApiKey;
 
@@ -21,81 +21,54 @@ const NODE_APIS: [&str; 6] = [
     "ControllerRegistration",
 ];
 
-/// A filter for changes. Names match as a whole, by the prefix before a `*`, or by the text between two.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-pub(crate) struct ChangeFilter {
-    #[serde(flatten)]
-    who: OriginFilter,
-    #[serde(flatten)]
-    what: ActionFilter,
+query_parameters! {
+    /// A filter for changes. Names match as a whole, by the prefix before a `*`, or by the text between two.
+    #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+    pub(crate) struct ChangeFilter {
+        #[serde(flatten)]
+        who: OriginFilter,
+        #[serde(flatten)]
+        what: ActionFilter,
+    }
 }
 
-/// The origin of the changes.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default)]
-struct OriginFilter {
-    principal: Option<String>,
-    client: Option<String>,
-    host: Option<String>,
-    api: Option<String>,
-    by: Option<String>,
+query_parameters! {
+    /// The origin of the changes.
+    #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+    #[serde(default)]
+    struct OriginFilter {
+        /// Only changes of this principal; User:a* matches a prefix, and *a* a part in any case, here and below.
+        principal: Option<String> = Text,
+        /// Only changes of this client id.
+        client: Option<String> = Text,
+        /// Only changes from this address.
+        host: Option<String> = Text,
+        /// Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like yakt restore.
+        api: Option<String> = Text,
+        /// people: only changes by users and their programs; cluster: only those by brokers and controllers.
+        by: Option<String> = OneOf(&["people", "cluster"]),
+    }
 }
 
-/// What was changed.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default)]
-pub(crate) struct ActionFilter {
-    action: Option<String>,
-    topic: Option<String>,
-    key: Option<String>,
-    q: Option<String>,
-    routine: Option<String>,
-    chatter: Option<String>,
+query_parameters! {
+    /// What was changed.
+    #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+    #[serde(default)]
+    pub(crate) struct ActionFilter {
+        /// Only these actions, separated by commas, like topic.delete or config.
+        action: Option<String> = Text,
+        /// Only changes of this topic.
+        topic: Option<String> = Text,
+        /// Only changes of the resource with this key.
+        key: Option<String> = Text,
+        /// Only entries that contain this text.
+        q: Option<String> = Text,
+        /// true: include ISR changes and other routine changes of brokers.
+        routine: Option<String> = Flag,
+        /// Another name of routine.
+        chatter: Option<String> = Flag,
+    }
 }
-
-/// The parameters of a [`ChangeFilter`] that select origins.
-pub(crate) const ORIGIN_PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "principal",
-        description: "Only changes of this principal; User:a* matches a prefix, and *a* a part in any case, here and below.",
-        kind: "string",
-    },
-    Parameter { name: "client", description: "Only changes of this client id.", kind: "string" },
-    Parameter { name: "host", description: "Only changes from this address.", kind: "string" },
-    Parameter {
-        name: "api",
-        description: "Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like \
-                yakt restore.",
-        kind: "string",
-    },
-    Parameter {
-        name: "by",
-        description: "people: only changes by users and their programs; cluster: only those by brokers and controllers.",
-        kind: r#"{"type": "string", "enum": ["people", "cluster"]}"#,
-    },
-];
-
-/// The parameters of an [`ActionFilter`].
-pub(crate) const ACTION_PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "action",
-        description: "Only these actions, separated by commas, like topic.delete or config.",
-        kind: "string",
-    },
-    Parameter { name: "topic", description: "Only changes of this topic.", kind: "string" },
-    Parameter {
-        name: "key",
-        description: "Only changes of the resource with this key.",
-        kind: "string",
-    },
-    Parameter { name: "q", description: "Only entries that contain this text.", kind: "string" },
-    Parameter {
-        name: "routine",
-        description: "true: include ISR changes and other routine changes of brokers.",
-        kind: "boolean",
-    },
-    Parameter { name: "chatter", description: "Another name of routine.", kind: "boolean" },
-];
 
 impl ChangeFilter {
     /// The filter of a query string, for a log that is not read over HTTP.

@@ -14,7 +14,7 @@ use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost};
-use crate::http::openapi::{POSITION_SCHEMA, Parameter};
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_of};
 use crate::ids::{Millis, Offset};
 
@@ -25,28 +25,18 @@ const SLOTS_MAX: i64 = 2_000;
 /// Default length of the timeline.
 const DEFAULT_RANGE_MS: Millis = 24 * 60 * 60 * 1_000;
 
-/// The parameters, besides those of the filter.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "from",
-        description: "Start: an offset, a time, or how long ago; default: one day ago.",
-        kind: POSITION_SCHEMA,
-    },
-    Parameter { name: "to", description: "End; default: now.", kind: POSITION_SCHEMA },
-    Parameter {
-        name: "slots",
-        description: "Number of time slots.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 2000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct TimelineQuery {
-    from: Option<String>,
-    to: Option<String>,
-    slots: Option<String>,
-    #[serde(flatten)]
-    filter: ChangeFilter,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct TimelineQuery {
+        /// Start: an offset, a time, or how long ago; default: one day ago.
+        from: Option<String> = Position,
+        /// End; default: now.
+        to: Option<String> = Position,
+        /// Number of time slots.
+        slots: Option<String> = Range(1, SLOTS_MAX),
+        #[serde(flatten)]
+        filter: ChangeFilter,
+    }
 }
 
 /// How much was changed when.

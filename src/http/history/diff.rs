@@ -13,7 +13,7 @@ use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost, required};
-use crate::http::openapi::{POSITION_SCHEMA, Parameter};
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_of};
 
 /// Default number of changes in a response.
@@ -21,34 +21,20 @@ const DEFAULT_LIMIT: usize = 1_000;
 /// Maximum number of changes in a response.
 const CHANGES_MAX: usize = 10_000;
 
-/// The parameters, besides those of the filter.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "from",
-        description: "First state: an end offset, a time, or how long ago, like -2h.",
-        kind: POSITION_SCHEMA,
-    },
-    Parameter { name: "to", description: "Second state; default: now.", kind: POSITION_SCHEMA },
-    Parameter {
-        name: "skip",
-        description: "Leave out this many changes, for the next page.",
-        kind: r#"{"type": "integer", "minimum": 0}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of changes.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct DiffQuery {
-    from: Option<String>,
-    to: Option<String>,
-    skip: Option<String>,
-    limit: Option<String>,
-    #[serde(flatten)]
-    what: ActionFilter,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct DiffQuery {
+        /// First state: an end offset, a time, or how long ago, like -2h.
+        from: Option<String> = Position,
+        /// Second state; default: now.
+        to: Option<String> = Position,
+        /// Leave out this many changes, for the next page.
+        skip: Option<String> = Unsigned,
+        /// Maximum number of changes.
+        limit: Option<String> = Limit(CHANGES_MAX),
+        #[serde(flatten)]
+        what: ActionFilter,
+    }
 }
 
 /// What is different between two states.

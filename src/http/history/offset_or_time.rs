@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use crate::http::HttpContext;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{Millis, Offset, Stamp};
@@ -124,24 +124,14 @@ impl PositionParser {
     }
 }
 
-/// The parameters of `/v1/time`.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "text",
-        description: "A time, such as -10m, yesterday or 2026-12-26 06:14; default: now.",
-        kind: "string",
-    },
-    Parameter {
-        name: "zone",
-        description: "The zone of a text without one, such as +01:00; default: UTC.",
-        kind: "string",
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct TimeQuery {
-    text: Option<String>,
-    zone: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct TimeQuery {
+        /// A time, such as -10m, yesterday or 2026-12-26 06:14; default: now.
+        text: Option<String> = Text,
+        /// The zone of a text without one, such as +01:00; default: UTC.
+        zone: Option<String> = Text,
+    }
 }
 
 /// A parsed time.

@@ -19,7 +19,7 @@ use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
-use crate::http::openapi::{POSITION_SCHEMA, Parameter};
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::http::site_check::check_name;
 use crate::ids::{Millis, Offset, Stamp};
@@ -36,13 +36,6 @@ const CACHE_TTL: Duration = Duration::from_secs(30);
 const REPLAY_TIMEOUT_MS: i64 = 10_000;
 /// A caller's clock may be this far ahead of the node's.
 const CLOCK_SKEW_MAX_MS: Millis = 60_000;
-
-/// The parameter of all routes that answer from a state.
-pub(crate) const AT: &[Parameter] = &[Parameter {
-    name: "at",
-    description: "Return a past state: an end offset, a time, or how long ago, like -2h.",
-    kind: POSITION_SCHEMA,
-}];
 
 /// The state for a response. Permissions are always checked against the newest state.
 pub(crate) struct RequestedState {
@@ -72,9 +65,13 @@ impl RequestedState {
     }
 }
 
-#[derive(Deserialize)]
-struct StateAtQuery {
-    at: Option<String>,
+query_parameters! {
+    /// The parameter of all routes that answer from a state.
+    #[derive(Deserialize)]
+    pub(crate) struct StateAtQuery {
+        /// Return a past state: an end offset, a time, or how long ago, like -2h.
+        at: Option<String> = Position,
+    }
 }
 
 impl FromRequestParts<HttpContext> for RequestedState {

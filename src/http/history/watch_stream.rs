@@ -22,14 +22,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch as watch_channel;
 use tokio::time::{Instant, timeout_at};
 
-use super::audit_trail::BEFORE;
 use super::change_filter::ChangeFilter;
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use crate::http::HttpContext;
 use crate::http::connections::{ShortConnection, ShutdownSignal};
 use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::ids::Offset;
 
@@ -45,28 +44,18 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Longest wait until this node reaches a given offset.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parameters, besides those of the filter.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "after",
-        description: "An end offset: only changes after it; default: only new changes.",
-        kind: "integer",
-    },
-    BEFORE,
-    Parameter {
-        name: "fold",
-        description: "true: at most 20 changes in an entry.",
-        kind: "boolean",
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct WatchQuery {
-    after: Option<String>,
-    before: Option<String>,
-    fold: Option<String>,
-    #[serde(flatten)]
-    filter: ChangeFilter,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct WatchQuery {
+        /// An end offset: only changes after it; default: only new changes.
+        after: Option<String> = Integer,
+        /// true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.
+        before: Option<String> = Flag,
+        /// true: at most 20 changes in an entry.
+        fold: Option<String> = Flag,
+        #[serde(flatten)]
+        filter: ChangeFilter,
+    }
 }
 
 /// `GET /v1/watch`.

@@ -23,7 +23,7 @@ use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, required};
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::v1::json_views;
 use crate::ids::{ApiKey, SECURITY_PROTOCOLS as PROTOCOLS, Uuid, parse_base64};
@@ -55,7 +55,7 @@ pub(crate) const CHANGE_BROKER: &str = r#"{"type": "metadata", "name": "Registra
 pub(crate) const BROKER_ID: &[Parameter] = &[Parameter {
     name: "brokerId",
     description: "The internalUUID of the broker.",
-    kind: "string",
+    kind: ParameterKind::Text,
 }];
 
 /// This node.

@@ -26,7 +26,7 @@ use crate::http::connections::ShortConnection;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::offset_or_time::UNIX_SECONDS;
 use crate::http::history::state_at::RequestedState;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response;
 use crate::http::response::{HttpError, end_of};
 use crate::ids::{Millis, Offset, Stamp};
@@ -132,43 +132,21 @@ impl Since {
     }
 }
 
-/// The parameters of `/v1/deltas`.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "after",
-        description: "An end offset: the next of an answer, its YAKt-Offset, or the offset of a change.",
-        kind: "integer",
-    },
-    Parameter {
-        name: "since",
-        description: "A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.",
-        kind: r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#,
-    },
-    Parameter {
-        name: "wait",
-        description: "Seconds to wait for a change if there is none, up to 60.",
-        kind: r#"{"type": "integer", "minimum": 0, "maximum": 60}"#,
-    },
-    Parameter {
-        name: "kinds",
-        description: "Only these, separated by commas: feature, broker, controller, topic, partition, \
-            config, quota, producer_ids, acl, credential, token.",
-        kind: r#"{"type": "string", "pattern": "^(feature|broker|controller|topic|partition|config|quota|producer_ids|acl|credential|token|,)*$"}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Approximate maximum number of changes; continue with next.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 100000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct DeltasQuery {
-    after: Option<String>,
-    since: Option<String>,
-    wait: Option<String>,
-    kinds: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct DeltasQuery {
+        /// An end offset: the next of an answer, its YAKt-Offset, or the offset of a change.
+        after: Option<String> = Integer,
+        /// A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.
+        since: Option<String> = Schema(r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#),
+        /// Seconds to wait for a change if there is none, up to 60.
+        wait: Option<String> = Range(0, WAIT_SECONDS_MAX as i64),
+        /// Only these, separated by commas: feature, broker, controller, topic, partition, config, quota, producer_ids,
+        /// acl, credential, token.
+        kinds: Option<String> = Schema(r#"{"type": "string", "pattern": "^(feature|broker|controller|topic|partition|config|quota|producer_ids|acl|credential|token|,)*$"}"#),
+        /// Approximate maximum number of changes; continue with next.
+        limit: Option<String> = Limit(CHANGES_MAX),
+    }
 }
 
 /// Changes in the order of offsets. They come last: [`stream_page`] adds them one by one.

@@ -10,7 +10,7 @@ use super::json_views::{BrokerJson, CredentialJson};
 use crate::http::HttpContext;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image};
@@ -20,26 +20,16 @@ use crate::rules::acls::{ALL_USERS, AclFilter, ReadableAcl, names};
 /// Maximum number of elements in a response.
 pub(crate) const ELEMENTS_MAX: usize = 10_000;
 
-/// The query parameters of all three routes.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter { name: "q", description: "Only entries that contain this text.", kind: "string" },
-    Parameter {
-        name: "from",
-        description: "Start of the page: the next of the previous answer.",
-        kind: r#"{"type": "integer", "minimum": 0}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of entries.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct ListQuery {
-    q: Option<String>,
-    from: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct ListQuery {
+        /// Only entries that contain this text.
+        q: Option<String> = Text,
+        /// Start of the page: the next of the previous answer.
+        from: Option<String> = Unsigned,
+        /// Maximum number of entries.
+        limit: Option<String> = Limit(ELEMENTS_MAX),
+    }
 }
 
 impl ListQuery {
@@ -192,28 +182,18 @@ pub(crate) struct AclsJson {
     authorizer: bool,
 }
 
-/// The query parameters of `/v1/acls` beside those of all lists.
-pub(crate) const APPLIES_TO: &[Parameter] = &[
-    Parameter {
-        name: "topic",
-        description: "Only entries that apply to this topic, also by a prefix or to all topics.",
-        kind: "string",
-    },
-    Parameter { name: "group", description: "The same for a group.", kind: "string" },
-    Parameter {
-        name: "principal",
-        description: "Only entries that apply to this principal, like User:alice, also those for all users.",
-        kind: "string",
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct AclsQuery {
-    topic: Option<String>,
-    group: Option<String>,
-    principal: Option<String>,
-    #[serde(flatten)]
-    list: ListQuery,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct AclsQuery {
+        #[serde(flatten)]
+        list: ListQuery,
+        /// Only entries that apply to this topic, also by a prefix or to all topics.
+        topic: Option<String> = Text,
+        /// The same for a group.
+        group: Option<String> = Text,
+        /// Only entries that apply to this principal, like User:alice, also those for all users.
+        principal: Option<String> = Text,
+    }
 }
 
 /// `GET /v1/acls`.

@@ -14,7 +14,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::ApiKey;
 use crate::image::PartitionView;
@@ -23,33 +23,18 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 /// Maximum number of partitions in a response with a part of them.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// The parameters of `/v1/topics/{name}`.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "unhealthy",
-        description: "true: only partitions that have no leader, are under-replicated, or are being \
-                reassigned.",
-        kind: "boolean",
-    },
-    Parameter { name: "unwell", description: "Another name of unhealthy.", kind: "boolean" },
-    Parameter {
-        name: "from",
-        description: "Start at this partition.",
-        kind: r#"{"type": "integer", "minimum": -2147483648, "maximum": 2147483647}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of partitions; default: all.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct PartitionsQuery {
-    unhealthy: Option<String>,
-    unwell: Option<String>,
-    from: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct PartitionsQuery {
+        /// true: only partitions that have no leader, are under-replicated, or are being reassigned.
+        unhealthy: Option<String> = Flag,
+        /// Another name of unhealthy.
+        unwell: Option<String> = Flag,
+        /// Start at this partition.
+        from: Option<String> = Range(i32::MIN.into(), i32::MAX.into()),
+        /// Maximum number of partitions; default: all.
+        limit: Option<String> = Limit(PARTITIONS_MAX),
+    }
 }
 
 /// `GET /v1/topics/{name}`.

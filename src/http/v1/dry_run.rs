@@ -19,7 +19,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, required};
 use crate::http::legacy::endpoints::check_writes;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
 
@@ -30,17 +30,13 @@ const CHANGES_MAX: usize = 1_000;
 pub(crate) const EXAMPLE_BODY: &str =
     r#"{"api": "CreatePartitions", "request": {"topics": [{"name": "orders", "count": 24}]}}"#;
 
-/// The query parameter of routes that write.
-pub(crate) const DRY_RUN: &[Parameter] = &[Parameter {
-    name: "dry_run",
-    description: "true: return the result of the request without making the change.",
-    kind: "boolean",
-}];
-
-/// The query of a route that writes.
-#[derive(Deserialize)]
-pub(crate) struct DryRun {
-    dry_run: Option<String>,
+query_parameters! {
+    /// The query of a route that writes.
+    #[derive(Deserialize)]
+    pub(crate) struct DryRun {
+        /// true: return the result of the request without making the change.
+        dry_run: Option<String> = Flag,
+    }
 }
 
 impl DryRun {

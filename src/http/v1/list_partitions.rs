@@ -19,7 +19,7 @@ use crate::http::broker_configs::{BrokerFileCache, InheritedConfigs};
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::ListQueue;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::{Image, PartitionView, TopicView};
@@ -30,52 +30,26 @@ use crate::rules::configs::MIN_INSYNC_REPLICAS;
 /// Maximum number of partitions in a response.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// The parameters.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "state",
-        description: "Only partitions in this condition.",
-        kind: partition_conditions::SCHEMA,
-    },
-    Parameter {
-        name: "broker",
-        description: "Only partitions of this broker.",
-        kind: r#"{"type": "integer", "minimum": 0, "maximum": 2147483647}"#,
-    },
-    Parameter {
-        name: "role",
-        description: "With broker: only those that it leads, or whose replica on it is out of sync; default: all that it hosts.",
-        kind: r#"{"type": "string", "enum": ["replica", "leader", "out_of_sync"]}"#,
-    },
-    Parameter { name: "topic", description: "Only partitions of this topic.", kind: "string" },
-    Parameter {
-        name: "counts",
-        description: "true: also count the partitions in each condition; state does not restrict these counts.",
-        kind: "boolean",
-    },
-    Parameter {
-        name: "from",
-        description: "Start of the page: the next of the previous answer.",
-        kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of partitions.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
 const ROLES: [&str; 3] = ["replica", "leader", "out_of_sync"];
 
-#[derive(Deserialize)]
-pub(crate) struct PartitionListQuery {
-    state: Option<String>,
-    broker: Option<String>,
-    role: Option<String>,
-    topic: Option<String>,
-    counts: Option<String>,
-    from: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct PartitionListQuery {
+        /// Only partitions in this condition.
+        state: Option<String> = Schema(partition_conditions::SCHEMA),
+        /// Only partitions of this broker.
+        broker: Option<String> = Range(0, i32::MAX.into()),
+        /// With broker: only those that it leads, or whose replica on it is out of sync; default: all that it hosts.
+        role: Option<String> = OneOf(&["replica", "leader", "out_of_sync"]),
+        /// Only partitions of this topic.
+        topic: Option<String> = Text,
+        /// true: also count the partitions in each condition; state does not restrict these counts.
+        counts: Option<String> = Flag,
+        /// Start of the page: the next of the previous answer.
+        from: Option<String> = Range(0, u32::MAX.into()),
+        /// Maximum number of partitions.
+        limit: Option<String> = Limit(PARTITIONS_MAX),
+    }
 }
 
 /// Partitions, ordered by topic and index.

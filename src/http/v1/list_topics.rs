@@ -23,7 +23,7 @@ use crate::http::broker_configs::{
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::ListQueue;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
@@ -37,60 +37,26 @@ const TOPICS_MAX: usize = 10_000;
 const RETENTION_MS: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
-/// The parameters.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "q",
-        description: "Only topics whose name contains this text.",
-        kind: "string",
-    },
-    Parameter {
-        name: "state",
-        description: "Only topics with a partition in this condition.",
-        kind: partition_conditions::SCHEMA,
-    },
-    Parameter {
-        name: "config",
-        description: "Only topics that set this key themselves, like retention.ms; *: any key.",
-        kind: "string",
-    },
-    Parameter {
-        name: "sort",
-        description: "Order of the topics.",
-        kind: r#"{"type": "string", "enum": ["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings"]}"#,
-    },
-    Parameter {
-        name: "order",
-        description: "asc or desc.",
-        kind: r#"{"type": "string", "enum": ["asc", "desc"]}"#,
-    },
-    Parameter {
-        name: "from",
-        description: "Start at this name; only in the order of names.",
-        kind: "string",
-    },
-    Parameter {
-        name: "skip",
-        description: "Number of topics to skip.",
-        kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of topics.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct TopicsQuery {
-    q: Option<String>,
-    state: Option<String>,
-    config: Option<String>,
-    sort: Option<String>,
-    order: Option<String>,
-    from: Option<String>,
-    skip: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct TopicsQuery {
+        /// Only topics whose name contains this text.
+        q: Option<String> = Text,
+        /// Only topics with a partition in this condition.
+        state: Option<String> = Schema(partition_conditions::SCHEMA),
+        /// Only topics that set this key themselves, like retention.ms; *: any key.
+        config: Option<String> = Text,
+        /// Order of the topics.
+        sort: Option<String> = OneOf(&["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings"]),
+        /// asc or desc.
+        order: Option<String> = OneOf(&["asc", "desc"]),
+        /// Start at this name; only in the order of names.
+        from: Option<String> = Text,
+        /// Number of topics to skip.
+        skip: Option<String> = Range(0, u32::MAX.into()),
+        /// Maximum number of topics.
+        limit: Option<String> = Limit(TOPICS_MAX),
+    }
 }
 
 /// Topics.

@@ -1,4 +1,6 @@
 //! `/v1/brokers/{id}/can-stop`, `/v1/controllers/{id}/can-stop` and `/v1/brokers/{id}/demote`. The leader answers all of them.
+//!
+//! `if_can_stop` is listed apart from [`DemoteQuery`], because that struct also has the parameters of other types.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::legacy::endpoints::check_writes;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
 use crate::rules::maintenance::demotion_report::DemotionReport;
@@ -26,7 +28,7 @@ use crate::time_and_random::RandomSource;
 pub(crate) const IF_CAN_STOP: &[Parameter] = &[Parameter {
     name: "if_can_stop",
     description: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
-    kind: "boolean",
+    kind: ParameterKind::Flag,
 }];
 
 /// The parameters of a change. An unknown one is refused: a misspelled `if_can_stop` would look like a yes.

@@ -12,20 +12,16 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::legacy::endpoints::check_writes;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::rules::moves::report::MovesReport;
 
-/// The parameters.
-pub(crate) const PARAMETERS: &[Parameter] = &[Parameter {
-    name: "decommission",
-    description: "The broker to empty; default: none, the plan is that of a rebalance.",
-    kind: r#"{"type": "integer", "minimum": 0, "maximum": 2147483647}"#,
-}];
-
-#[derive(Deserialize)]
-pub(crate) struct PlanQuery {
-    decommission: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct PlanQuery {
+        /// The broker to empty; default: none, the plan is that of a rebalance.
+        decommission: Option<String> = Range(0, i32::MAX.into()),
+    }
 }
 
 /// `GET /v1/moves/plan`. It needs the same permissions as the dry runs.

@@ -1,4 +1,6 @@
 //! `/v1/moves`, `/v1/brokers/{id}/decommission`, `/v1/rebalance` and `/v1/replication-factor`. The leader answers all of them.
+//!
+//! The parameters are listed apart from [`MovesQuery`], because each route takes a part of them and describes it in its own way.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::legacy::endpoints::check_writes;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
 use crate::rules::moves::report::{MovesReport, parse_throttle};
@@ -27,7 +29,7 @@ pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
 pub(crate) const THROTTLE: &[Parameter] = &[Parameter {
     name: "throttle",
     description: "Bytes per second that each broker may send and receive for moves, such as 80000000 or 80MB.",
-    kind: "string",
+    kind: ParameterKind::Text,
 }];
 
 /// The parameters of a decommission.
@@ -35,17 +37,17 @@ pub(crate) const DECOMMISSION: &[Parameter] = &[
     Parameter {
         name: "to",
         description: "The broker that gets the replicas, unless it has the partition.",
-        kind: "integer",
+        kind: ParameterKind::Integer,
     },
     Parameter {
         name: "allow_fewer_racks",
         description: "true: partitions may end up in fewer racks, or with more replicas in one rack.",
-        kind: "boolean",
+        kind: ParameterKind::Flag,
     },
     Parameter {
         name: "force",
         description: "true: begin although some replicas cannot move yet.",
-        kind: "boolean",
+        kind: ParameterKind::Flag,
     },
 ];
 
@@ -54,17 +56,17 @@ pub(crate) const REBALANCE: &[Parameter] = &[
     Parameter {
         name: "topics",
         description: "Only these topics, separated by commas.",
-        kind: "string",
+        kind: ParameterKind::Text,
     },
     Parameter {
         name: "exclude",
         description: "Topics that stay as they are, separated by commas.",
-        kind: "string",
+        kind: ParameterKind::Text,
     },
     Parameter {
         name: "leaders_only",
         description: "true: change only leaders, and copy nothing.",
-        kind: "boolean",
+        kind: ParameterKind::Flag,
     },
 ];
 
@@ -73,17 +75,17 @@ pub(crate) const REPLICATION_FACTOR: &[Parameter] = &[
     Parameter {
         name: "factor",
         description: "The number of replicas of each partition. Required.",
-        kind: "integer",
+        kind: ParameterKind::Integer,
     },
     Parameter {
         name: "allow_fewer_racks",
         description: "true: a new replica may share a rack although the brokers of another rack are only unavailable.",
-        kind: "boolean",
+        kind: ParameterKind::Flag,
     },
     Parameter {
         name: "force",
         description: "true: begin although some partitions cannot get the factor yet.",
-        kind: "boolean",
+        kind: ParameterKind::Flag,
     },
 ];
 
@@ -92,16 +94,16 @@ pub(crate) const FACTOR_TOPICS: &[Parameter] = &[
     Parameter {
         name: "topics",
         description: "The topics, separated by commas. A cancellation without them is for all.",
-        kind: "string",
+        kind: ParameterKind::Text,
     },
-    Parameter { name: "topic", description: "Another name of topics.", kind: "string" },
+    Parameter { name: "topic", description: "Another name of topics.", kind: ParameterKind::Text },
 ];
 
 /// The parameters of a pause.
 pub(crate) const PAUSE: &[Parameter] = &[Parameter {
     name: "paused",
     description: "true: start no further moves; false: continue.",
-    kind: "boolean",
+    kind: ParameterKind::Flag,
 }];
 
 /// The parameters of all changes. An unknown one is refused: a misspelled `topics` would move every topic.

@@ -17,7 +17,7 @@ use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::ListQueue;
 use crate::http::legacy::endpoints::check_writes;
-use crate::http::openapi::Parameter;
+use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::rules::policy::file;
 use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport};
@@ -29,30 +29,16 @@ pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
 pub(crate) const EXAMPLE: &str =
     "all.replication.factor=3..\nprod.topics=prod[.].*\nprod.protect=true\n";
 
-/// The parameters of the lists.
-pub(crate) const PARAMETERS: &[Parameter] = &[
-    Parameter {
-        name: "topic",
-        description: "Only the violations and the protection of this topic.",
-        kind: "string",
-    },
-    Parameter {
-        name: "skip",
-        description: "Number of violations, and of protected topics, to skip.",
-        kind: r#"{"type": "integer", "minimum": 0, "maximum": 4294967295}"#,
-    },
-    Parameter {
-        name: "limit",
-        description: "Maximum number of violations, and of protected topics.",
-        kind: r#"{"type": "integer", "minimum": 1, "maximum": 10000}"#,
-    },
-];
-
-#[derive(Deserialize)]
-pub(crate) struct PolicyQuery {
-    topic: Option<String>,
-    skip: Option<String>,
-    limit: Option<String>,
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct PolicyQuery {
+        /// Only the violations and the protection of this topic.
+        topic: Option<String> = Text,
+        /// Number of violations, and of protected topics, to skip.
+        skip: Option<String> = Range(0, u32::MAX.into()),
+        /// Maximum number of violations, and of protected topics.
+        limit: Option<String> = Limit(LISTED_MAX),
+    }
 }
 
 type Client = Extension<Arc<HttpCaller>>;
