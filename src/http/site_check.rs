@@ -34,10 +34,7 @@ pub(super) fn check(request: &Request) -> Result<(), HttpError> {
             return Err(HttpError::new(StatusCode::FORBIDDEN, text));
         }
     }
-    match is_browser(headers) {
-        true => check_name(headers, request.extensions()),
-        false => Ok(()),
-    }
+    if is_browser(headers) { check_name(headers, request.extensions()) } else { Ok(()) }
 }
 
 /// Browsers always send the languages of their user, and no page can prevent that. Over plain HTTP they may

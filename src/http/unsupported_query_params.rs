@@ -83,11 +83,12 @@ impl QueryCheck {
             if !self.writes || is_off || !is_dry_run(&name) {
                 continue;
             }
-            let text = match self.known_names.contains(&DRY_RUN) {
-                true => format!("Nothing was done: the parameter is {DRY_RUN}, not {name}."),
-                false => format!(
+            let text = if self.known_names.contains(&DRY_RUN) {
+                format!("Nothing was done: the parameter is {DRY_RUN}, not {name}.")
+            } else {
+                format!(
                     "Nothing was done: {path} has no dry run. /v1/plan says what a request of Kafka's would do."
-                ),
+                )
             };
             return Err(HttpError::bad_request(text));
         }

@@ -263,10 +263,7 @@ async fn damaged_table_is_rejected() {
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let files = paths.flat_map(|path| match path.is_dir() {
-        true => files_below(&path),
-        false => vec![path],
-    });
+    let files = paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] });
     files.collect()
 }
 

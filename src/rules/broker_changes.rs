@@ -56,9 +56,10 @@ pub fn add_plan<R>(
     ctx: &DecisionContext<'_>,
     mut plan: BrokerChangePlan,
 ) -> Decision<R> {
-    let slice = match plan.waits_for_earlier_plan(ctx) {
-        true => PlanSlice { records: Vec::new(), live: Vec::new(), next: Some(plan.from) },
-        false => slice(ctx, &plan, plan.from, RECORDS_PER_SLICE_MAX),
+    let slice = if plan.waits_for_earlier_plan(ctx) {
+        PlanSlice { records: Vec::new(), live: Vec::new(), next: Some(plan.from) }
+    } else {
+        slice(ctx, &plan, plan.from, RECORDS_PER_SLICE_MAX)
     };
     decision.records.extend(slice.records);
     match slice.next {

@@ -137,9 +137,10 @@ impl<'a> LeaderEligibility<'a> {
         let soft_state = self.ctx.soft_state;
         let is_failing = |id| !self.ignores_plans && soft_state.is_failing(broker, id);
         let is_online = |id| is_online(registration, id) && !is_failing(id);
-        let is_active = match self.ignores_plans {
-            true => registration.is_active(),
-            false => is_registration_active(self.ctx, registration),
+        let is_active = if self.ignores_plans {
+            registration.is_active()
+        } else {
+            is_registration_active(self.ctx, registration)
         };
         let is_being_unfenced = self.unfencing == Some(broker) || soft_state.is_unfencing(broker);
         partition.directory(broker).is_none_or(is_online) && (is_being_unfenced || is_active)

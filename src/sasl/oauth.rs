@@ -256,9 +256,10 @@ impl OauthKeys {
         let is_new = |scope: Option<&str>| {
             scope.map(trim).is_some_and(|scope| !scope.is_empty() && seen.insert(scope.to_owned()))
         };
-        match scopes.into_iter().all(is_new) {
-            true => Ok(()),
-            false => Err(format!("has an empty or repeated name in {}", self.scope_claim_name)),
+        if scopes.into_iter().all(is_new) {
+            Ok(())
+        } else {
+            Err(format!("has an empty or repeated name in {}", self.scope_claim_name))
         }
     }
 }

@@ -45,18 +45,19 @@ pub(super) fn check(
     let secondary = enabled.secondary_password.as_ref();
     let is_secondary = constant_time_eq(secondary.map_or(&[], |secret| &secret.0), password);
     let is_node_user = node_login.is_some_and(|node_login| node_login.username == *user);
-    let role = match is_user_password {
-        true if is_node_user && (is_node_password || is_secondary) => LoginRole::Controller,
-        true => LoginRole::User,
-        false if is_node_user && is_secondary && is_controller_client => LoginRole::ControllerOnly,
-        false => {
-            let reason = match expected {
-                Some(_) => format!("the password of user {} is wrong", name_for_log(&user)),
-                None => format!("the JAAS entry of PLAIN has no user {}", name_for_log(&user)),
-            };
-            let text = "Authentication failed: Invalid username or password";
-            return Err(LoginRejection::with_text(text, reason));
-        }
+    let role = if is_user_password && is_node_user && (is_node_password || is_secondary) {
+        LoginRole::Controller
+    } else if is_user_password {
+        LoginRole::User
+    } else if is_node_user && is_secondary && is_controller_client {
+        LoginRole::ControllerOnly
+    } else {
+        let reason = match expected {
+            Some(_) => format!("the password of user {} is wrong", name_for_log(&user)),
+            None => format!("the JAAS entry of PLAIN has no user {}", name_for_log(&user)),
+        };
+        let text = "Authentication failed: Invalid username or password";
+        return Err(LoginRejection::with_text(text, reason));
     };
     if !authzid.is_empty() && authzid != user.as_bytes() {
         return Err(LoginRejection::authzid_mismatch(&user));

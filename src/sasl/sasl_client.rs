@@ -150,12 +150,13 @@ impl SaslClient {
             }
             SaslClientState::AwaitingServerFinal(expected) => {
                 let (token, next) = self.decode_response(frame)?;
-                match expected.matches(&token) {
-                    true => Ok(next),
-                    false => Err(format!(
+                if expected.matches(&token) {
+                    Ok(next)
+                } else {
+                    Err(format!(
                         "it accepted authentication with {mechanism} but does not know the password \
                          itself, so it may not be a controller of this cluster"
-                    )),
+                    ))
                 }
             }
             SaslClientState::Idle => Err("it sent an unexpected response".to_owned()),

@@ -115,10 +115,12 @@ impl SaslServer {
         }
         let is_early =
             self.last_reauth.is_some_and(|last| now.ms_since(last) < REAUTH_INTERVAL_MS_MIN);
-        match key == ApiKey::SaslHandshake as i16 && !is_early {
-            true => ExpectedFrame::Login,
-            false if now > session_end => ExpectedFrame::SessionExpired,
-            false => ExpectedFrame::Request,
+        if key == ApiKey::SaslHandshake as i16 && !is_early {
+            ExpectedFrame::Login
+        } else if now > session_end {
+            ExpectedFrame::SessionExpired
+        } else {
+            ExpectedFrame::Request
         }
     }
 
@@ -174,12 +176,11 @@ impl SaslServer {
             return close_immediately(LoginFailure::Malformed, detail);
         };
         let Ok(api) = ApiKey::try_from(header.key) else {
-            let detail = match header.key >= PEER_KEY_MIN {
-                true => {
-                    "a controller does not log in; its listener.security.protocol.map must be the \
+            let detail = if header.key >= PEER_KEY_MIN {
+                "a controller does not log in; its listener.security.protocol.map must be the \
                      same for this listener"
-                }
-                false => "it sent a request with an unknown API",
+            } else {
+                "it sent a request with an unknown API"
             };
             return close_immediately(LoginFailure::NotTried, detail);
         };

@@ -25,9 +25,12 @@ impl TokenRequest {
         let mut authorization = None;
         match &keys.proof {
             OauthClientAuth::Secret { id, secret, is_encoded } => {
-                let encode = |text: &[u8]| match is_encoded {
-                    true => form_urlencoded::byte_serialize(text).collect::<String>().into_bytes(),
-                    false => text.to_vec(),
+                let encode = |text: &[u8]| {
+                    if *is_encoded {
+                        form_urlencoded::byte_serialize(text).collect::<String>().into_bytes()
+                    } else {
+                        text.to_vec()
+                    }
                 };
                 let credentials = [&encode(id.as_bytes())[..], b":", &encode(&secret.0)].concat();
                 authorization = Some(format!("Basic {}", STANDARD.encode(credentials)));

@@ -283,11 +283,10 @@ fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<
     let is_allowed = netscape_type.is_none_or(|cert_type| {
         if is_server { cert_type.ssl_server() } else { cert_type.ssl_client() }
     });
-    match is_allowed {
-        true => Ok(()),
-        false => {
-            Err(certificate_error(format!("its nsCertType does not allow it for {usage_name}")))
-        }
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(certificate_error(format!("its nsCertType does not allow it for {usage_name}")))
     }
 }
 

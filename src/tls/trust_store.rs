@@ -202,13 +202,14 @@ pub(super) fn check_host_name(
         }
         _ => false,
     };
-    match is_named {
-        true => Ok(()),
-        false => Err(CertificateError::NotValidForNameContext {
+    if is_named {
+        Ok(())
+    } else {
+        Err(CertificateError::NotValidForNameContext {
             expected: server_name.to_owned(),
             presented: info.names,
         }
-        .into()),
+        .into())
     }
 }
 

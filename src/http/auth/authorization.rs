@@ -140,16 +140,14 @@ impl HttpCaller {
 
     /// Refuses callers whose writes the listener does not accept. `message_prefix` begins the message.
     pub(crate) fn check_may_write(&self, message_prefix: &str) -> Result<(), HttpError> {
-        match self.may_write {
-            true => Ok(()),
-            false if self.could_log_in() && self.may_write_after_login => {
-                let text = format!("{message_prefix} unless you log in.");
-                Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
-            }
-            false => {
-                let text = format!("{message_prefix}: yakt.http.writes is false.");
-                Err(HttpError::new(StatusCode::FORBIDDEN, text))
-            }
+        if self.may_write {
+            Ok(())
+        } else if self.could_log_in() && self.may_write_after_login {
+            let text = format!("{message_prefix} unless you log in.");
+            Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
+        } else {
+            let text = format!("{message_prefix}: yakt.http.writes is false.");
+            Err(HttpError::new(StatusCode::FORBIDDEN, text))
         }
     }
 }

@@ -275,9 +275,10 @@ fn search_log(
                     // The change of a partition can have a value for each record.
                     let has_values =
                         |change: &ChangeDescription| change.action.starts_with("partition.");
-                    size += match entry.changes.iter().any(has_values) {
-                        true => entry.records as usize,
-                        false => entry.changes.iter().map(|change| 1 + change.values.len()).sum(),
+                    size += if entry.changes.iter().any(has_values) {
+                        entry.records as usize
+                    } else {
+                        entry.changes.iter().map(|change| 1 + change.values.len()).sum()
                     };
                 }
                 entries.push(entry);

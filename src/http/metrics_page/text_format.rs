@@ -139,9 +139,10 @@ impl MetricsPage {
                 put(&mut self.0, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
                 has_header = true;
             }
-            match labels.is_empty() {
-                true => put(&mut self.0, format_args!("{name} {value}\n")),
-                false => put(&mut self.0, format_args!("{name}{{{labels}}} {value}\n")),
+            if labels.is_empty() {
+                put(&mut self.0, format_args!("{name} {value}\n"))
+            } else {
+                put(&mut self.0, format_args!("{name}{{{labels}}} {value}\n"))
             }
         }
     }

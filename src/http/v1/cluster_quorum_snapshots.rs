@@ -286,12 +286,11 @@ pub(crate) async fn make_snapshot(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
     check_writes(&client)?;
-    let id = match query.is_requested()? {
-        true => {
-            let image = &context.current_state().image;
-            SnapshotId { end_offset: image.end_offset(), epoch: image.last_epoch() }
-        }
-        false => context.snapshots.make().await?,
+    let id = if query.is_requested()? {
+        let image = &context.current_state().image;
+        SnapshotId { end_offset: image.end_offset(), epoch: image.last_epoch() }
+    } else {
+        context.snapshots.make().await?
     };
     let state = context.current_state();
     let bytes = find(&state, id).map(|snapshot| snapshot.bytes());

@@ -250,9 +250,10 @@ impl TopicFilter {
                 && self.condition.is_none_or(|condition| lister.has_condition(*topic, condition))
         };
         let mut matching =
-            match self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
-                true => Vec::new(),
-                false => image.topics_from(&self.from).filter(is_match).collect(),
+            if self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
+                Vec::new()
+            } else {
+                image.topics_from(&self.from).filter(is_match).collect()
             };
         self.sort(&mut matching, &lister);
         let total = matching.len();

@@ -103,9 +103,10 @@ async fn send(
 ) -> DemotionReply {
     let writes = !request.is_dry_run && !request.is_read();
     let (request, caller) = (YaktRequest::Maintenance(request), client.caller.clone());
-    let (response, state) = match writes {
-        true => context.write(request, caller).await?,
-        false => context.read_at_leader(request, caller).await?,
+    let (response, state) = if writes {
+        context.write(request, caller).await?
+    } else {
+        context.read_at_leader(request, caller).await?
     };
     let YaktResponse::Demotion(report) = response else { return Err(refusal::internal().into()) };
     if let Some(refusal) = report.refusal().filter(|_| writes) {

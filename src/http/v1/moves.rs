@@ -155,11 +155,10 @@ impl MovesQuery {
 /// The names in a parameter. One without any is refused: it may be an empty variable, and would mean all topics or none.
 fn topic_names(parameter: &str, text: Option<&str>) -> Result<Vec<String>, HttpError> {
     let names: Vec<_> = list(text.unwrap_or_default()).map(str::to_owned).collect();
-    match text.is_some() && names.is_empty() {
-        true => {
-            Err(HttpError::bad_request(format!("{parameter} must name a topic, or be absent.")))
-        }
-        false => Ok(names),
+    if text.is_some() && names.is_empty() {
+        Err(HttpError::bad_request(format!("{parameter} must name a topic, or be absent.")))
+    } else {
+        Ok(names)
     }
 }
 
@@ -321,9 +320,10 @@ pub(super) async fn send_to_leader(
 ) -> MovesReply {
     let writes = !request.is_dry_run && !request.is_read();
     let (change, caller) = (YaktRequest::Moves(request), client.caller.clone());
-    let (response, state) = match writes {
-        true => context.write(change, caller).await?,
-        false => context.read_at_leader(change, caller).await?,
+    let (response, state) = if writes {
+        context.write(change, caller).await?
+    } else {
+        context.read_at_leader(change, caller).await?
     };
     match response {
         YaktResponse::Moves { refusal: Some(reason), .. } if writes => Err(HttpError::new(

@@ -137,9 +137,10 @@ async fn change(
         move || Ok(request.preview(&client.view(&state, &settings), &listing))
     };
     let report = queue.run(preview).await??;
-    let state = match request.is_dry_run {
-        true => state,
-        false => context.write(YaktRequest::Policy(request), caller).await?.1,
+    let state = if request.is_dry_run {
+        state
+    } else {
+        context.write(YaktRequest::Policy(request), caller).await?.1
     };
     Ok(JsonReply::at_end(&state.image, report))
 }

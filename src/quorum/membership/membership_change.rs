@@ -166,9 +166,10 @@ impl MembershipChanges {
     /// Removes a voter or a learner.
     pub(crate) async fn remove_member(&self, id: u64) -> Result<()> {
         let ids = BTreeSet::from([id]);
-        let change = match has_voter(self.effective().membership(), id) {
-            true => ChangeMembers::RemoveVoters(ids),
-            false => ChangeMembers::RemoveNodes(ids),
+        let change = if has_voter(self.effective().membership(), id) {
+            ChangeMembers::RemoveVoters(ids)
+        } else {
+            ChangeMembers::RemoveNodes(ids)
         };
         self.change(change, false).await
     }

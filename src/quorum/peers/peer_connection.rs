@@ -132,9 +132,10 @@ impl PeerConnection {
             }
             let (mut reader, mut writer) = split(&mut self.stream);
             let send = async {
-                match frame.is_empty() {
-                    true => writer.flush().await.map(|()| 1),
-                    false => writer.write_buf(&mut frame).await,
+                if frame.is_empty() {
+                    writer.flush().await.map(|()| 1)
+                } else {
+                    writer.write_buf(&mut frame).await
                 }
             };
             let transferred = async {

@@ -32,9 +32,10 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
         .next()
         .map(|(broker, reason)| format!("broker {}: {reason}", broker.0));
     if !ctx.sizes.is_known() {
-        let reason = match ctx.view.settings.yakt_moves_sizes {
-            true => failure.unwrap_or_else(|| "no broker has reported".to_owned()),
-            false => "yakt.moves.sizes=false".to_owned(),
+        let reason = if ctx.view.settings.yakt_moves_sizes {
+            failure.unwrap_or_else(|| "no broker has reported".to_owned())
+        } else {
+            "yakt.moves.sizes=false".to_owned()
         };
         notes.push(format!("Sizes are unknown ({reason}). Partitions are placed by count, and free space is not checked"));
     } else if let Some(failure) = failure {

@@ -371,9 +371,10 @@ fn collect_moves(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<Plann
     let mut moves = Vec::with_capacity(model.changed().count());
     for partition in model.changed() {
         let view = model.view(partition);
-        let from: Box<[BrokerId]> = match view.is_reassigning() {
-            true => target_of(view).into(),
-            false => view.replicas().iter().copied().collect(),
+        let from: Box<[BrokerId]> = if view.is_reassigning() {
+            target_of(view).into()
+        } else {
+            view.replicas().iter().copied().collect()
         };
         let to =
             model.replicas(partition).iter().map(|replica| model.broker(*replica).id).collect();

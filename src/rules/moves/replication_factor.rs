@@ -44,11 +44,15 @@ pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(
             if count == change.factor || !model.partition(partition).is_movable {
                 continue;
             }
-            let replicas = match count < change.factor {
-                true if count < min_isr => Err(FactorObstacle::StopsWrites(count)),
-                true => add_replicas(model, &mut counts, &racks, partition, change),
-                false if change.factor < min_isr => Err(FactorObstacle::BelowMinIsr),
-                false => Ok(remove_replicas(ctx, model, &counts, partition, change.factor)),
+            let is_increase = count < change.factor;
+            let replicas = if is_increase && count < min_isr {
+                Err(FactorObstacle::StopsWrites(count))
+            } else if is_increase {
+                add_replicas(model, &mut counts, &racks, partition, change)
+            } else if change.factor < min_isr {
+                Err(FactorObstacle::BelowMinIsr)
+            } else {
+                Ok(remove_replicas(ctx, model, &counts, partition, change.factor))
             };
             match replicas {
                 Ok(replicas) => {

@@ -125,9 +125,10 @@ impl MoveScheduler {
         self.is_provisional |= down_broker.is_some() && may_plan;
         let ends_rebalance = may_plan && self.update_plan(ctx);
         let ends_factor_change = intent.are_factors_reached(image);
-        let ending = match ends_factor_change {
-            true => Some(OperationKind::ReplicationFactor),
-            false => ends_rebalance.then_some(OperationKind::Rebalance),
+        let ending = if ends_factor_change {
+            Some(OperationKind::ReplicationFactor)
+        } else {
+            ends_rebalance.then_some(OperationKind::Rebalance)
         };
         let summary = self.operations.next_summary(ctx, ending, &self.plan.notes);
         let may_start = down_broker.is_none() && intent.paused.is_none();
@@ -184,11 +185,12 @@ impl MoveScheduler {
         plan.moves.retain(|planned| {
             let (topic, index) = planned.partition;
             let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
-            let is_unchanged = match partition.is_reassigning() {
-                true => running.get(&planned.partition).is_some_and(|current| {
+            let is_unchanged = if partition.is_reassigning() {
+                running.get(&planned.partition).is_some_and(|current| {
                     current.to == planned.from && *current.to == *target_of(partition)
-                }),
-                false => *partition.replicas() == *planned.from,
+                })
+            } else {
+                *partition.replicas() == *planned.from
             };
             if is_unchanged && (planned.from != planned.to || planner::needs_election(partition)) {
                 return true;
@@ -400,15 +402,12 @@ impl PlanBasis {
 fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<RunningTarget> {
     let intent = ctx.intent;
     let partition = ctx.view.image.partition(running.partition.0, running.partition.1)?;
-    let is_requested = match running.changes_factor() {
-        true => intent
-            .factor_of(partition.topic())
-            .is_some_and(|change| change.factor >= running.to.len()),
-        false => {
-            let copies = intent.rebalances(partition.topic_name())
-                && !intent.rebalance_limits.is_leaders_only;
-            copies || partition.removing().iter().any(|id| intent.is_leaving(*id))
-        }
+    let is_requested = if running.changes_factor() {
+        intent.factor_of(partition.topic()).is_some_and(|change| change.factor >= running.to.len())
+    } else {
+        let copies =
+            intent.rebalances(partition.topic_name()) && !intent.rebalance_limits.is_leaders_only;
+        copies || partition.removing().iter().any(|id| intent.is_leaving(*id))
     };
     let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running);
     // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.

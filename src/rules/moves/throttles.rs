@@ -208,9 +208,10 @@ pub fn set_rates(image: &Image, rate: u64) -> Vec<Record> {
 /// The records that make sure that there are rates. They change none that is in effect.
 pub(super) fn ensure_rates(image: &Image, intent: &MoveIntent) -> Vec<Record> {
     let is_set = |key: &&str| image.config_value(&ConfigResource::cluster(), key).is_some();
-    match has_rates(image) && RATES.iter().all(is_set) {
-        true => Vec::new(),
-        false => set_rates(image, rate(image, intent)),
+    if has_rates(image) && RATES.iter().all(is_set) {
+        Vec::new()
+    } else {
+        set_rates(image, rate(image, intent))
     }
 }
 

@@ -75,11 +75,10 @@ pub(super) fn rebalance_notes(
     }
     let leaders = uneven_totals(model, Measure::Leaders).map(|(text, _)| text);
     let leaders = leaders.into_iter().chain(uneven_topics(ctx, model, Measure::Leaders));
-    let cause = match model.partitions.iter().all(|partition| partition.is_movable) {
-        true => "a broker can lead only partitions of which it has a replica",
-        false => {
-            "some partitions are left out, and a broker can lead only those of which it has a replica"
-        }
+    let cause = if model.partitions.iter().all(|partition| partition.is_movable) {
+        "a broker can lead only partitions of which it has a replica"
+    } else {
+        "some partitions are left out, and a broker can lead only those of which it has a replica"
     };
     notes.extend(leaders.map(|text| format!("{text}: {cause}")));
     notes

@@ -164,9 +164,12 @@ impl<'a> PolicyGuard<'a> {
             ConfigKind::Broker => {
                 let (view, empty) = (self.view, Overrides::new());
                 let cluster = cluster_defaults(view.image);
-                let defaults = |layer| match resource.name.is_empty() {
-                    true => TopicDefaultValues::new(&view, &empty, layer),
-                    false => TopicDefaultValues::new(&view, layer, &cluster),
+                let defaults = |layer| {
+                    if resource.name.is_empty() {
+                        TopicDefaultValues::new(&view, &empty, layer)
+                    } else {
+                        TopicDefaultValues::new(&view, layer, &cluster)
+                    }
                 };
                 self.check_defaults(&policy, &defaults(existing), &defaults(&resulting), topics)
             }

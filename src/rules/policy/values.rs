@@ -161,9 +161,10 @@ impl AllowedValues {
         let has_fraction = key.is_some_and(|key| key.kind == ConfigType::Double);
         let number = |text: &str| {
             let number = parse_number(field, trim(text), has_fraction)?;
-            match key.is_none() && number < 1.0 {
-                true => Err("a count must be at least 1".to_owned()),
-                false => Ok(number),
+            if key.is_none() && number < 1.0 {
+                Err("a count must be at least 1".to_owned())
+            } else {
+                Ok(number)
             }
         };
         let Some((min, max)) = text.split_once("..") else {
@@ -279,9 +280,10 @@ fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, Stri
         Some((number, factor)) => Ok(with_unlimited(field, (number * factor).round())),
         None => {
             let names: Vec<_> = units(field).iter().rev().map(|(name, _)| *name).collect();
-            let units = match names.is_empty() {
-                true => String::new(),
-                false => format!("; the units are {}", names.join(", ")),
+            let units = if names.is_empty() {
+                String::new()
+            } else {
+                format!("; the units are {}", names.join(", "))
             };
             Err(format!(
                 "\"{text}\" is not a number. Write a range such as 3..12, 3.. or ..12, or values separated by commas, \

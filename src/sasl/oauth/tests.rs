@@ -196,9 +196,12 @@ fn waiting_login_uses_refreshed_key() {
         let mut connection =
             TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
         connection.send(handshake);
-        let mut send_token = || match handshake.contains(" 0 ") {
-            true => connection.send_raw(&token),
-            false => connection.login(1, &token),
+        let mut send_token = || {
+            if handshake.contains(" 0 ") {
+                connection.send_raw(&token)
+            } else {
+                connection.login(1, &token)
+            }
         };
         assert_eq!(send_token(), "again");
         let document = json!({ "keys": [old.jwk(), new.jwk()] }).to_string();

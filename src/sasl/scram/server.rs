@@ -51,11 +51,12 @@ impl ScramChallenge {
         }
         let token = client_first.is_token.then(|| users.token(&user)).flatten();
         let token = token.filter(|token| token.ends > now.wall);
-        let stored = match client_first.is_token {
-            true => None,
-            false => users
+        let stored = if client_first.is_token {
+            None
+        } else {
+            users
                 .scram(&user, mechanism)
-                .filter(|credential| credential.iterations >= *ITERATIONS.start()),
+                .filter(|credential| credential.iterations >= *ITERATIONS.start())
         };
         let node_login = enabled
             .own
