@@ -523,12 +523,14 @@ pub async fn start(
     security: ListenerSecurity,
 ) -> anyhow::Result<HttpServer> {
     let (stop, shutdown) = watch::channel(false);
-    let (mut addresses, mut tasks) = (Vec::new(), Vec::new());
+    let mut addresses = Vec::new();
+    let mut tasks = Vec::new();
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
     let api_listener_count = context.settings.yakt_http_listeners.len();
     let monitoring = (listeners.len() > api_listener_count)
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
-    let (router, worker) = (router(context, security.token_validator.clone()), Worker::start()?);
+    let router = router(context, security.token_validator.clone());
+    let worker = Worker::start()?;
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
         let router = monitoring.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
         let security = if listener.is_tls { security.clone() } else { ListenerSecurity::default() };

@@ -125,7 +125,8 @@ impl ConnectionSecurity {
         https: Option<Tls>,
         default_listener: String,
     ) -> Self {
-        let (channel, peer_keys) = (Arc::default(), PeerKeyCache::default());
+        let channel = Arc::default();
+        let peer_keys = PeerKeyCache::default();
         Self(Arc::new(ConnectionSecurityInner {
             listeners,
             https,
@@ -279,7 +280,8 @@ impl ListenerSecurity {
             }
             _ => None,
         };
-        let (authenticates, validator) = (keys.authenticates(), TokenValidator::default());
+        let authenticates = keys.authenticates();
+        let validator = TokenValidator::default();
         Ok(Self { authenticates, tls, sasl, signing_keys, tokens, token_validator: validator })
     }
 

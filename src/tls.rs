@@ -76,7 +76,8 @@ impl Tls {
     /// Reads the stores. The error names the configuration key, the file and the remedy.
     pub fn load(keys: &TlsKeys, usage: TlsUse) -> anyhow::Result<Self> {
         let (current, watch) = load(keys, usage).map_err(|reason| anyhow!(reason))?;
-        let (current, watch) = (Mutex::new(Arc::new(current)), Mutex::new(watch));
+        let current = Mutex::new(Arc::new(current));
+        let watch = Mutex::new(watch);
         Ok(Self(Arc::new(TlsInner { usage, current, watch })))
     }
 
@@ -233,7 +234,8 @@ fn load(keys: &TlsKeys, usage: TlsUse) -> Result<(ActiveTlsConfig, StoreWatch), 
         };
         return Err(format!("ssl.truststore.location: it must be set, since {reason}"));
     }
-    let (key_store, trust) = (keys.key_store.as_ref(), keys.trust_store.as_ref());
+    let key_store = keys.key_store.as_ref();
+    let trust = keys.trust_store.as_ref();
     let mut watch =
         StoreWatch { key_store: WatchedStore::new(key_store), trust: WatchedStore::new(trust) };
     let trust = trust.map(TrustStore::load).transpose()?.map(Arc::new);

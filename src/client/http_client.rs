@@ -162,7 +162,8 @@ fn error_message(body: &[u8]) -> String {
 }
 
 async fn body(response: Response<Incoming>) -> Result<Vec<u8>> {
-    let (mut body, mut text) = (response.into_body(), Vec::new());
+    let mut body = response.into_body();
+    let mut text = Vec::new();
     while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunk(&mut body)).await? {
         text.extend_from_slice(&chunk?);
         ensure!(text.len() <= TEXT_BYTES_MAX, "an answer of more than {TEXT_BYTES_MAX} bytes");

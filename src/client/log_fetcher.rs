@@ -62,7 +62,8 @@ impl LeaderConnection {
         security: &ConnectionSecurity,
         servers: &[(String, u16)],
     ) -> Result<Option<Self>> {
-        let (mut errors, mut is_reachable) = (Vec::new(), false);
+        let mut errors = Vec::new();
+        let mut is_reachable = false;
         for server in servers {
             match Self::find_via(security, server).await {
                 Ok(Some(leader)) => return Ok(Some(leader)),

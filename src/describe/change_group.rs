@@ -144,7 +144,8 @@ impl ChangeGroup {
 
     /// The size of a topic, if it is known.
     fn size_text(&self) -> String {
-        let (partitions, replicas) = (self.partitions.len(), self.replicas);
+        let partitions = self.partitions.len();
+        let replicas = self.replicas;
         match partitions {
             0 => String::new(),
             _ => format!(": {}, {} each", many(partitions, "partition"), many(replicas, "replica")),

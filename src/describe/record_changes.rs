@@ -189,8 +189,8 @@ impl ChangeDescriber<'_, '_> {
         let old_value =
             self.previous.as_ref().map(|previous| previous.image.features().level(&feature.name));
         if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
-            let (old_value, level) =
-                (Some(old_value.to_string()), Some(feature.feature_level.to_string()));
+            let old_value = Some(old_value.to_string());
+            let level = Some(feature.feature_level.to_string());
             self.group("feature.set", &feature.name).add_value("level", old_value, level);
         }
     }

@@ -357,7 +357,8 @@ impl ChangeDescriber<'_, '_> {
         }
         for removed in from.scram_credentials() {
             if to.scram_credential(removed.mechanism, &removed.name).is_none() {
-                let (name, mechanism) = (removed.name.clone(), removed.mechanism);
+                let name = removed.name.clone();
+                let mechanism = removed.mechanism;
                 self.add(&RemoveUserScramCredentialRecord { name, mechanism }.into());
             }
         }
@@ -385,7 +386,8 @@ impl ChangeDescriber<'_, '_> {
         let next = |image: &Image| image.next_producer_id().unwrap_or_default();
         let (before, after) = (next(from), next(to));
         if before != after {
-            let (action, text) = ("producer_ids.allocate", "producer ids are allocated up to");
+            let action = "producer_ids.allocate";
+            let text = "producer ids are allocated up to";
             self.set_text(action, "", format!("{text} {after}"));
             self.group(action, "").add_value(
                 "next",

@@ -20,7 +20,8 @@ fn check(image: &Image, records: &[Record], expected: &[(&str, &str, &str)]) {
 }
 
 fn config(kind: ConfigKind, resource: &str, name: &str, value: Option<&str>) -> Record {
-    let (resource_name, name) = (resource.to_owned(), name.to_owned());
+    let resource_name = resource.to_owned();
+    let name = name.to_owned();
     let value = value.map(str::to_owned);
     ConfigRecord { resource_type: kind as i8, resource_name, name, value }.into()
 }
@@ -121,7 +122,8 @@ fn reregistration_reports_current_broker_state() {
 }
 
 fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
-    let (names, mut previous) = (ResourceNames::new(image.clone()), PreviousState::new(image));
+    let names = ResourceNames::new(image.clone());
+    let mut previous = PreviousState::new(image);
     describe_changes(0, records, &names, Some(&mut previous))
         .into_iter()
         .map(|change| change.text)

@@ -79,7 +79,9 @@ pub(super) async fn page(
 
 /// `kafka.controller:type=KafkaController` and `ControllerStats`.
 fn controller(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let (image, quorum, metrics) = (&published.image, &published.quorum, &context.metrics);
+    let image = &published.image;
+    let quorum = &published.quorum;
+    let metrics = &context.metrics;
     let count = |predicate: fn(&BrokerRegistration) -> bool| {
         image.brokers().filter(|broker| predicate(broker)).count() as f64
     };
@@ -122,7 +124,8 @@ fn controller(page: &mut MetricsPage, context: &HttpContext, published: &Publish
 
 /// The metrics of `KafkaController` for each broker. Only the leader knows the times of the last heartbeats.
 fn brokers(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let (image, metrics) = (&published.image, &context.metrics);
+    let image = &published.image;
+    let metrics = &context.metrics;
     let mut gauge =
         |name, series: Vec<Series>| page.gauge("controller", "KafkaController", name, series);
     let states = image
@@ -130,7 +133,8 @@ fn brokers(page: &mut MetricsPage, context: &HttpContext, published: &PublishedS
         .map(|broker| (broker_label(broker.id), f64::from(registration_state(broker))));
     gauge("BrokerRegistrationState", states.collect());
     if published.quorum.active {
-        let (last_heartbeats, ticks) = (metrics.heartbeats(), context.clock.ticks());
+        let last_heartbeats = metrics.heartbeats();
+        let ticks = context.clock.ticks();
         let timeout_ms = context.settings.broker_session_timeout_ms;
         let heartbeat_ages = image.brokers().filter_map(|broker| {
             let ms = ticks.ms_since(*last_heartbeats.get(&broker.id)?).clamp(0, timeout_ms);
@@ -168,7 +172,9 @@ fn event_manager(page: &mut MetricsPage, metrics: &Metrics, rates: Rate) {
 
 /// `kafka.server:type=raft-metrics` and `raft-channel-metrics`.
 fn raft(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState, rates: Rate) {
-    let (image, quorum, metrics) = (&published.image, &published.quorum, &context.metrics);
+    let image = &published.image;
+    let quorum = &published.quorum;
+    let metrics = &context.metrics;
     // Kafka's name for a node that does not vote (`KafkaRaftMetrics`, 4.3.1).
     let state = if role(published) == "learner" { "observer" } else { role(published) };
     page.attribute("raft-metrics", "current-state", [(label("current_state", state), 1.0)]);
@@ -388,7 +394,8 @@ fn yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
 
 /// The state of the cluster in a few values.
 fn cluster(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let (image, quorum) = (&published.image, &published.quorum);
+    let image = &published.image;
+    let quorum = &published.quorum;
     let version = label("version", env!("CARGO_PKG_VERSION"));
     page.metric("yakt_build_info", "gauge", "1, with the version of this node", [(version, 1.0)]);
     let states = [("fenced", 10), ("stopping", 20), ("alive", 30)];
@@ -417,7 +424,8 @@ fn cluster(page: &mut MetricsPage, context: &HttpContext, published: &PublishedS
     let help = "Partitions with a problem, by state; a partition can have several states";
     page.metric("yakt_partitions", "gauge", help, partitions);
     if quorum.active {
-        let (replicas, end) = (context.replicas(published), image.end_offset());
+        let replicas = context.replicas(published);
+        let end = image.end_offset();
         let lag = quorum.voters.iter().map(|voter| {
             let position = replicas.iter().find(|replica| voter.is_replica(replica));
             let is_local = voter.id.0 == quorum.node_id;

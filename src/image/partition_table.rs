@@ -393,7 +393,8 @@ mod tests {
     #[test]
     fn unnumbered_brokers_are_found_by_scan() {
         let mut partitions = PartitionTable::default();
-        let (unnumbered, unregistered) = (BrokerId(70_000), BrokerId(70_001));
+        let unnumbered = BrokerId(70_000);
+        let unregistered = BrokerId(70_001);
         assert!(!partitions.may_lack_number(unnumbered), "there are numbers left");
         let interner = Arc::make_mut(&mut partitions.interner);
         (0..).map(BrokerId).take_while(|id| interner.add(*id).is_some()).for_each(drop);

@@ -63,7 +63,8 @@ impl PartitionsByBroker {
 impl BrokerPartitions {
     /// Positions from `from` on, in order.
     pub(super) fn slots(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let (first, low) = ((from >> 16) as u16, from as u16);
+        let first = (from >> 16) as u16;
+        let low = from as u16;
         let start = self.pages.partition_point(|(page, _)| *page < first);
         self.pages[start..].iter().flat_map(move |(page, slots)| {
             let base = u32::from(*page) << 16;

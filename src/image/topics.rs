@@ -59,7 +59,8 @@ impl TopicsImage {
         if record.name.len() > NAME_BYTES_MAX {
             return Err(ApplyError::NameTooLong(record.topic_id));
         }
-        let (id, slot) = (record.topic_id, self.rows.len());
+        let id = record.topic_id;
+        let slot = self.rows.len();
         if self.find(id).is_some() || !self.names.insert(slot, &record.name) {
             return Err(ApplyError::TopicExists(record.name.clone()));
         }

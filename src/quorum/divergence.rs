@@ -94,7 +94,8 @@ impl LogReport {
         }
         let position = LogPosition { end_offset: input.i64()?, epoch: input.u32()? as Epoch };
         let relation = Relation::from_code(input.u8()?)?;
-        let (is_formatted, cannot_reach_leader) = (input.flag()?, input.flag()?);
+        let is_formatted = input.flag()?;
+        let cannot_reach_leader = input.flag()?;
         Ok(Some(Self { position, relation, is_formatted, cannot_reach_leader }))
     }
 }
@@ -217,7 +218,8 @@ impl Divergence {
         if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node) {
             return relation;
         }
-        let (directory, last_contact) = (from.directory, Instant::now());
+        let directory = from.directory;
+        let last_contact = Instant::now();
         peers.insert(
             from.node,
             PeerLog {
@@ -360,7 +362,8 @@ mod tests {
 
     /// A log with these numbers of records in these epochs.
     fn log(epochs: &[(Epoch, Offset)]) -> PublishedState {
-        let (mut published, mut starts) = (PublishedState::default(), Vec::new());
+        let mut published = PublishedState::default();
+        let mut starts = Vec::new();
         for (epoch, records) in epochs {
             let offset = published.image.end_offset();
             starts.push(EpochStart { epoch: *epoch, offset });
@@ -377,7 +380,8 @@ mod tests {
     }
 
     fn node(id: u64, epochs: &[(Epoch, Offset)]) -> (Divergence, ReplicaKey, Publisher) {
-        let (divergence, publisher) = (Divergence::default(), Publisher::new(log(epochs)));
+        let divergence = Divergence::default();
+        let publisher = Publisher::new(log(epochs));
         divergence.set_local_log(publisher.clone(), id, false);
         (divergence, ReplicaKey { node: id, directory: Uuid::from_u128(id.into()) }, publisher)
     }

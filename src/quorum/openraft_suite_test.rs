@@ -41,7 +41,8 @@ impl StoreBuilder<TypeConfig, raft_log_storage::RaftLog, StateMachine, Cleanup> 
         let snapshots =
             SnapshotStore::open(directory.path(), Arc::new(ManualClock::default()), fault.clone())
                 .unwrap();
-        let (cache, newest) = (self.cache_bytes_max, log_format_version::OLDEST);
+        let cache = self.cache_bytes_max;
+        let newest = log_format_version::OLDEST;
         let store = LogStore::open(directory.path(), None, newest, cache, fault.clone()).unwrap();
         let publisher = Publisher::new(PublishedState::default());
         snapshots.attach(store.log.clone(), store.history_floor, publisher.clone()).unwrap();

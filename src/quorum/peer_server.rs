@@ -255,7 +255,8 @@ impl PeerServer {
 
     fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {
         let shared = &*self.0;
-        let (from, local_id) = (header.from.node, shared.identities.local().node);
+        let from = header.from.node;
+        let local_id = shared.identities.local().node;
         let (peer_formats, local_formats) =
             (peer_messages::take_formats(input)?, shared.log_format.supported());
         let problem = log_format_version::describe_incompatibility(
@@ -263,7 +264,8 @@ impl PeerServer {
             (local_id, local_formats),
         );
         shared.log_format.log_incompatibility(from, problem.as_deref());
-        let (hard_states, report) = (HardStateMessage::take(input)?, LogReport::take(input)?);
+        let hard_states = HardStateMessage::take(input)?;
+        let report = LogReport::take(input)?;
         peer_status_exchange::on_peer_hard_state(
             &shared.identities,
             &shared.log,
@@ -310,7 +312,8 @@ impl PeerServer {
 
     /// The response to a request of a newer release.
     fn refuse_as_too_old(&self, header: &PeerRequestHeader, subject: &str) -> Bytes {
-        let (from, local_id) = (header.from.node, self.0.identities.local().node);
+        let from = header.from.node;
+        let local_id = self.0.identities.local().node;
         let problem = format!(
             "node {from} runs a newer release, whose data this node cannot read ({subject}). Start \
              node {local_id} with the release that node {from} runs"

@@ -390,7 +390,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         self.snapshots.sync_log().await?;
-        let (snapshots, state) = (self.snapshots.clone(), self.state.clone());
+        let snapshots = self.snapshots.clone();
+        let state = self.state.clone();
         let build = move || {
             snapshots.build(&state)?;
             snapshots.current()?.context("none is kept")

@@ -188,10 +188,8 @@ impl RaftEnvironment {
             store,
             snapshots,
         };
-        let (publisher, is_formatted) = (
-            raft_environment.publisher.clone(),
-            raft_environment.settings.is_formatted_by_administrator,
-        );
+        let publisher = raft_environment.publisher.clone();
+        let is_formatted = raft_environment.settings.is_formatted_by_administrator;
         raft_environment.identities.divergence().set_local_log(publisher, local.node, is_formatted);
         let excluded_directories =
             excluded_directories.iter().map(|(id, directory)| (raft_id(*id), *directory));
@@ -214,7 +212,8 @@ impl RaftEnvironment {
             PeerReachability::default(),
             ConnectionPool::default(),
         );
-        let (id, log) = (self.identities.local().node, self.store.log.clone());
+        let id = self.identities.local().node;
+        let log = self.store.log.clone();
         let raft = Raft::new(id, config, network, log, state_machine).await;
         raft.map_err(|error| match self.fault.sentence() {
             Some(message) => anyhow::anyhow!("{message}"),
@@ -309,7 +308,8 @@ impl RaftEnvironment {
             let leadership_transfer = Arc::clone(&leadership_transfer);
             async move { leadership_transfer.resign().await }
         };
-        let (identities, log) = (self.identities.clone(), self.store.log.clone());
+        let identities = self.identities.clone();
+        let log = self.store.log.clone();
         let format_task =
             peer_status_exchange::negotiate_formats(raft.clone(), identities, log, resign);
         let fault = &self.fault;
@@ -338,8 +338,11 @@ impl RaftEnvironment {
         raft: &Raft<TypeConfig, StateMachine>,
         members: BTreeMap<u64, Member>,
     ) -> impl Iterator<Item = JoinHandle<()>> {
-        let (raft, identities, fault) = (raft.clone(), self.identities.clone(), self.fault.clone());
-        let (settings, clock) = (Arc::clone(&self.settings), Arc::clone(&self.clock));
+        let raft = raft.clone();
+        let identities = self.identities.clone();
+        let fault = self.fault.clone();
+        let settings = Arc::clone(&self.settings);
+        let clock = Arc::clone(&self.clock);
         let is_initial = members.contains_key(&identities.local().node);
         let join_task = join::run(
             raft.clone(),
@@ -382,9 +385,11 @@ pub(super) async fn open_store(
     publisher: &Publisher,
     fault: &FaultHandler,
 ) -> Result<(LogStore, SnapshotStore)> {
-    let (directory, newest_format) = (settings.metadata_log_dir.clone(), settings.log_format);
+    let directory = settings.metadata_log_dir.clone();
+    let newest_format = settings.log_format;
     let fault = fault.clone();
-    let (clock, publisher) = (Arc::clone(clock), publisher.clone());
+    let clock = Arc::clone(clock);
+    let publisher = publisher.clone();
     let task = tokio::task::spawn_blocking(move || {
         let snapshots = SnapshotStore::open(&directory, clock, fault.clone())?;
         let last = snapshots.last();

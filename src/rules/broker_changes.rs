@@ -66,7 +66,9 @@ pub fn add_plan<R>(
         None => decision.soft_state_changes.extend(slice.live),
         Some(next) => {
             plan.from = next;
-            let (broker, kind, directories) = (plan.broker, plan.kind, plan.directories.clone());
+            let broker = plan.broker;
+            let kind = plan.kind;
+            let directories = plan.directories.clone();
             decision.soft_state_changes.push(SoftStateChange::PlanBegun {
                 broker,
                 kind,
@@ -206,7 +208,8 @@ impl BrokerChangePlan {
         match self.kind {
             PlanKind::Unfence => partition.leader().is_none(),
             PlanKind::DirectoriesOffline => {
-                let (replicas, directories) = (partition.replicas(), partition.directories());
+                let replicas = partition.replicas();
+                let directories = partition.directories();
                 let mut assignments = replicas.iter().zip(&*directories);
                 assignments.any(|(id, directory)| {
                     *id == self.broker && self.directories.contains(directory)
@@ -401,7 +404,8 @@ mod tests {
 
     /// The leader of `a-0` after a decision that is no plan has removed broker 1 from its ISR.
     fn next_leader(fixture: &TestCluster) -> i32 {
-        let (ctx, topic) = (fixture.ctx(0), fixture.image.topic_by_name("a").unwrap());
+        let ctx = fixture.ctx(0);
+        let topic = fixture.image.topic_by_name("a").unwrap();
         let partition = topic.partition(0).unwrap().to_owned();
         let record = LeaderEligibility::of(&ctx)
             .change(topic, &partition, |change| change.leave_isr(BrokerId(1)));
@@ -440,7 +444,8 @@ mod tests {
         let plan =
             BrokerChangePlan::fence(fixture.image.broker(BrokerId(1)).expect("the fixture has it"));
         let mut next = Some(PlanCursor::default());
-        let (mut slices, mut records) = (0, 0);
+        let mut slices = 0;
+        let mut records = 0;
         while let Some(from) = next {
             let slice = slice(&fixture.ctx(0), &plan, from, RECORDS_PER_SLICE_MAX);
             (slices, records) = (slices + 1, records + slice.records.len());

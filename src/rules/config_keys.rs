@@ -286,7 +286,8 @@ pub const GROUP: &[ConfigKey] = &[
 
 /// A key without a default.
 const fn unset(kind: ConfigType, name: &'static str) -> ConfigKey {
-    let (check, update) = (ConfigValidator::Any, UpdateMode::ReadOnly);
+    let check = ConfigValidator::Any;
+    let update = UpdateMode::ReadOnly;
     ConfigKey { name, kind, default: None, check, internal: false, update, behind: &[] }
 }
 

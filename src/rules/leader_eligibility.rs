@@ -205,7 +205,8 @@ pub(super) fn offline_replicas<'a>(
         0
     };
     (0..candidates).filter_map(move |index| {
-        let (id, directory) = (partition.replicas()[index], *partition.directories().get(index)?);
+        let id = partition.replicas()[index];
+        let directory = *partition.directories().get(index)?;
         image
             .broker(id)
             .filter(|broker| broker.is_active() && !is_online(broker, directory))

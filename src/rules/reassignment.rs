@@ -161,7 +161,9 @@ mod tests {
         check(&[1, 2, 3], &[], &[3], &[1, 2], Some(&[1, 2]));
         check(&[1, 2], &[], &[1, 2], &[1], None);
         // An earlier target added 23, so the reassignment does not wait for it.
-        let (replicas, add, remove) = (&[21, 24, 22, 23], &[21, 23], &[22, 23]);
+        let replicas = &[21, 24, 22, 23];
+        let add = &[21, 23];
+        let remove = &[22, 23];
         check(replicas, add, remove, &[24, 22], None);
         check(replicas, add, remove, &[24, 22, 21], Some(&[21, 24]));
     }

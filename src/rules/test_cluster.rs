@@ -205,7 +205,8 @@ impl TestCluster {
     /// Records a heartbeat of this broker, which has read the whole log.
     pub(crate) fn receive_heartbeat(&mut self, id: i32) {
         let metadata_offset = self.image.end_offset() - 1;
-        let (broker, ticks) = (BrokerId(id), self.ticks);
+        let broker = BrokerId(id);
+        let ticks = self.ticks;
         let epoch = self.image.broker(broker).expect("the fixture has it").epoch;
         self.soft_state.apply(SoftStateChange::Heartbeat {
             broker,
@@ -334,7 +335,8 @@ impl TestCluster {
 
     fn commit(&mut self, records: Vec<Record>, sessionless: &[BrokerId]) {
         let base = self.image.end_offset();
-        let (epoch, now) = (self.quorum.epoch, self.now);
+        let epoch = self.quorum.epoch;
+        let now = self.now;
         let applied = self.image.apply_records(base, epoch, now, &records, sessionless);
         applied.expect("what is decided can be applied");
         self.records.extend(records);

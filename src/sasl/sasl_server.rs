@@ -370,7 +370,8 @@ impl SaslServer {
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> Result<TokenOutcome, LoginRejection> {
-        let (keys, shared) = (&self.keys, &self.shared);
+        let keys = &self.keys;
+        let shared = &self.shared;
         let signing_keys = self.signing_keys.as_deref();
         let mechanism = exchange.mechanism;
         let is_controller_client = self.is_controller_client;

@@ -54,7 +54,8 @@ impl LoginTokenSource {
         signing_keys: Option<Arc<SigningKeys>>,
     ) -> Result<Self> {
         let provider = IdentityProviderClient::load(keys.tls.as_ref())?;
-        let (current, attempts) = (Mutex::default(), tokio::sync::Mutex::default());
+        let current = Mutex::default();
+        let attempts = tokio::sync::Mutex::default();
         Ok(Self { keys, provider, signing_keys, current, attempts })
     }
 
@@ -152,7 +153,8 @@ mod tests {
     /// Answers one request and returns it.
     async fn respond(provider: &TcpListener, status: &str, body: &str) -> String {
         let (mut stream, _) = provider.accept().await.unwrap();
-        let (mut request, mut part) = (Vec::new(), [0; 4096]);
+        let mut request = Vec::new();
+        let mut part = [0; 4096];
         while !request.ends_with(b"grant_type=client_credentials") {
             let read = stream.read(&mut part).await.unwrap();
             request.extend_from_slice(&part[..read]);

@@ -43,7 +43,8 @@ impl ActiveTlsConfig {
         let server = match &trust {
             Some(trust) if keys.client_auth != ClientAuth::None => {
                 let is_required = keys.client_auth == ClientAuth::Required;
-                let (trust, provider) = (Arc::clone(trust), Arc::clone(&provider));
+                let trust = Arc::clone(trust);
+                let provider = Arc::clone(&provider);
                 let client_verifier = ClientVerifier { trust, is_required, provider };
                 server.with_client_cert_verifier(Arc::new(client_verifier))
             }

@@ -72,7 +72,8 @@ impl KeyStore {
     pub(super) fn load(store: &StoreKeys, keys: &TlsKeys) -> Result<Self, String> {
         let entries = store_reader::open(store)?.keys;
         let loaded = entries.iter().map(|entry| load_entry(entry, store, &provider(keys)));
-        let (mut usable, mut last_error) = (Vec::new(), "it has no private key".to_owned());
+        let mut usable = Vec::new();
+        let mut last_error = "it has no private key".to_owned();
         for key_store in loaded.rev() {
             match key_store {
                 Ok(key_store) => usable.insert(0, key_store),

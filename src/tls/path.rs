@@ -139,7 +139,8 @@ struct PathSearch<'a> {
 impl PathSearch<'_> {
     /// Extends a path after its last certificate. Paths are indexes into `chain`.
     fn extend_path(&mut self, path: &mut Vec<usize>) -> Result<Path, Error> {
-        let (chain, signers) = (self.chain, self.signers);
+        let chain = self.chain;
+        let signers = self.signers;
         let last = path.last().map_or(&chain[0], |last| &chain[*last]);
         let issuer = name(last.issuer());
         let mut last_error = Error::from(CertificateError::UnknownIssuer);

@@ -120,7 +120,8 @@ fn handshake(
 
 #[test]
 fn nodes_with_same_authority_authenticate_mutually() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let first =
         file(&folder, "1.pem", &authority.sign("kafka1", &["one", "127.0.0.1"]).combined_pem());
@@ -144,9 +145,10 @@ fn nodes_with_same_authority_authenticate_mutually() {
 
 #[test]
 fn certificate_of_unknown_authority_is_rejected() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
-    let (trusted_node, other_authority) =
-        (authority.sign("a", &["a"]), Authority::new("authority"));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
+    let trusted_node = authority.sign("a", &["a"]);
+    let other_authority = Authority::new("authority");
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let trusted_node =
         node(&file(&folder, "a.pem", &trusted_node.combined_pem()), &trusted, &[]).unwrap();
@@ -173,7 +175,8 @@ fn certificate_in_trust_store_is_always_trusted() {
 
 #[test]
 fn common_name_is_used_without_dns_names() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let tls = |common_name: &str, names: &[&str]| {
         node(
@@ -251,7 +254,8 @@ fn legacy_certificates_work_in_all_tls_versions() {
 fn key_is_selected_by_peer_support() {
     let folder = TempDir::new().unwrap();
     let two_keys = signed_by_openssl(&folder, RSA, &[]) + &signed_by_openssl(&folder, EC, &[]);
-    let (two_keys, ca) = (file(&folder, "two", &two_keys), path(&folder, "ca.crt"));
+    let two_keys = file(&folder, "two", &two_keys);
+    let ca = path(&folder, "ca.crt");
     let dual_key_node = node(&two_keys, &ca, &[]).unwrap();
     for suite in
         ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]
@@ -274,7 +278,8 @@ fn key_is_selected_by_peer_support() {
 
 #[test]
 fn own_certificate_problems_are_detected() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
     let trusted = file(&folder, "ca.pem", &authority.pem);
     let now = UnixTime::since_unix_epoch(core::time::Duration::from_secs(2_000_000_000));
     let key_store = file(&folder, "own", &authority.sign("a", &["a"]).combined_pem());
@@ -301,8 +306,8 @@ fn own_certificate_problems_are_detected() {
 fn load_errors_name_the_missing_item() {
     let folder = TempDir::new().unwrap();
     let signed = Authority::new("a").sign("a", &["a"]);
-    let (key_store, key) =
-        (file(&folder, "own", &signed.combined_pem()), file(&folder, "key", &signed.key));
+    let key_store = file(&folder, "own", &signed.combined_pem());
+    let key = file(&folder, "key", &signed.key);
     let other =
         file(&folder, "other", &(Authority::new("b").sign("b", &[]).certificate + &signed.key));
     let empty = file(&folder, "empty", "");
@@ -375,8 +380,10 @@ fn log_lines(tls: &Tls, folder: &TempDir) -> Vec<String> {
 
 #[test]
 fn changed_key_store_is_reloaded() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
-    let (key_store, trusted) = (path(&folder, "own"), file(&folder, "ca", &authority.pem));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
+    let key_store = path(&folder, "own");
+    let trusted = file(&folder, "ca", &authority.pem);
     let write = |signed: &str| fs::write(&key_store, signed).unwrap();
     write(&authority.sign("a", &["a"]).combined_pem());
     let tls = node(&key_store, &trusted, &[]).unwrap();
@@ -386,7 +393,8 @@ fn changed_key_store_is_reloaded() {
     let current_certificate = || handshake(&peer, &tls, "b").unwrap()[0].clone();
     assert_eq!(log_lines(&tls, &folder), Vec::<String>::new());
 
-    let (before, next) = (current_certificate(), authority.sign("a", &["a", "c"]));
+    let before = current_certificate();
+    let next = authority.sign("a", &["a", "c"]);
     write(&next.combined_pem()[..next.combined_pem().len() - 100]);
     let partial = log_lines(&tls, &folder);
     assert!(
@@ -421,8 +429,9 @@ fn changed_key_store_is_reloaded() {
 
 #[test]
 fn stores_reload_after_symlink_swap() {
-    let (folder, old, new) =
-        (TempDir::new().unwrap(), Authority::new("old"), Authority::new("new"));
+    let folder = TempDir::new().unwrap();
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     let data = |name: &str, authority: &Authority| {
         fs::create_dir(folder.path().join(name)).unwrap();
         file(&folder, &format!("{name}/ca"), &authority.pem);
@@ -435,7 +444,8 @@ fn stores_reload_after_symlink_swap() {
         fs::rename(folder.path().join("next"), folder.path().join("data")).unwrap();
     };
     link("1");
-    let (key_store, trusted) = (path(&folder, "data/own"), path(&folder, "data/ca"));
+    let key_store = path(&folder, "data/own");
+    let trusted = path(&folder, "data/ca");
     let tls = node(&key_store, &trusted, &[]).unwrap();
     let peer = node(&path(&folder, "2/own"), &path(&folder, "2/ca"), &[]).unwrap();
     assert!(handshake(&tls, &peer, "a").is_err() && handshake(&peer, &tls, "a").is_err());
@@ -459,7 +469,8 @@ fn stores_reload_after_symlink_swap() {
 
 #[test]
 fn keys_can_be_replaced_at_runtime() {
-    let (folder, authority) = (TempDir::new().unwrap(), Authority::new("authority"));
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority");
     let trusted = file(&folder, "ca", &authority.pem);
     let first = file(&folder, "1", &authority.sign("a", &["a"]).combined_pem());
     let second = file(&folder, "2", &authority.sign("a", &["a"]).combined_pem());

@@ -222,8 +222,9 @@ fn matches_host(name: &str, host: &str) -> bool {
     else {
         return false;
     };
-    let (first, before, end) =
-        (first.to_ascii_lowercase(), before.to_ascii_lowercase(), end.to_ascii_lowercase());
+    let first = first.to_ascii_lowercase();
+    let before = before.to_ascii_lowercase();
+    let end = end.to_ascii_lowercase();
     domain.contains('.')
         && !before.contains('.')
         && domain.eq_ignore_ascii_case(rest)

@@ -298,7 +298,8 @@ mod tests {
             let salted = ScramHash::Sha512.salted_password(password.as_bytes(), b"salt", 4096);
             ScramHash::Sha512.credential("a", b"salt".to_vec(), &salted, 4096)
         };
-        let (mut fixture, settings) = (TestCluster::new(), Settings::default());
+        let mut fixture = TestCluster::new();
+        let settings = Settings::default();
         fixture.write([Record::from(credential_for("old"))]);
         let verify = |image: &Image, password: &str| {
             find_matching_credential(image, &settings, "a", &password.as_bytes().to_vec().into())

@@ -94,8 +94,8 @@ impl HttpCaller {
         let is_tls = connection_info.listener.is_tls;
         let accepts_writes =
             |is_authenticated| settings.takes_writes(&connection_info.listener, is_authenticated);
-        let (may_write, may_write_after_login) =
-            (accepts_writes(principal.is_some()), accepts_writes(true));
+        let may_write = accepts_writes(principal.is_some());
+        let may_write_after_login = accepts_writes(true);
         // Without an authorizer all users that log in may do everything, as in Kafka. But no Kafka request
         // returns the credentials of others.
         let is_super_user =
@@ -226,7 +226,8 @@ impl AuthLayer {
         headers: &HeaderMap,
     ) -> Result<Option<String>, HttpError> {
         let context = &self.context;
-        let (is_tls, host) = (connection_info.listener.is_tls, &connection_info.host);
+        let is_tls = connection_info.listener.is_tls;
+        let host = &connection_info.host;
         // Without an authorizer, plain HTTP ignores logins: proxies forward credentials that are meant for
         // themselves.
         let checks_login = is_tls || context.settings.authorizer_is_set;

@@ -114,7 +114,8 @@ impl BrokerFileCache {
         }
         let retry_delay =
             last.map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
-        let (id, listeners) = (broker.id, current.end_points.clone());
+        let id = broker.id;
+        let listeners = current.end_points.clone();
         let connections = Arc::clone(&self.connections);
         let request = async move {
             let _permit = connections.acquire().await?;

@@ -114,7 +114,8 @@ pub(crate) async fn audit(
     log.wait_until_written().await;
     let warnings = positions.warnings;
     let resolve = {
-        let (log, warnings) = (Arc::clone(&log), warnings.clone());
+        let log = Arc::clone(&log);
+        let warnings = warnings.clone();
         move || {
             warn_of_deleted_history(&log, from, &warnings)?;
             let from = from.map_or_else(|| Ok(log.first()), |from| log.offset_of(from))?;
@@ -126,7 +127,8 @@ pub(crate) async fn audit(
         has_before.then(|| PreviousValues { context, states, recent_image: None, folds });
     let range = AuditRange { from, to, limit, is_ascending, folds };
     let mut pages = AuditPages { log, index, filter, range, previous, warnings };
-    let (first, stamp) = (pages.next().await?, end_of(&published.image));
+    let first = pages.next().await?;
+    let stamp = end_of(&published.image);
     if !is_streamed {
         return Ok(JsonReply { body: first, stamp }.into_response());
     }
@@ -192,8 +194,10 @@ impl AuditPages {
     }
 
     async fn next(&mut self) -> Result<AuditJson, HttpError> {
-        let (log, index, filter, range) =
-            (Arc::clone(&self.log), self.index.clone(), self.filter.clone(), self.range);
+        let log = Arc::clone(&self.log);
+        let index = self.index.clone();
+        let filter = self.filter.clone();
+        let range = self.range;
         let mut page = read_log(move || search_log(&log, &index, range, &filter)).await?;
         match page.next {
             Some(next) if range.is_ascending => self.range.from = next,
@@ -220,8 +224,11 @@ fn search_log(
     filter: &ChangeFilter,
 ) -> anyhow::Result<AuditJson> {
     let AuditRange { mut from, mut to, limit, is_ascending, folds } = range;
-    let (mut entries, oldest) = (Vec::<EntryJson>::new(), log.first());
-    let (mut budget, newest, mut size) = (ReadBudget::default(), to, 0);
+    let mut entries = Vec::<EntryJson>::new();
+    let oldest = log.first();
+    let mut budget = ReadBudget::default();
+    let newest = to;
+    let mut size = 0;
     'search: while from < to && budget.has_remaining() {
         let batches = if is_ascending {
             if let Some(part) = index.cached_part(log, from).filter(|part| !part.may_match(filter))

@@ -42,7 +42,8 @@ impl CommittedLog {
         })?;
         let end = Stamp { offset: state.log.end(), time: state.image.last_time() };
         let first = history.first_offset().min(end.offset);
-        let (names, epochs) = (ResourceNames::new(state.image.clone()), state.log.epochs().clone());
+        let names = ResourceNames::new(state.image.clone());
+        let epochs = state.log.epochs().clone();
         Ok(Self { history, names, epochs, first, end })
     }
 
@@ -72,7 +73,8 @@ impl CommittedLog {
 
     /// Whole batches from the one that holds `from` to the last one that begins before `to`.
     pub(crate) fn read(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
-        let (mut batches, mut offset) = (Vec::new(), from);
+        let mut batches = Vec::new();
+        let mut offset = from;
         while offset < to {
             let chunk = self.read_chunk(offset, to)?;
             let Some(last) = chunk.last() else { break };
@@ -103,7 +105,8 @@ impl CommittedLog {
     /// Waits until this node's disk has the whole log, which takes a moment after a commit.
     pub(crate) async fn wait_until_written(&self) {
         for _ in 0..POLL_ATTEMPTS_MAX {
-            let (history, last) = (Arc::clone(&self.history), self.end.offset - 1);
+            let history = Arc::clone(&self.history);
+            let last = self.end.offset - 1;
             let is_written = move || last < 0 || history.logged(last, 1).is_ok();
             if tokio::task::spawn_blocking(is_written).await.unwrap_or(true) {
                 return;

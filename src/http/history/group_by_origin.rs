@@ -84,7 +84,8 @@ pub(super) fn describe_by_origin(
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(());
     }
-    let (records, control) = (batch.decode()?, batch.decode_control()?);
+    let records = batch.decode()?;
+    let control = batch.decode_control()?;
     let mut previous = before.map(PreviousState::new);
     let mut rest = &*records;
     let mut offset = batch.base_offset();

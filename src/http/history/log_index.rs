@@ -102,10 +102,8 @@ impl LogIndex {
         if let Some(part) = previous.filter(|part| part.to >= to) {
             return Ok(Arc::clone(part));
         }
-        let (full_start, gap_from) = (
-            log.offset_before(to, PART_BYTES),
-            previous.map_or_else(|| log.first(), |part| part.to),
-        );
+        let full_start = log.offset_before(to, PART_BYTES);
+        let gap_from = previous.map_or_else(|| log.first(), |part| part.to);
         let part = Arc::new(LogPart::read(log, full_start.max(gap_from), to)?);
         budget.indexed += 1;
         // The short end of the log is read again next time. Otherwise each request would add a part.
@@ -128,7 +126,8 @@ impl LogPart {
         let ends = batches.first().zip(batches.last());
         let (first, last) =
             ends.with_context(|| format!("the log has no batch at offset {from}"))?;
-        let (mut counts, mut origins) = (ChangeCounts::default(), Vec::new());
+        let mut counts = ChangeCounts::default();
+        let mut origins = Vec::new();
         let mut topics: BTreeMap<_, BTreeSet<Box<str>>> = BTreeMap::new();
         let default_filter = ChangeFilter::default();
         for logged in &batches {
@@ -194,7 +193,8 @@ mod tests {
     fn log(batches: Offset) -> CommittedLog {
         let value = "a".repeat(30_000);
         let batch = |offset: Offset| {
-            let (resource_name, name) = (format!("t{offset}"), "b".to_owned());
+            let resource_name = format!("t{offset}");
+            let name = "b".to_owned();
             let value = Some(value.clone());
             let record = ConfigRecord { resource_type: 2, resource_name, name, value };
             Batch::build(offset, 1, offset, 30, &[record.into()]).unwrap()
@@ -209,7 +209,8 @@ mod tests {
 
     /// The parts from the end of the log to its beginning, and how many of them had to be read.
     fn parts(index: &LogIndex, log: &CommittedLog, mut to: Offset) -> (Vec<Arc<LogPart>>, usize) {
-        let (mut log_parts, mut budget) = (Vec::new(), ReadBudget::default());
+        let mut log_parts = Vec::new();
+        let mut budget = ReadBudget::default();
         while to > 0 {
             let part = index.part_before(log, to, &mut budget).unwrap();
             assert!((part.from..part.to).contains(&(to - 1)));

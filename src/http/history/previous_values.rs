@@ -50,7 +50,9 @@ impl PreviousValues {
         if !entries.iter().any(|entry| self.needs_old_values(entry)) {
             return Ok((entries, 0));
         }
-        let (mut lookup, log, filter) = (self.clone(), Arc::clone(log), filter.clone());
+        let mut lookup = self.clone();
+        let log = Arc::clone(log);
+        let filter = filter.clone();
         let add = move || {
             let missing = lookup.fill_old_values(&mut entries, &log, &filter)?;
             Ok((entries, missing, lookup.recent_image))
@@ -82,7 +84,8 @@ impl PreviousValues {
         selected.sort_by_key(|entry| entry.offset);
         let clock = Arc::clone(&self.context.clock);
         let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
-        let (mut missing, started_at) = (selected.len(), clock.ticks());
+        let mut missing = selected.len();
+        let started_at = clock.ticks();
         for batch_entries in selected.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
             let offset = batch_entries[0].batch_offset;
             if clock.ticks().ms_since(started_at) > timeout_ms {

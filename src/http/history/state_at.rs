@@ -113,7 +113,8 @@ impl PastStates {
     ) -> Result<PastState, HttpError> {
         let log = CommittedLog::from_state(latest)?;
         log.wait_until_written().await;
-        let (states, task_clock) = (self.clone(), Arc::clone(clock));
+        let states = self.clone();
+        let task_clock = Arc::clone(clock);
         let state = self.queue.run(move || states.find(&log, position, &*task_clock)).await??;
         self.expire_later(clock);
         Ok(state)
@@ -124,7 +125,8 @@ impl PastStates {
         if lock(&self.cache).is_empty() {
             return;
         }
-        let (states, clock) = (self.clone(), Arc::clone(clock));
+        let states = self.clone();
+        let clock = Arc::clone(clock);
         tokio::spawn(async move {
             tokio::time::sleep(CACHE_TTL).await;
             let now = clock.ticks();

@@ -70,8 +70,8 @@ pub(crate) async fn watch(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
     query.filter.check()?;
-    let (has_before, folds) =
-        (flag("before", query.before)?, flag("fold", query.fold)?.unwrap_or(false));
+    let has_before = flag("before", query.before)?;
+    let folds = flag("fold", query.fold)?.unwrap_or(false);
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
     let after = last.or(query.after);
     let after = after.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
@@ -84,7 +84,8 @@ pub(crate) async fn watch(
         context.wait_for_offset(after, CATCH_UP_TIMEOUT).await;
     }
     let state = context.published_for_users();
-    let (end, quorum) = (state.log.end(), QuorumUpdate::from(&*state));
+    let end = state.log.end();
+    let quorum = QuorumUpdate::from(&*state);
     let position = after.unwrap_or(end);
     let retry = if short_connection.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
     let hello = event("hello", position, &quorum);
@@ -254,11 +255,9 @@ mod tests {
         heartbeat_interval: Duration,
     ) -> Watcher {
         let quorum = QuorumUpdate::from(&PublishedState::default());
-        let (reader, filter, next_heartbeat) = (
-            SharedLogReader::default(),
-            ChangeFilter::default(),
-            Instant::now() + heartbeat_interval,
-        );
+        let reader = SharedLogReader::default();
+        let filter = ChangeFilter::default();
+        let next_heartbeat = Instant::now() + heartbeat_interval;
         Watcher {
             reader,
             updates,

@@ -49,7 +49,9 @@ pub(super) fn add_to(page: &mut MetricsPage, data: &Path) {
 
 /// Bytes that the files below a directory use on its disk.
 fn disk_usage(directory: &Path) -> f64 {
-    let (mut bytes, mut entries, mut pending) = (0, 0, vec![directory.to_owned()]);
+    let mut bytes = 0;
+    let mut entries = 0;
+    let mut pending = vec![directory.to_owned()];
     while let Some(directory) = pending.pop() {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             entries += 1;

@@ -111,7 +111,8 @@ impl MetricsPage {
         series: impl IntoIterator<Item = Series>,
     ) {
         let series: Vec<_> = series.into_iter().collect();
-        let (help, name) = (help_text(name), name.replace('-', "_"));
+        let help = help_text(name);
+        let name = name.replace('-', "_");
         let metric_type = if name.ends_with("_total") { "counter" } else { "gauge" };
         let joined = format!("kafka_server_{}_{name}", kind.replace('-', ""));
         self.metric(&joined, metric_type, help, series.iter().cloned());

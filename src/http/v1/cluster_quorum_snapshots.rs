@@ -80,8 +80,10 @@ pub(crate) async fn quorum(
     if let Some(past) = requested.past() {
         return JsonReply::at_end(&past.image, past_quorum(past, role(&state)));
     }
-    let (quorum, mut end) = (&state.quorum, state.image.end_offset());
-    let (mut replicas, mut now_ms) = (context.replicas(&state), context.clock.now());
+    let quorum = &state.quorum;
+    let mut end = state.image.end_offset();
+    let mut replicas = context.replicas(&state);
+    let mut now_ms = context.clock.now();
     let leaders_view = context.replicas_by_leader().await;
     let is_complete = quorum.active || leaders_view.is_some();
     if let Some(view) = leaders_view {

@@ -106,7 +106,8 @@ pub(crate) async fn topic_configs(
     let mut configs = describe(&view, &requested, ConfigKind::Topic, name.clone())?;
     let may_describe_brokers = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
         .may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
-    let (files, image) = (files.unfenced_files(&requested).await, requested.image());
+    let files = files.unfenced_files(&requested).await;
+    let image = requested.image();
     let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files);
     for config in configs.iter_mut().filter(|config| !config.is_from(ConfigSource::Topic)) {
         let inherited_value = inherited.value_by_name(&config.name);
@@ -195,7 +196,8 @@ fn describe(
         .with_resource_name(name.into())
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let (image, caller) = (requested.image(), Caller::internal());
+    let image = requested.image();
+    let caller = Caller::internal();
     let view = ReadContext { image, caller: &caller, version: VERSION, ..*view };
     let result = request.answer(&view).results.pop().unwrap_or_default();
     if let Some(error) = ResponseError::try_from_code(result.error_code) {

@@ -45,7 +45,8 @@ pub(crate) async fn topic(
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionsQuery>>,
 ) -> Result<JsonReply<TopicDetailsJson>, HttpError> {
-    let (view, image) = (client.view(&requested.latest, &context.settings), requested.image());
+    let view = client.view(&requested.latest, &context.settings);
+    let image = requested.image();
     let resource = AclResource::Topic(&name);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
     let topic = image.topic_by_name(&name);

@@ -121,7 +121,8 @@ pub(crate) async fn partitions(
     let files = files.unfenced_files(&requested).await;
     queue
         .run(move || {
-            let (view, image) = (http_caller.view(&requested.latest, &settings), requested.image());
+            let view = http_caller.view(&requested.latest, &settings);
+            let image = requested.image();
             let request_authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
             let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
                 .value_by_name(MIN_INSYNC_REPLICAS);
@@ -250,7 +251,8 @@ impl PartitionFilter {
         is_authorized: impl Fn(&str) -> bool,
         min_isr: impl Fn(&str) -> i32,
     ) -> ConditionCounts {
-        let (racks, mut counts) = (BrokerRacks::from_image(image), ConditionCounts::default());
+        let racks = BrokerRacks::from_image(image);
+        let mut counts = ConditionCounts::default();
         for topic in self.topics(image).filter(|topic| is_authorized(topic.name())) {
             let min_isr = min_isr(topic.name());
             for partition in topic.partitions().filter(|partition| self.is_on_broker(*partition)) {

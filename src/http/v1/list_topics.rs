@@ -125,7 +125,8 @@ pub(crate) async fn topics(
     let settings = Arc::clone(&context.settings);
     let files = files.unfenced_files(&requested).await;
     let list = move || {
-        let (view, image) = (http_caller.view(&requested.latest, &settings), requested.image());
+        let view = http_caller.view(&requested.latest, &settings);
+        let image = requested.image();
         Ok(JsonReply::at_end(image, filter.find(&view, image, &files)))
     };
     queue.run(list).await
@@ -378,7 +379,8 @@ impl<'a> TopicLister<'a> {
                 .into_iter()
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
         };
-        let (retention, cleanup_policy) = (self.retention(name), self.cleanup_policy(name));
+        let retention = self.retention(name);
+        let cleanup_policy = self.cleanup_policy(name);
         let assumed = [
             ("min_insync_replicas", self.min_isr_text(name).1),
             ("retention_ms", retention.1),

@@ -102,7 +102,8 @@ async fn send(
     request: MaintenanceRequest,
 ) -> DemotionReply {
     let writes = !request.is_dry_run && !request.is_read();
-    let (request, caller) = (YaktRequest::Maintenance(request), client.caller.clone());
+    let request = YaktRequest::Maintenance(request);
+    let caller = client.caller.clone();
     let (response, state) = if writes {
         context.write(request, caller).await?
     } else {

@@ -319,7 +319,8 @@ pub(super) async fn send_to_leader(
     request: MovesRequest,
 ) -> MovesReply {
     let writes = !request.is_dry_run && !request.is_read();
-    let (change, caller) = (YaktRequest::Moves(request), client.caller.clone());
+    let change = YaktRequest::Moves(request);
+    let caller = client.caller.clone();
     let (response, state) = if writes {
         context.write(change, caller).await?
     } else {

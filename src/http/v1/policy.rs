@@ -59,7 +59,8 @@ pub(crate) async fn policy(
         limit: limit(query.limit.as_deref(), LISTED_MAX)?,
     };
     let report = move || {
-        let (view, image) = (client.view(&requested.latest, &context.settings), requested.image());
+        let view = client.view(&requested.latest, &context.settings);
+        let image = requested.image();
         Ok(JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing)))
     };
     queue.run(report).await
@@ -129,10 +130,12 @@ async fn change(
     let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing: None };
     // The report must know the topics that were just created through another node.
     context.catch_up().await?;
-    let (state, caller) = (context.current_state(), client.caller.clone());
+    let state = context.current_state();
+    let caller = client.caller.clone();
     let preview = {
-        let (request, state, settings) =
-            (request.clone(), Arc::clone(&state), Arc::clone(&context.settings));
+        let request = request.clone();
+        let state = Arc::clone(&state);
+        let settings = Arc::clone(&context.settings);
         let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
         move || Ok(request.preview(&client.view(&state, &settings), &listing))
     };

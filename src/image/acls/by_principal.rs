@@ -45,10 +45,12 @@ impl AclsByPrincipal {
         name: &'a str,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        let (pattern_type, id) = (LITERAL, Uuid::nil());
+        let pattern_type = LITERAL;
+        let id = Uuid::nil();
         let literal = PrincipalOrder { resource_type, principal, pattern_type, name, id };
         let floor_prefix = move |name: &str| {
-            let (pattern_type, id) = (PREFIXED, Uuid::max());
+            let pattern_type = PREFIXED;
+            let id = Uuid::max();
             let upper_bound = PrincipalOrder { resource_type, principal, pattern_type, name, id };
             let key = self.0.get_prev(&upper_bound as &dyn HasSortKey)?.sort_key();
             let is_same_group = key.resource_type == resource_type
@@ -74,7 +76,9 @@ impl AclsByPrincipal {
         resource_type: i8,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        let (pattern_type, name, id) = (i8::MIN, "", Uuid::nil());
+        let pattern_type = i8::MIN;
+        let name = "";
+        let id = Uuid::nil();
         self.iter_from(PrincipalOrder { resource_type, principal, pattern_type, name, id })
     }
 

@@ -85,7 +85,8 @@ impl LogRetention {
         }
         self.snapshots.raise_history_floor(floor).await?;
         self.history.forget_below(floor);
-        let (entries, snapshots) = (self.entries.clone(), self.snapshots.clone());
+        let entries = self.entries.clone();
+        let snapshots = self.snapshots.clone();
         let drop_entries = move || {
             snapshots.delete_old_bases();
             entries.tree.drop_range(..store_layout::log_key(floor))

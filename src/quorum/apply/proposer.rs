@@ -91,7 +91,8 @@ impl Proposer {
         };
         self.reporter.in_flight.fetch_add(1, Ordering::Relaxed);
         self.proposed_images.push(ticket, position, after);
-        let (reporter, proposed_images) = (self.reporter.clone(), self.proposed_images.clone());
+        let reporter = self.reporter.clone();
+        let proposed_images = self.proposed_images.clone();
         let reply = WriteResponder::new(move |result| {
             let outcome = outcome(result);
             if matches!(outcome, ProposalOutcome::NotAppended | ProposalOutcome::Unknown) {

@@ -67,7 +67,8 @@ impl ByteReader {
         );
         let mut endpoints = Vec::with_capacity(count);
         for _ in 0..count {
-            let (name, host) = (self.string()?, self.string()?);
+            let name = self.string()?;
+            let host = self.string()?;
             endpoints.push(Endpoint { name, host, port: self.u16()? });
         }
         Ok(Member { directory_id, endpoints })

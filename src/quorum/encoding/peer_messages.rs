@@ -272,7 +272,8 @@ pub(crate) fn put_vote_response(out: &mut Vec<u8>, response: &VoteResponse<TypeC
 
 /// The inverse of [`put_vote_response`].
 pub(crate) fn take_vote_response(input: &mut ByteReader) -> Result<VoteResponse<TypeConfig>> {
-    let (vote, granted) = (input.vote()?, input.flag()?);
+    let vote = input.vote()?;
+    let granted = input.flag()?;
     let last = input.log_id()?;
     input.expect_end()?;
     Ok(VoteResponse::new(vote, last, granted))
@@ -379,7 +380,8 @@ pub(crate) fn take_snapshot_step(input: &mut ByteReader) -> Result<SnapshotStep>
             SnapshotStep::Begin { vote, meta, lengths: [input.u64()?, input.u64()?] }
         }
         1 => {
-            let (file, position) = (usize::from(input.flag()?), input.u64()?);
+            let file = usize::from(input.flag()?);
+            let position = input.u64()?;
             SnapshotStep::Chunk { file, position, bytes: std::mem::take(&mut input.0) }
         }
         2 => SnapshotStep::End { vote: input.vote()? },

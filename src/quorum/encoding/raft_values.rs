@@ -257,7 +257,8 @@ pub(crate) fn decode_origins(format: u8, bytes: &Bytes) -> Result<Vec<(u32, Reco
     let mut origins = Vec::new();
     while !input.0.is_empty() {
         let records = input.u32()?;
-        let (principal, client_id) = (input.string()?.into(), input.string()?.into());
+        let principal = input.string()?.into();
+        let client_id = input.string()?.into();
         let host = if format >= HOST_FORMAT_MIN { input.string()?.into() } else { Arc::default() };
         let source = source_of(input.u16()? as i16);
         origins.push((records, RecordOrigin { principal, client_id, host, source }));
@@ -347,7 +348,8 @@ mod tests {
 
     fn sample_change(format: u8) -> BatchEntry {
         let source = ChangeSource::Kafka(ApiKey::CreateTopics);
-        let (principal, client_id) = ("User:a".into(), "c".into());
+        let principal = "User:a".into();
+        let client_id = "c".into();
         let origin = RecordOrigin { principal, client_id, host: "::1".into(), source };
         BatchEntry {
             format,

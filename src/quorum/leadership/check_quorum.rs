@@ -78,7 +78,8 @@ impl QuorumCheck {
                 checks = 0;
                 continue;
             }
-            let (epoch, contact) = (state.quorum.epoch, &state.contact);
+            let epoch = state.quorum.epoch;
+            let contact = &state.contact;
             let acked = self.raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
             if let Some(acked) = acked {
                 let elapsed_us = acked.elapsed().as_micros() as i64;

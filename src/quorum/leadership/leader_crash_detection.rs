@@ -81,7 +81,8 @@ impl LeaderWatch {
 
     /// Returns when the leader refuses a connection after it has accepted one.
     async fn wait_for_crash(&self, leader: u64) {
-        let (mut has_accepted, mut pause) = (false, RECONNECT_PAUSE_MIN);
+        let mut has_accepted = false;
+        let mut pause = RECONNECT_PAUSE_MIN;
         loop {
             match self.connect(leader).await {
                 Ok(mut connection) => {
@@ -114,7 +115,8 @@ impl LeaderWatch {
 
     /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
     async fn replace_leader(&self, vote: Vote) -> Result<()> {
-        let (local_id, leader) = (self.identities.local().node, vote.leader_id.voted_for);
+        let local_id = self.identities.local().node;
+        let leader = vote.leader_id.voted_for;
         tracing::info!(
             "the leader, node {leader}, has closed its connection and refuses new ones: the election \
              begins as soon as a majority has noticed that"

@@ -233,8 +233,8 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
         Ok(read(key)?.map(|bytes| raft_values::decode_log_id(&bytes)).transpose()?.flatten())
     };
     let format = read(store_layout::META_FORMAT)?.and_then(|format| format.first().copied());
-    let (committed, purged) =
-        (log_id(store_layout::META_COMMITTED)?, log_id(store_layout::META_PURGED)?);
+    let committed = log_id(store_layout::META_COMMITTED)?;
+    let purged = log_id(store_layout::META_PURGED)?;
     let stored = match entries.last_key_value() {
         None => None,
         Some(item) => {
@@ -245,7 +245,8 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
     };
     // Below the purge mark there may be a tail that was never committed.
     let last = stored.filter(|last| purged.is_none_or(|purged| last.index > purged.index));
-    let (format, last) = (format.unwrap_or_default(), last.or(purged));
+    let format = format.unwrap_or_default();
+    let last = last.or(purged);
     Ok(StoredLogState { vote, committed, purged, last, format })
 }
 

@@ -101,7 +101,8 @@ impl LogWriter {
             fault: fault.clone(),
         };
         let (done, done_receiver) = channel();
-        let (watched_db, watchdog_fault) = (thread.database.clone(), fault.clone());
+        let watched_db = thread.database.clone();
+        let watchdog_fault = fault.clone();
         let path = thread.database_path().display().to_string();
         let watchdog = std::thread::Builder::new()
             .name("raft-log-watch".to_owned())
@@ -359,7 +360,8 @@ mod tests {
         let mut thread = thread(directory.path());
         let append = |entries: &[(u64, u8)]| {
             let entries = entries.iter().map(|(index, byte)| (*index, vec![*byte; 2_000]));
-            let (entries, done) = (entries.collect(), IOFlushed::noop());
+            let entries = entries.collect();
+            let done = IOFlushed::noop();
             StoreOperation::Append { sequence: 1, entries, committed: None, done }
         };
         let mut group = WriteGroup::default();
@@ -424,7 +426,8 @@ mod tests {
         let (operations, queue) = sync_channel(QUEUE_MAX);
         let handle = std::thread::spawn(move || thread.run(&queue));
         let append = |index, bytes| {
-            let (entries, done) = (vec![(index, vec![0; bytes])], IOFlushed::noop());
+            let entries = vec![(index, vec![0; bytes])];
+            let done = IOFlushed::noop();
             let op = StoreOperation::Append { sequence: index, entries, committed: None, done };
             operations.send(Box::new(op)).unwrap();
         };

@@ -126,7 +126,8 @@ impl VoterManager {
     /// learner can be removed as well, since it would otherwise become a voter as soon as it answers.
     pub(crate) async fn remove(&self, id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
         let guard = self.changes.begin().await?;
-        let (effective, node) = (self.changes.effective(), raft_id(id));
+        let effective = self.changes.effective();
+        let node = raft_id(id);
         let membership = effective.membership();
         let member =
             membership.get_node(&node).filter(|member| member.matches_directory(directory_id));
@@ -142,7 +143,8 @@ impl VoterManager {
     /// UpdateRaftVoter: new endpoints for the same node id and directory id.
     pub(crate) async fn update(&self, voter: Voter) -> Result<(), Refusal> {
         let guard = self.changes.begin().await?;
-        let (effective, id) = (self.changes.effective(), raft_id(voter.id));
+        let effective = self.changes.effective();
+        let id = raft_id(voter.id);
         let membership = effective.membership();
         let existing =
             membership.get_node(&id).filter(|member| member.matches_directory(voter.directory_id));

@@ -121,7 +121,8 @@ pub(crate) fn may_bootstrap(
 ) -> Result<bool, WaitMessage> {
     let mut states = vec![VoterState::Empty { is_formatted }];
     let mut lowest_id = local;
-    let (mut voter_with_log, mut missing_text) = (None, String::new());
+    let mut voter_with_log = None;
+    let mut missing_text = String::new();
     for (id, response) in responses {
         let VoterResponse { reply, hello, is_formatted } = match response {
             Ok(response) => response,
@@ -159,7 +160,8 @@ pub(crate) fn may_bootstrap(
         });
     }
     let is_empty = |state: &&VoterState| matches!(state, VoterState::Empty { .. });
-    let (ready, voters) = (states.iter().filter(is_empty).count(), states.len());
+    let ready = states.iter().filter(is_empty).count();
+    let voters = states.len();
     let text = match may_begin(&states) {
         Ok(()) => return Ok(lowest_id == local),
         Err(BootstrapObstacle::HasLog) => {

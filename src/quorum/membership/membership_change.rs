@@ -82,7 +82,8 @@ impl MembershipChanges {
     /// The newest membership, if it is committed.
     pub(crate) fn committed_membership(&self) -> Option<Arc<StoredMembership>> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
-        let (newest, committed) = (metrics.membership_config, metrics.committed_membership_config);
+        let newest = metrics.membership_config;
+        let committed = metrics.committed_membership_config;
         (newest.log_id() == committed.log_id()).then_some(newest)
     }
 
@@ -98,7 +99,8 @@ impl MembershipChanges {
         guard: MembershipChangeLock,
         change: F,
     ) -> Result<(), Refusal> {
-        let (changes, before) = (self.clone(), self.effective());
+        let changes = self.clone();
+        let before = self.effective();
         let task = tokio::spawn(async move {
             let result = match change.await {
                 Ok(()) => Ok(()),

@@ -95,7 +95,8 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
             failures,
             leader_response.map(|(id, response)| (*id, response.as_ref().err())),
         );
-        let (mut common_format, mut responders) = (log_format.supported().newest, Vec::new());
+        let mut common_format = log_format.supported().newest;
+        let mut responders = Vec::new();
         for (id, response) in responses {
             // A member that does not answer may return with the previous release.
             common_format = common_format
@@ -245,7 +246,8 @@ pub(crate) async fn request_formats(
         let (status, identity) = peer_messages::take_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
         formats = Some(peer_messages::take_formats(&mut input)?);
-        let (message, report) = (HardStateMessage::take(&mut input)?, LogReport::take(&mut input)?);
+        let message = HardStateMessage::take(&mut input)?;
+        let report = LogReport::take(&mut input)?;
         let relation = on_peer_hard_state(identities, log, identity, &message, report.as_ref());
         if report.is_none_or(|report| report.relation == relation) {
             break;
@@ -336,7 +338,8 @@ pub(crate) fn on_peer_hard_state(
     let is_up_to_date =
         quorum_state::check(&message.receiver_state, log.vote(), log.last()).is_ok();
     if !is_up_to_date && others_form_a_majority(identities) {
-        let (local_id, other) = (identities.local().node, from.node);
+        let local_id = identities.local().node;
+        let other = from.node;
         identities.hard_states().mark_outdated(format!(
             "this directory is an older copy: node {other} has received votes or acknowledgements \
              of node {local_id} that are missing here. If node {local_id} runs elsewhere, do not start the \

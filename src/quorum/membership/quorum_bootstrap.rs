@@ -95,7 +95,8 @@ pub(crate) async fn bootstrap(
     log: RaftLog,
     now: impl Fn() -> Millis,
 ) -> Result<()> {
-    let (local_id, started_at) = (identities.local().node, Instant::now());
+    let local_id = identities.local().node;
+    let started_at = Instant::now();
     let text = voters_text(&members);
     let is_formatted = settings.is_formatted_by_administrator;
     let mut wait_reason = WaitReason::new();

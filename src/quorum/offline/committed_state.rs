@@ -95,7 +95,8 @@ impl OfflineStore {
 /// Allowed only for the only member of a quorum; with several members the others add the node again. Damaged
 /// data is still refused. Blocks, and returns a message for the operator.
 pub fn accept_loss(settings: &Settings) -> Result<String> {
-    let (directory, node) = (&settings.metadata_log_dir, settings.node_id.0);
+    let directory = &settings.metadata_log_dir;
+    let node = settings.node_id.0;
     let (contents, membership) = read_store(settings)?;
     let local = membership.get_node(&raft_id(settings.node_id));
     let is_only_member = membership.nodes().count() == 1;

@@ -125,7 +125,9 @@ fn write_entries(
     contents: &LogStoreContents,
     entries: impl Iterator<Item = Result<LogEntry>>,
 ) -> Result<LogId> {
-    let (mut group, mut bytes, mut last) = (contents.database.batch(), 0, log_id(0, 0));
+    let mut group = contents.database.batch();
+    let mut bytes = 0;
+    let mut last = log_id(0, 0);
     for entry in entries {
         let entry = entry?;
         let encoded = raft_values::encode_entry(&entry);

@@ -142,7 +142,8 @@ async fn read(directory: &Path, newest_format: u8, clock: Arc<dyn Clock>) -> Res
             .err()
             .map(|error| without_advice(&error)),
     };
-    let (published, image) = (publisher.current(), publisher.committed());
+    let published = publisher.current();
+    let image = publisher.committed();
     let end_offset = image.end_offset();
     let end = SnapshotId { epoch: last.map_or(0, |last| epoch_of(term_of(&last))), end_offset };
     let epoch = vote.map_or(0, |vote| epoch_of(vote.leader_id.term)).max(end.epoch);

@@ -28,8 +28,10 @@ pub(crate) async fn connect(
     member: Member,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
-    let (addresses, limit) = (identities.addresses(id, &member), time_limit.max(CONNECT_TIMEOUT));
-    let (member, has_one_address) = (&member, addresses.len() == 1);
+    let addresses = identities.addresses(id, &member);
+    let limit = time_limit.max(CONNECT_TIMEOUT);
+    let member = &member;
+    let has_one_address = addresses.len() == 1;
     let attempts = addresses.into_iter().map(|candidate| async move {
         if has_one_address {
             return PeerConnection::open(identities.security(), &candidate, limit).await;

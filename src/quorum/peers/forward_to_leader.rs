@@ -96,7 +96,8 @@ impl Forwarder {
         time_limit: Duration,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
         let permit = Arc::clone(&self.dedicated_permits).try_acquire_owned();
-        let (publisher, security) = (self.publisher.clone(), self.security.clone());
+        let publisher = self.publisher.clone();
+        let security = self.security.clone();
         async move {
             let _permit = permit.map_err(|_| refusal::overloaded())?;
             let connection_attempt =

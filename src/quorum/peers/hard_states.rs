@@ -59,7 +59,8 @@ impl HardStateMessage {
         if input.0.is_empty() {
             return Ok(Self::default());
         }
-        let (hard_state, receiver_state) = (HardState::take(input)?, HardState::take(input)?);
+        let hard_state = HardState::take(input)?;
+        let receiver_state = HardState::take(input)?;
         Ok(Self { hard_state, receiver_state, is_outdated: input.flag()? })
     }
 }
@@ -192,10 +193,11 @@ mod tests {
 
     #[test]
     fn recorded_hard_state_never_decreases() {
-        let (peer_hard_states, from) =
-            (PeerHardStates::default(), ReplicaKey { node: 2, directory: Uuid::from_u128(2) });
+        let peer_hard_states = PeerHardStates::default();
+        let from = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
         let message = |term, index| {
-            let (vote, watermark) = (Some(Vote::new(term, 2)), Some(log_id(term, index)));
+            let vote = Some(Vote::new(term, 2));
+            let watermark = Some(log_id(term, index));
             HardStateMessage {
                 hard_state: HardState { vote, watermark },
                 ..HardStateMessage::default()

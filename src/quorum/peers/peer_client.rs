@@ -43,7 +43,9 @@ impl PeerClient {
         pool: ConnectionPool,
         (target, member): (u64, Member),
     ) -> Self {
-        let (connection, pending_connect, missed_responses) = (None, None, 0);
+        let connection = None;
+        let pending_connect = None;
+        let missed_responses = 0;
         Self {
             identities,
             reachability,
@@ -71,7 +73,9 @@ impl PeerClient {
         if let Some(connection) = self.connection.take().or_else(|| self.pool.take(self.target)) {
             return Ok(connection);
         }
-        let (identities, pool, target) = (self.identities.clone(), self.pool.clone(), self.target);
+        let identities = self.identities.clone();
+        let pool = self.pool.clone();
+        let target = self.target;
         // The peer may have moved since this client was created.
         let member = identities.member(target).unwrap_or_else(|| self.member.clone());
         let open = async move {

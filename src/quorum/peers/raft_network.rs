@@ -94,7 +94,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (time_limit, heartbeat) = (option.soft_ttl(), option.hard_ttl());
+        let time_limit = option.soft_ttl();
+        let heartbeat = option.hard_ttl();
         self.connection.take_if(|connection| connection.is_stalled(heartbeat * STALLED_HEARTBEATS));
         if self.missed_responses == MISSED_RESPONSES_BEFORE_LOG {
             let error = anyhow!(

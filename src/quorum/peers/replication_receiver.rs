@@ -42,7 +42,8 @@ impl ReplicationReceiver {
         divergence: Divergence,
     ) -> Self {
         let append_lock = RwLock::default();
-        let (incoming, transfers) = (Mutex::default(), AtomicU64::new(0));
+        let incoming = Mutex::default();
+        let transfers = AtomicU64::new(0);
         Self { raft, append_lock, directory, incoming, transfers, divergence }
     }
 

@@ -71,7 +71,8 @@ impl SnapshotFilePair {
             time: image.last_time(),
             checkpoint,
         };
-        let (fence, index) = (state.fence, state.index.clone());
+        let fence = state.fence;
+        let index = state.index.clone();
         let raft_state =
             RaftStateFile { summary, fence, index, extra_state: image.side_bytes().into() };
         Self::commit(directory, raft_state, same_id)

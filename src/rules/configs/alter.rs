@@ -217,7 +217,8 @@ mod tests {
         let fixture = TestCluster::new().brokers(1);
         let keys: Vec<String> = (0..20_000).map(|key| key.to_string()).collect();
         let named = keys.iter().map(|key| (key.as_str(), None)).collect();
-        let (changes, empty) = (ConfigChanges { named, unnamed: Vec::new() }, Overrides::new());
+        let changes = ConfigChanges { named, unnamed: Vec::new() };
+        let empty = Overrides::new();
         let broker = ConfigResource::broker(BrokerId(1));
         let result =
             records(&fixture.ctx(1), &broker, &empty, &changes, &ConfigLayers::default(), false);

@@ -60,7 +60,8 @@ pub struct ClusterCondition<'a> {
 /// Judges the health of a cluster.
 pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let quorum = cluster.view.quorum;
-    let (node_id, is_complete) = (quorum.node_id, quorum.active);
+    let node_id = quorum.node_id;
+    let is_complete = quorum.active;
     let partitions = PartitionProblems::from_context(&cluster.view);
     let failed_dirs = partitions.failed_dirs.clone();
     let problems = problems(cluster, partitions);

@@ -200,7 +200,8 @@ fn refused_and_non_fetching_brokers_are_reported() {
 #[test]
 fn offline_and_lagging_controllers_are_reported() {
     let cluster = healthy();
-    let (now, voters) = (cluster.now, cluster.quorum.voters.clone());
+    let now = cluster.now;
+    let voters = cluster.quorum.voters.clone();
     let rows = [
         replica(&voters[0], now, now),
         replica(&voters[1], now - MINUTE_MS, now - MINUTE_MS),

@@ -34,8 +34,10 @@ fn refusal(cluster: &TestCluster, setting: &str) -> Option<String> {
         setting.split_once('=').map_or((setting, None), |pair| (pair.0, Some(pair.1)));
     let named = [(key, value.map(str::to_owned))].into();
     let changes = ConfigChanges { named, unnamed: Vec::new() };
-    let (ctx, topic) = (cluster.ctx(1), ConfigResource::topic("t"));
-    let (existing, layers) = (overrides(ctx.image, &topic), ConfigLayers::of(&ctx));
+    let ctx = cluster.ctx(1);
+    let topic = ConfigResource::topic("t");
+    let existing = overrides(ctx.image, &topic);
+    let layers = ConfigLayers::of(&ctx);
     let records = alter::records(&ctx, &topic, &existing, &changes, &layers, false);
     records.err().map(|refusal| refusal.text.into_owned())
 }
@@ -53,7 +55,8 @@ fn release_is_derived_from_registrations() {
 
 #[test]
 fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
-    let (old, mixed) = (cluster_with_levels(&[21, 21]), cluster_with_levels(&[21, 33]));
+    let old = cluster_with_levels(&[21, 21]);
+    let mixed = cluster_with_levels(&[21, 33]);
     for setting in [
         "segment.bytes=14",
         "cleanup.policy=compact,compact",

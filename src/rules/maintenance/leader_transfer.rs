@@ -29,14 +29,16 @@ pub fn transfer_leaders(
     ctx: &DecisionContext<'_>,
     from: TransferCursor,
 ) -> Decision<Option<TransferCursor>> {
-    let (image, demotions) = (ctx.view.image, Demotions::of(ctx.view.image));
+    let image = ctx.view.image;
+    let demotions = Demotions::of(ctx.view.image);
     // While a broker's log has diverged, the stored ISRs may be outdated.
     if !ctx.soft_state.is_followed(image) {
         return Decision::answer(None);
     }
     let eligibility = LeaderEligibility::of(ctx);
     let is_candidate = |id| !demotions.is_demoted(id) && is_responsive(ctx, demotions, id);
-    let (mut records, mut checked) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut checked = 0;
     for broker in demotions.brokers().into_iter().filter(|id| id.0 >= from.broker) {
         let is_returning = demotions.state(broker) == DemotionState::Returning;
         if is_returning && image.broker(broker).is_none() {

@@ -153,7 +153,8 @@ impl StopCheck<'_> {
         };
         let others = quorum.voters.iter().filter(|voter| !self.nodes.contains(&voter.id));
         let (running, lagging): (Vec<_>, Vec<_>) = others.partition(is_running);
-        let (voters, remaining) = (quorum.voters.len(), running.len());
+        let voters = quorum.voters.len();
+        let remaining = running.len();
         let majority = voters / 2 + 1;
         if remaining + lagging.len() == voters || remaining >= majority {
             return;
@@ -179,8 +180,8 @@ impl StopCheck<'_> {
         let mut stopped = [brokers, self.unresponsive, self.demoted].concat();
         stopped.sort_unstable();
         let remains = |id: &&BrokerId| stopped.binary_search(id).is_err();
-        let (layers, authorizer) =
-            (ConfigLayers::of(view), RequestAuthorizer::of(view, ApiKey::Metadata));
+        let layers = ConfigLayers::of(view);
+        let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
         let mut last_topic: Option<(&str, usize, Option<bool>)> = None;
         let mut impact = StopImpact::default();
@@ -195,7 +196,8 @@ impl StopCheck<'_> {
                     None,
                 )
             });
-            let (isr, replica_count) = (partition.isr(), partition.replica_count());
+            let isr = partition.isr();
+            let replica_count = partition.replica_count();
             // `Partition.effectiveMinIsr`, 4.3.1.
             let min_isr = (*min_isr).min(replica_count).max(1);
             let remaining = isr.iter().filter(remains).count();

@@ -196,7 +196,8 @@ fn new_partition_avoids_demoted_leader() {
 #[test]
 fn completed_reassignment_does_not_elect_demoted_broker() {
     let mut cluster = demoted(three_brokers(), &[3]);
-    let (ctx, view) = (cluster.ctx(0), cluster.image.partition(topic_id("a"), 0).unwrap());
+    let ctx = cluster.ctx(0);
+    let view = cluster.image.partition(topic_id("a"), 0).unwrap();
     let record =
         LeaderEligibility::of(&ctx).reassign(view.topic(), &view.to_owned(), &ids(&[3, 2]));
     cluster.write(record);
@@ -215,7 +216,8 @@ fn rebalance_gives_demoted_broker_no_leadership() {
     let mut scheduler = MoveScheduler::default();
     for _ in 0..20 {
         cluster.advance_ms(100);
-        let (view, intent) = (cluster.ctx(0).view, MoveIntent::of(&cluster.image));
+        let view = cluster.ctx(0).view;
+        let intent = MoveIntent::of(&cluster.image);
         let ctx =
             MoveContext { view, intent: &intent, sizes: &Default::default(), now: cluster.now };
         let decision = scheduler.next_round(&ctx).0.decide(&cluster.ctx(0));

@@ -128,12 +128,14 @@ fn balance_replicas(
     fill_only: bool,
     space_min: u64,
 ) -> bool {
-    let (band, bytes_band) = (LoadBand::new(model, measure), LoadBand::new(model, Measure::Bytes));
+    let band = LoadBand::new(model, measure);
+    let bytes_band = LoadBand::new(model, Measure::Bytes);
     let band = if fill_only { LoadBand { high: u64::MAX, ..band } } else { band };
     model.rank_by(measure, space_min);
     let mut has_moved = false;
     for_each_candidate(model, measure, band, |model, partition, from| {
-        let (bytes, topic) = (model.partition(partition).bytes, model.partition(partition).topic);
+        let bytes = model.partition(partition).bytes;
+        let topic = model.partition(partition).topic;
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
         let limit = if weight == 0 { 0 } else { band.limit(model.load(from, measure), weight) };
         let source_count = OnceCell::new();
@@ -168,7 +170,8 @@ fn find_exchange(
     partition: u32,
     from: u32,
 ) -> Option<(u32, u32)> {
-    let (bytes, load) = (model.partition(partition).bytes, model.load(from, Measure::Bytes));
+    let bytes = model.partition(partition).bytes;
+    let load = model.load(from, Measure::Bytes);
     let topic = &model.topics[model.partition(partition).topic as usize];
     // Two copies must be worth more than a small difference of sizes.
     let smaller_max = bytes - bytes / 4;

@@ -79,7 +79,8 @@ fn shift_along_chains(
         let limit = counts.get(from).saturating_sub(counts.gap_max());
         // Each broker that the search has reached, with the partition that it would take.
         let mut visited = BTreeMap::<u32, u32>::new();
-        let (mut queue, mut end) = (VecDeque::from([from]), None);
+        let mut queue = VecDeque::from([from]);
+        let mut end = None;
         while let Some(leader) = queue.pop_front().filter(|_| end.is_none() && limit > 0) {
             for (_, partition) in leaderships.range((leader, 0)..=(leader, u32::MAX)) {
                 steps_left = steps_left.saturating_sub(1);
@@ -119,7 +120,8 @@ fn move_leader(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, partition
 /// One pass for the sums. With `allow_relay`, a follower that leads enough takes a partition if it can pass another one on.
 /// Returns whether anything changed.
 fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_relay: bool) -> bool {
-    let (mut has_changed, mut cannot_relay) = (false, BTreeSet::new());
+    let mut has_changed = false;
+    let mut cannot_relay = BTreeSet::new();
     for_each_candidate(model, Measure::Leaders, band, |model, partition, from| {
         let limit = band.limit(model.load(from, Measure::Leaders), 1);
         let mut step = find_new_leader(model, partition, from, from, limit).map(|to| (to, None));

@@ -100,9 +100,11 @@ impl TopicSpread {
         limit: u32,
         is_rack_allowed: impl Fn(usize) -> bool,
     ) -> Option<u32> {
-        let (mut best, mut destination) = ((limit, 0), None);
+        let mut best = (limit, 0);
+        let mut destination = None;
         for (rack, members) in model.ranked_racks() {
-            let (floor, head) = (self.floors[rack], members.first().map_or(0, |(load, _)| *load));
+            let floor = self.floors[rack];
+            let head = members.first().map_or(0, |(load, _)| *load);
             if (0, head) >= best {
                 break;
             }
@@ -144,7 +146,8 @@ pub(super) fn balance_topics(model: &mut ClusterModel<'_>) -> bool {
 /// Each replica of a crowded broker is offered once.
 fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) -> bool {
     counts.count(model, topic, Measure::Replicas);
-    let (overloaded, gap_max) = (counts.overloaded_brokers(model), counts.gap_max());
+    let overloaded = counts.overloaded_brokers(model);
+    let gap_max = counts.gap_max();
     let Some(overloaded_min) = overloaded.iter().map(|broker| counts.get(*broker)).min() else {
         return false;
     };

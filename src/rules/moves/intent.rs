@@ -284,7 +284,8 @@ fn format_entry((broker, options): (&BrokerId, &Decommission)) -> String {
 fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
     let names = |text| list(text).filter(|name| *name != ALL_TOPICS).map(str::to_owned).collect();
     let mut parts = text.split(';');
-    let (topics, mut limits) = (names(parts.next()?), RebalanceLimits::default());
+    let topics = names(parts.next()?);
+    let mut limits = RebalanceLimits::default();
     for part in parts {
         match part {
             LEADERS_ONLY => limits.is_leaders_only = true,

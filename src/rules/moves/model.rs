@@ -120,7 +120,8 @@ impl<'a> ClusterModel<'a> {
         };
         let mut racks = BTreeMap::new();
         for registration in image.brokers() {
-            let (id, percent) = (registration.id, ctx.view.settings.yakt_moves_disk_max_percent);
+            let id = registration.id;
+            let percent = ctx.view.settings.yakt_moves_disk_max_percent;
             let position = model.position(id) as usize;
             model.locations[position] = ReplicaLocation::new(image, id);
             let broker = &mut model.brokers[position];
@@ -146,19 +147,22 @@ impl<'a> ClusterModel<'a> {
         view: TopicView<'a>,
         is_movable: &mut impl FnMut(PartitionView<'a>) -> bool,
     ) {
-        let (first, first_slot) = (self.partitions.len() as u32, self.replicas.len());
-        let (bytes, mut bytes_min) = (ctx.sizes.of_topic(view.id()), u64::MAX);
+        let first = self.partitions.len() as u32;
+        let first_slot = self.replicas.len();
+        let bytes = ctx.sizes.of_topic(view.id());
+        let mut bytes_min = u64::MAX;
         // A partition cannot have more replicas than there are brokers.
         let factor =
             ctx.intent.factor_of(view).map_or(0, |change| change.factor.min(self.brokers.len()));
         for partition in view.partitions() {
-            let (size, end) = (bytes(partition.index()), self.replicas.len() + factor);
+            let size = bytes(partition.index());
+            let end = self.replicas.len() + factor;
             self.add_partition(partition, size, is_movable(partition));
             self.replicas.resize(end.max(self.replicas.len()), FREE_SLOT);
             bytes_min = bytes_min.min(size);
         }
-        let (partitions, slots) =
-            (first..self.partitions.len() as u32, first_slot..self.replicas.len());
+        let partitions = first..self.partitions.len() as u32;
+        let slots = first_slot..self.replicas.len();
         let has_table = slots.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
         let counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
         self.topics.push(ModelTopic {
@@ -172,7 +176,8 @@ impl<'a> ClusterModel<'a> {
     }
 
     fn add_partition(&mut self, view: PartitionView<'a>, bytes: u64, is_movable: bool) {
-        let (partition, first) = (self.partitions.len() as u32, self.replicas.len());
+        let partition = self.partitions.len() as u32;
+        let first = self.replicas.len();
         for id in view.replicas().iter().filter(|id| !view.removing().contains(id)) {
             let position = self.position(*id);
             let broker = &mut self.brokers[position as usize];
@@ -332,8 +337,8 @@ impl<'a> ClusterModel<'a> {
     pub(super) fn rack_loss(&self, partition: u32, from: u32, rack: usize) -> Option<RackLoss> {
         // A rack has the position of its first broker.
         let to = ReplicaLocation { is_active: true, ..self.locations[rack] };
-        let (replicas, locate) =
-            (self.replicas(partition), |replica: &u32| self.locations[*replica as usize]);
+        let replicas = self.replicas(partition);
+        let locate = |replica: &u32| self.locations[*replica as usize];
         let after =
             replicas.iter().map(|replica| if *replica == from { to } else { locate(replica) });
         rack_spread::loss(replicas.iter().map(locate), after)
@@ -360,7 +365,8 @@ impl<'a> ClusterModel<'a> {
         let Some(slot) = self.replica_slot(partition, from) else { return };
         let entry = &mut self.partitions[partition as usize];
         entry.is_changed = true;
-        let (bytes, is_first) = (entry.bytes, slot == entry.first as usize);
+        let bytes = entry.bytes;
+        let is_first = slot == entry.first as usize;
         self.count_in_topic(partition, -1);
         self.replicas[slot] = to;
         self.count_in_topic(partition, 1);
@@ -385,7 +391,8 @@ impl<'a> ClusterModel<'a> {
 
     /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
     pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
-        let (before, bytes) = (self.replicas(partition).to_vec(), self.partition(partition).bytes);
+        let before = self.replicas(partition).to_vec();
+        let bytes = self.partition(partition).bytes;
         self.count_in_topic(partition, -1);
         let entry = &mut self.partitions[partition as usize];
         (entry.is_changed, entry.count) = (true, replicas.len() as u16);

@@ -14,7 +14,8 @@ const NAMES_MAX: usize = 3;
 
 /// The notes of a report in this state.
 pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
-    let (image, mut notes) = (ctx.view.image, Vec::new());
+    let image = ctx.view.image;
+    let mut notes = Vec::new();
     if !ctx.intent.gone.is_empty() {
         notes.push(format!(
             "Unregistered brokers stay decommissioned if they start again: {}. Their ids are free {} s after the last \
@@ -70,7 +71,8 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
 
 /// The brokers that a plan leaves out, although they are not decommissioned.
 pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
-    let (image, mut notes) = (ctx.view.image, Vec::new());
+    let image = ctx.view.image;
+    let mut notes = Vec::new();
     let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);
     let without_rack =
         image.brokers().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);

@@ -48,7 +48,8 @@ impl<'a> MoveConflicts<'a> {
         if mark == Some(true) {
             self.lists.release(partition.topic_name(), partition.index());
         }
-        let (name, factor) = (partition_name(partition), self.intent.factor_of(partition.topic()));
+        let name = partition_name(partition);
+        let factor = self.intent.factor_of(partition.topic());
         let reason = match (target, returning) {
             (None, _) if is_controller_move || returning.is_some() => {
                 format!("another tool cancelled the move of {name}")

@@ -21,7 +21,8 @@ impl PlannedMove {
     /// The move that a reassignment carries out. The order of the replicas before it is not stored, so each old replica is
     /// taken to have had the place of a new one.
     pub(super) fn from_reassignment(partition: PartitionView<'_>) -> Self {
-        let (to, is_new) = (target_of(partition), |id: &BrokerId| partition.adding().contains(id));
+        let to = target_of(partition);
+        let is_new = |id: &BrokerId| partition.adding().contains(id);
         let mut old = partition.removing().iter().copied().filter(|id| !is_new(id));
         let mut from: Vec<_> =
             to.iter().filter_map(|id| if is_new(id) { old.next() } else { Some(*id) }).collect();

@@ -90,15 +90,17 @@ fn plan_rebalance(
     if ctx.intent.rebalance.is_none() {
         return MovePlan::default();
     }
-    let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
+    let image = ctx.view.image;
+    let layers = ConfigLayers::of(&ctx.view);
     let topics = image.topics().filter(|topic| ctx.intent.counts_in_rebalance(topic.name()));
     let mut last_topic: Option<(TopicId, usize, bool)> = None;
     let mut skipped = unevenness::SkippedPartitions::default();
     let mut offline = Vec::new();
     let mut positions = 0u32..;
     let is_movable = |partition: PartitionView<'_>| {
-        let (key, name, position) =
-            (partition_key(partition), partition.topic_name(), positions.next());
+        let key = partition_key(partition);
+        let name = partition.topic_name();
+        let position = positions.next();
         last_topic.take_if(|(topic, ..)| *topic != key.0);
         let topic_settings =
             || (key.0, wait_reasons::min_isr(image, &layers, name), ctx.intent.rebalances(name));
@@ -167,7 +169,8 @@ pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
 
 /// Replication factors come first, because a decommission may be impossible without them.
 fn plan_required_moves(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
-    let (image, intent) = (ctx.view.image, ctx.intent);
+    let image = ctx.view.image;
+    let intent = ctx.intent;
     // A partition that the controller is moving can get a second move.
     let is_movable = |partition: PartitionView<'_>| {
         !partition.is_reassigning() || !pinned.contains(&partition_key(partition))
@@ -203,7 +206,8 @@ fn drain_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<Mov
     replicas.sort_by_key(|(partition, _)| {
         Reverse((model.replicas(*partition).len(), model.partition(*partition).bytes))
     });
-    let (small, mut ranked_by) = (model.mean_bytes() / SMALL_PARTITION_DIVISOR, None);
+    let small = model.mean_bytes() / SMALL_PARTITION_DIVISOR;
+    let mut ranked_by = None;
     let mut blocked = BTreeMap::<_, Vec<u32>>::new();
     for (partition, from) in replicas {
         let measure = if model.partition(partition).bytes > small {

@@ -81,7 +81,8 @@ impl MoveProgress {
     /// The report of this round.
     pub(super) fn report(&mut self, ctx: &MoveContext<'_>, state: &RoundState<'_>) -> MovesReport {
         let image = ctx.view.image;
-        let (throttle, last) = (throttles::rate(image, ctx.intent), state.operations.last(image));
+        let throttle = throttles::rate(image, ctx.intent);
+        let last = state.operations.last(image);
         if ctx.intent.is_idle() && state.running.is_empty() {
             let notes = notes(ctx, MoveState::Idle);
             return MovesReport { throttle, notes, last, ..MovesReport::default() };
@@ -116,12 +117,13 @@ impl MoveProgress {
     }
 
     fn add_rate(&mut self, builder: &mut ReportBuilder<'_>, bytes_completed: u64) {
-        let (sizes, report) = (builder.ctx.sizes, &mut builder.report);
+        let sizes = builder.ctx.sizes;
+        let report = &mut builder.report;
         if !sizes.is_known() {
             return;
         }
-        let (measured_at, done) =
-            (sizes.measured_at, bytes_completed.saturating_add(builder.bytes_copied));
+        let measured_at = sizes.measured_at;
+        let done = bytes_completed.saturating_add(builder.bytes_copied);
         if self.samples.back().is_none_or(|(last, ..)| *last != measured_at) {
             self.samples.push_back((measured_at, done, builder.bytes_left));
         }
@@ -179,8 +181,9 @@ impl<'a> ReportBuilder<'a> {
         let ids =
             image.brokers().map(|broker| broker.id).chain(ctx.intent.decommissions.keys().copied());
         let broker = |id: BrokerId| {
-            let (replicas, leaders, bytes) =
-                (image.replica_count(id), image.leader_count(id), ctx.sizes.broker_bytes(id));
+            let replicas = image.replica_count(id);
+            let leaders = image.leader_count(id);
+            let bytes = ctx.sizes.broker_bytes(id);
             let state = if replicas == 0 { MoveState::Empty } else { MoveState::Waiting };
             BrokerMoves {
                 id: id.0,
@@ -224,7 +227,8 @@ impl<'a> ReportBuilder<'a> {
     ) {
         let sizes = self.ctx.sizes;
         let size = sizes.bytes(planned.partition);
-        let (mut bytes, mut remaining) = (0, 0);
+        let mut bytes = 0;
+        let mut remaining = 0;
         for broker in planned.adding() {
             let missing =
                 if is_running { sizes.bytes_to_copy(planned.partition, broker) } else { size };

@@ -29,8 +29,10 @@ enum FactorObstacle {
 
 /// Changes the partitions that can be changed, and pins them. Returns the obstacles of the others, by topic.
 pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(String, String)> {
-    let (image, layers) = (ctx.view.image, ConfigLayers::of(&ctx.view));
-    let (mut counts, mut obstacles) = (TopicSpread::new(model), Vec::new());
+    let image = ctx.view.image;
+    let layers = ConfigLayers::of(&ctx.view);
+    let mut counts = TopicSpread::new(model);
+    let mut obstacles = Vec::new();
     let racks = permanent_brokers(ctx, model);
     model.rank_by(Measure::Replicas, 0);
     for topic in 0..model.topics.len() as u32 {
@@ -147,10 +149,12 @@ fn remove_replicas(
     partition: u32,
     factor: usize,
 ) -> Vec<u32> {
-    let (view, mut replicas) = (model.view(partition), model.replicas(partition).to_vec());
+    let view = model.view(partition);
+    let mut replicas = model.replicas(partition).to_vec();
     while replicas.len() > factor {
         let removal_priority = |index: &usize| {
-            let (position, broker) = (replicas[*index], model.broker(replicas[*index]));
+            let position = replicas[*index];
+            let broker = model.broker(replicas[*index]);
             let is_lagging = !view.is_in_sync(broker.id);
             let is_offline =
                 || offline_replicas(ctx.view.image, view).any(|(id, _)| id == broker.id);

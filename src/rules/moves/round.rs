@@ -309,7 +309,8 @@ fn find_stopped_empty_broker<'a>(
     ctx: &DecisionContext<'a>,
     intent: &MoveIntent,
 ) -> Option<&'a BrokerRegistration> {
-    let (image, timeout_ms) = (ctx.view.image, ctx.settings.broker_session_timeout_ms);
+    let image = ctx.view.image;
+    let timeout_ms = ctx.settings.broker_session_timeout_ms;
     intent.decommissions.keys().filter_map(|id| image.broker(*id)).find(|broker| {
         broker.fenced
             && image.partitions_on_broker(broker.id, Default::default()).next().is_none()

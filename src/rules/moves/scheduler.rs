@@ -103,7 +103,8 @@ impl MoveScheduler {
 
     /// The next round, and the state before it. It takes seconds if it plans for millions of partitions.
     pub fn next_round(&mut self, ctx: &MoveContext<'_>) -> (MoveRound, MovesReport) {
-        let (image, intent) = (ctx.view.image, ctx.intent);
+        let image = ctx.view.image;
+        let intent = ctx.intent;
         self.had_sizes |= ctx.sizes.is_known();
         self.first_failure =
             self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
@@ -147,8 +148,8 @@ impl MoveScheduler {
         }) || intent.paused.is_some();
         let frees_broker_ids = self.has_removal_timeout_elapsed(ctx);
         if intent.is_idle() && running.is_empty() {
-            let (removed_since, operations) =
-                (self.removed_since, std::mem::take(&mut self.operations));
+            let removed_since = self.removed_since;
+            let operations = std::mem::take(&mut self.operations);
             let is_clean = ended.is_empty() && operations.is_settled();
             *self = Self { is_clean, removed_since, operations, ..Self::default() };
         } else {
@@ -301,7 +302,8 @@ impl MoveScheduler {
         may_start: bool,
         stalled: &BTreeSet<PartitionKey>,
     ) -> (Vec<PlannedMove>, BTreeMap<usize, MoveDelay>) {
-        let (image, settings) = (ctx.view.image, ctx.view.settings);
+        let image = ctx.view.image;
+        let settings = ctx.view.settings;
         let mut slots = MoveSlots::default();
         self.running_views(image)
             .filter(|partition| !stalled.contains(&partition_key(*partition)))
@@ -312,9 +314,12 @@ impl MoveScheduler {
         for (key, broker) in self.copies.keys() {
             *reserved.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
         }
-        let (mut start, mut delays, mut elections) = (Vec::new(), BTreeMap::new(), 0);
+        let mut start = Vec::new();
+        let mut delays = BTreeMap::new();
+        let mut elections = 0;
         let layers = ConfigLayers::of(&ctx.view);
-        let (last_topics, moves) = (self.stalled.topics(), self.plan.moves.iter().enumerate());
+        let last_topics = self.stalled.topics();
+        let moves = self.plan.moves.iter().enumerate();
         let is_last =
             |(_, planned): &(usize, &PlannedMove)| last_topics.contains(&planned.partition.0);
         for (position, planned) in
@@ -351,7 +356,8 @@ impl MoveScheduler {
         planned: &PlannedMove,
         reserved: &BTreeMap<BrokerId, u64>,
     ) -> Result<(), MoveDelay> {
-        let (bytes, mut outcome) = (ctx.sizes.bytes(planned.partition), Ok(()));
+        let bytes = ctx.sizes.bytes(planned.partition);
+        let mut outcome = Ok(());
         let is_awaiting_sizes =
             self.first_failure.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
         for broker in planned.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
@@ -427,7 +433,8 @@ fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<Runnin
 
 /// Whether a replica that the move removes is out of sync, and is expected to catch up.
 fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> bool {
-    let (image, owned) = (ctx.view.image, partition.to_owned());
+    let image = ctx.view.image;
+    let owned = partition.to_owned();
     let mut old = owned.removing.iter().filter(|id| !owned.adding.contains(id));
     old.any(|id| {
         let has_disk = image

@@ -175,9 +175,11 @@ impl OperationLog {
 
     /// Opens the operations that have begun, and closes those that have ended. `notes` are those of the last plan.
     pub(super) fn update(&mut self, ctx: &MoveContext<'_>, notes: &[String]) {
-        let (image, intent) = (ctx.view.image, ctx.intent);
+        let image = ctx.view.image;
+        let intent = ctx.intent;
         self.unsaved.take_if(|summary| summary.record(image).is_none());
-        let (requested, ending) = (OperationKind::requested(intent, image), self.ending.take());
+        let requested = OperationKind::requested(intent, image);
+        let ending = self.ending.take();
         let before = self.intent.replace(intent.clone());
         for kind in
             self.open.keys().copied().filter(|kind| !requested.contains(kind)).collect::<Vec<_>>()

@@ -117,7 +117,8 @@ fn failed_directories(model: &ClusterModel<'_>, offline: &[(u32, u32)]) -> Vec<S
 
 /// The statement that a sum is outside its band, and the broker with the lowest one.
 fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
-    let (band, load) = (LoadBand::new(model, measure), |broker: &u32| model.load(*broker, measure));
+    let band = LoadBand::new(model, measure);
+    let load = |broker: &u32| model.load(*broker, measure);
     let (lowest, highest) =
         (model.destinations().min_by_key(load)?, model.destinations().max_by_key(load)?);
     let format_load = |broker: u32| {

@@ -264,7 +264,8 @@ fn removed_last_known_leader_is_not_elected() {
         .check(cancel, "isr=[1] leader=-1 replicas=[1] directories=[101]");
     // The partition of a log that still contains such a last leader.
     let lost = || {
-        let (replicas, last_known_elr) = (ids(&[1, 3]), ids(&[2]));
+        let replicas = ids(&[1, 3]);
+        let last_known_elr = ids(&[2]);
         Case::new(Partition { replicas, last_known_elr, ..partition(&[], -1) }).alive(&[2])
     };
     lost().check(|_| (), "last=[]");

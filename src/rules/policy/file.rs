@@ -30,8 +30,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 pub fn parse(text: &str) -> Result<PolicyEntries, String> {
     check_size(text.len())?;
     let text = keep_backslashes(text);
-    let (mut entries, mut line_numbers) = (PolicyEntries::new(), BTreeMap::new());
-    let (mut errors, mut number) = (Vec::new(), 1);
+    let mut entries = PolicyEntries::new();
+    let mut line_numbers = BTreeMap::new();
+    let mut errors = Vec::new();
+    let mut number = 1;
     for line in properties::lines(&text).map_err(|error| format!("{error:#}"))? {
         let line_number = number;
         number += line.text.replace("\r\n", "\n").matches(['\r', '\n']).count();
@@ -98,7 +100,8 @@ fn check_size(bytes: usize) -> Result<(), String> {
 /// Doubles single backslashes. Java drops them, so that `prod\..*` would match `products` and `\d` the letter d. Escapes that
 /// Java itself writes keep their meaning.
 fn keep_backslashes(text: &str) -> String {
-    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars());
+    let mut out = String::with_capacity(text.len());
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         out.push(c);
         if c == '\\' {

@@ -77,7 +77,8 @@ impl<'a> PolicyGuard<'a> {
         let total = self.total_with(partitions);
         self.check(|policy, report| {
             let configs = values(configs, &policy.defaults);
-            let (partitions, configs) = (Some(partitions), Some(&configs));
+            let partitions = Some(partitions);
+            let configs = Some(&configs);
             let after = TopicShape { partitions, replication_factor, configs, defaults };
             policy.violations(name, None, Some(after), report);
             if partitions > Some(0) {
@@ -162,7 +163,8 @@ impl<'a> PolicyGuard<'a> {
                 );
             }),
             ConfigKind::Broker => {
-                let (view, empty) = (self.view, Overrides::new());
+                let view = self.view;
+                let empty = Overrides::new();
                 let cluster = cluster_defaults(view.image);
                 let defaults = |layer| {
                     if resource.name.is_empty() {
@@ -253,9 +255,12 @@ impl<'a> PolicyGuard<'a> {
         compare: impl FnOnce(&TopicPolicy, &mut dyn FnMut(Violation<'_>)),
     ) -> Result<(), Refusal> {
         let Some(policy) = &self.policy else { return Ok(()) };
-        let (mut messages, mut length, mut omitted) = (Vec::new(), 0, 0);
+        let mut messages = Vec::new();
+        let mut length = 0;
+        let mut omitted = 0;
         compare(policy, &mut |violation| {
-            let (rule, mode) = (violation.rule_name(), violation.mode());
+            let rule = violation.rule_name();
+            let mode = violation.mode();
             let message =
                 || Refusal::new(ResponseError::PolicyViolation, violation.to_string()).text;
             let first = |rule: &Arc<str>| RuleViolations {

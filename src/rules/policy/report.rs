@@ -124,7 +124,8 @@ impl PolicyReport {
         listing: &PolicyListing,
     ) -> Self {
         let compile = |image| TopicPolicy::of(&ReadContext { image, ..*view });
-        let (old, policy) = (before.map(compile), compile(after));
+        let old = before.map(compile);
+        let policy = compile(after);
         let mut lists = ReportLists::new(&policy, old.as_ref(), listing);
         if listing.topic.is_none() {
             let total = after.counts().partitions;
@@ -259,7 +260,8 @@ impl<'a> ReportLists<'a> {
             });
         }
         compare(self.policy, &mut |violation| {
-            let (rule, field) = (violation.rule_name(), violation.field());
+            let rule = violation.rule_name();
+            let field = violation.field();
             if let Ok(position) = self.policy.rules.binary_search_by(|other| other.name.cmp(&rule))
             {
                 self.counts[position].1 += 1;
@@ -299,7 +301,8 @@ impl<'a> ReportLists<'a> {
             let position = self.policy.rules.binary_search_by(|rule| (*rule.name).cmp(name));
             let (topic_count, violation_count) =
                 position.map_or((0, 0), |index| self.counts[index]);
-            let (name, fields) = (name.to_owned(), fields.collect());
+            let name = name.to_owned();
+            let fields = fields.collect();
             self.report.rules.push(RuleReport { name, mode, fields, topic_count, violation_count });
         }
         PolicyReport { file: file::export(&entries), ..self.report }

@@ -102,7 +102,9 @@ pub(super) struct CompiledRules {
 /// apply to other topics than it should.
 pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
     let mut by_name: BTreeMap<&str, Vec<(&String, &str, &str)>> = BTreeMap::new();
-    let (mut rules, mut patterns, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rules = Vec::new();
+    let mut patterns = Vec::new();
+    let mut errors = Vec::new();
     for (key, value) in entries {
         match split_key(key) {
             Ok((name, field)) => by_name.entry(name).or_default().push((key, field, value)),

@@ -237,8 +237,10 @@ impl fmt::Display for Violation<'_> {
         match self.cause {
             ViolationCause::Name(pattern) => write!(f, "the name {topic} must match {pattern}."),
             ViolationCause::Value { field, value, is_default, allowed } => {
-                let (field, source) = (field.name(), if is_default { " by default" } else { "" });
-                let (value, allowed) = (value.text(field), allowed.text(field));
+                let field = field.name();
+                let source = if is_default { " by default" } else { "" };
+                let value = value.text(field);
+                let allowed = allowed.text(field);
                 write!(f, "{field} of {topic} is {value}{source}, and must be {allowed}.")
             }
             ViolationCause::Deletion => {

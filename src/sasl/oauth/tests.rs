@@ -212,7 +212,8 @@ fn waiting_login_uses_refreshed_key() {
 
 #[test]
 fn token_of_node_user_gets_same_user_role() {
-    let (issuer, other) = (Issuer::new(Algorithm::ES256, "e"), Issuer::new(Algorithm::ES256, "e"));
+    let issuer = Issuer::new(Algorithm::ES256, "e");
+    let other = Issuer::new(Algorithm::ES256, "e");
     let keys = Arc::new(signing_keys(&[issuer.jwk()]));
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
     let is_same_user = |user: &str| {

@@ -39,7 +39,8 @@ fn cases() -> Vec<Case> {
         let [name, client, server] = lines.try_into().unwrap();
         let client = client.strip_prefix("client: ").unwrap().to_owned();
         let server = server.strip_prefix("server: ").unwrap().to_owned();
-        let (trust, chain) = (TrustStore::new(certificates(trusted)), certificates(chain));
+        let trust = TrustStore::new(certificates(trusted));
+        let chain = certificates(chain);
         Case { name: name.to_owned(), java: [client, server], trust, chain }
     });
     cases.collect()
@@ -47,8 +48,10 @@ fn cases() -> Vec<Case> {
 
 #[test]
 fn certificate_validation_matches_java() {
-    let (provider, now) = (provider(&keys(&[])), UnixTime::since_unix_epoch(NOW));
-    let (cases, mut mismatches) = (cases(), Vec::new());
+    let provider = provider(&keys(&[]));
+    let now = UnixTime::since_unix_epoch(NOW);
+    let cases = cases();
+    let mut mismatches = Vec::new();
     assert!(cases.len() > 60);
     for Case { name, java, trust, chain } in cases {
         for (java, purpose) in java.iter().zip([Purpose::Client, Purpose::Server]) {
@@ -63,7 +66,8 @@ fn certificate_validation_matches_java() {
 
 #[test]
 fn tampered_certificate_is_rejected() {
-    let (provider, now) = (provider(&keys(&[])), UnixTime::since_unix_epoch(NOW));
+    let provider = provider(&keys(&[]));
+    let now = UnixTime::since_unix_epoch(NOW);
     for Case { name, trust, chain, .. } in cases() {
         let signed = X509Certificate::from_der(&chain[0]).unwrap().1.tbs_certificate;
         // Behind the head of the whole; a part of them, for it takes its time.

@@ -35,7 +35,8 @@ impl StoreFixture {
 
     /// A store that openssl makes of key and chain.
     fn pkcs12(&self, name: &str, extra_args: &[&str]) -> String {
-        let (store, combined_pem) = (path(&self.folder, name), self.combined_pem());
+        let store = path(&self.folder, name);
+        let combined_pem = self.combined_pem();
         let arguments = [
             "pkcs12",
             "-export",
@@ -54,7 +55,8 @@ impl StoreFixture {
 
     /// The same store as keytool writes it.
     fn keytool_store(&self, name: &str, kind: &str, extra_args: &[&str]) -> String {
-        let (from, store) = (self.pkcs12(&format!("{name}.from"), &[]), path(&self.folder, name));
+        let from = self.pkcs12(&format!("{name}.from"), &[]);
+        let store = path(&self.folder, name);
         let arguments =
             ["-importkeystore", "-noprompt", "-srckeystore", &from, "-srcstorepass", "secret"];
         let to = ["-destkeystore", &store, "-deststoretype", kind, "-deststorepass", "secret"];

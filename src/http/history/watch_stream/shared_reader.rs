@@ -44,7 +44,8 @@ pub(super) struct QuorumUpdate {
 
 impl From<&PublishedState> for QuorumUpdate {
     fn from(state: &PublishedState) -> Self {
-        let (quorum, leader) = (&state.quorum, state.quorum.leader.map(|leader| leader.0));
+        let quorum = &state.quorum;
+        let leader = state.quorum.leader.map(|leader| leader.0);
         Self { node: quorum.node_id, role: role(state), leader, epoch: quorum.epoch }
     }
 }
@@ -217,8 +218,9 @@ impl RenderedLogPart {
     }
 
     fn render(&self, entries: &[EntryJson]) -> Bytes {
-        let (mut text, mut batch_start, mut entries) =
-            (Vec::new(), self.from, entries.iter().peekable());
+        let mut text = Vec::new();
+        let mut batch_start = self.from;
+        let mut entries = entries.iter().peekable();
         for logged in &self.batches {
             let next = logged.batch.next_offset();
             while let Some(entry) = entries.next_if(|entry| entry.offset < next) {

@@ -57,7 +57,8 @@ fn is_client_pattern(pattern: &str) -> bool {
 /// Brokers compile the expression with Java's own engine, so this finds common mistakes only. One of them is
 /// `{2,3}`, because the list of patterns is split at commas.
 fn is_valid_regex(expression: &str) -> bool {
-    let (mut depth, mut repeatable) = (0_u32, false);
+    let mut depth = 0_u32;
+    let mut repeatable = false;
     let mut rest = expression.chars().peekable();
     while let Some(character) = rest.next() {
         let is_valid = match character {

@@ -72,7 +72,8 @@ fn check_tiered_storage(
     }
     let number = |name: &str| resolve_number(TOPIC, name, resulting, layers);
     for (local_name, total_name) in RETENTIONS {
-        let (local, total) = (number(local_name), number(total_name));
+        let local = number(local_name);
+        let total = number(total_name);
         // -2: the same as the total retention; -1: unlimited.
         if local == -2 || !applies(&[local_name, total_name]) {
             continue;
@@ -93,7 +94,8 @@ fn check_tiered_storage(
     for (lag_name, (local_name, total_name)) in
         ["remote.copy.lag.bytes", "remote.copy.lag.ms"].into_iter().zip(RETENTIONS)
     {
-        let (lag, local) = (number(lag_name), number(local_name));
+        let lag = number(lag_name);
+        let local = number(local_name);
         let effective = if local == -2 { number(total_name) } else { local };
         if lag > 0
             && effective >= 0
@@ -110,7 +112,8 @@ fn check_tiered_storage(
         return Ok(());
     }
     for (local_name, total_name) in RETENTIONS {
-        let (local, total) = (number(local_name), number(total_name));
+        let local = number(local_name);
+        let total = number(total_name);
         let keys = ["remote.log.copy.disable", local_name, total_name];
         if local != -2 && local != total && applies(&keys) {
             return Err(invalid_config(format!(

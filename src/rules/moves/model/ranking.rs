@@ -91,10 +91,11 @@ impl ClusterModel<'_> {
 
     /// Adds a broker to the ranking if it belongs there, or removes it.
     pub(super) fn rank(&mut self, broker: u32, is_added: bool) {
-        let (state, ranking) = (&self.brokers[broker as usize], &mut self.ranking);
+        let state = &self.brokers[broker as usize];
+        let ranking = &mut self.ranking;
         let Some(members) = ranking.racks.get_mut(state.rack) else { return };
-        let (entry, head) =
-            ((state.loads[ranking.measure as usize], broker), members.first().copied());
+        let entry = (state.loads[ranking.measure as usize], broker);
+        let head = members.first().copied();
         if is_added && state.accepts_replicas && state.space.in_all >= ranking.space_min {
             members.insert(entry);
         } else {
