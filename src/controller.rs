@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | [`quorum_controller`] | the leader as a state machine: events in, effects out |
+//! | [`kafka_request`] | a request of the Kafka protocol with its caller |
 //! | [`mailbox`] | the queues of requests |
 //! | [`leader_router`] [`forwarded_request_codec`] | routes writes to the leader; their encoding |
 //! | [`read_context`] | what rules need to answer a read |
@@ -23,6 +24,7 @@
 //! sockets or HTTP.
 
 pub mod quorum_controller;
+pub mod kafka_request;
 pub mod mailbox;
 pub mod leader_router;
 pub mod read_context;

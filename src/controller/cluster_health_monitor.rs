@@ -15,7 +15,8 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::watch;
 
-use super::leader_router::{KafkaRequest, LeaderRouter};
+use super::kafka_request::KafkaRequest;
+use super::leader_router::LeaderRouter;
 use super::move_service::MoveService;
 use super::read_context::view;
 use crate::feed::PublishedState;

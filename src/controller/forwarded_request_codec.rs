@@ -21,16 +21,18 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::protocol::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
-use crate::api::{ApiResult, EncodedResponse, decode};
+use crate::api::{ApiResult, EncodedResponse};
 use crate::ids::{ApiKey, Offset};
 use crate::metrics::CloseReason;
 use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
 use crate::text_normalization;
+
+#[doc(hidden)]
+pub use super::kafka_request::KafkaRequest;
 
 /// The private API that carries Kafka requests.
 pub const CALL_KEY: i16 = 20_100;
@@ -42,27 +44,6 @@ pub const COMMAND_VERSION: i16 = 1;
 pub const UNKNOWN_REQUEST: &str =
     "The leader does not know this request: it runs an older version.";
 const NO_CLIENT_ID: u16 = u16::MAX;
-
-/// A request of the Kafka protocol.
-#[derive(Clone, Debug)]
-pub struct KafkaRequest {
-    /// The API.
-    pub api: ApiKey,
-    /// The version of the request.
-    pub version: i16,
-    /// The body. It was checked against its schema, so it is safe to decode.
-    pub body: Bytes,
-    /// The sender.
-    pub caller: Arc<Caller>,
-}
-
-impl KafkaRequest {
-    /// Decodes the body as the request type of the API. `None` if it cannot be decoded, which closes the
-    /// connection, as in Kafka.
-    pub fn request<R: Request>(&self) -> Option<R> {
-        decode(self.body.clone(), self.version).ok()
-    }
-}
 
 /// The JSON of a forwarded [`YaktRequest`].
 #[derive(Serialize, Deserialize)]

@@ -31,7 +31,8 @@ use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
 use crate::settings::Settings;
 
-pub use super::forwarded_request_codec::KafkaRequest;
+#[doc(hidden)]
+pub use super::kafka_request::KafkaRequest;
 
 /// How long a response of the leader waits until this node has applied the write. The write is committed by
 /// then, so the response is a success even if this node lags longer.

@@ -14,19 +14,17 @@
 //!
 //! The decision is a pure function of the request and the published state. `delayed_fetch.rs` waits and asks again.
 
+mod responses;
+
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition;
-use kafka_protocol::messages::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-    SnapshotId as SnapshotIdOnWire,
-};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
+use self::responses::FetchResponses;
 use super::PublishedState;
-use super::leader_check::{
-    HOLD_MS, LeaderCheck, advertised_leader, check_leader, observes_successor,
-};
+use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, observes_successor};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
 use super::stale_state_guard;
@@ -403,65 +401,6 @@ pub fn without_high_watermark(mut response: FetchResponse) -> FetchResponse {
 
 fn partition_of(response: &mut FetchResponse) -> Option<&mut PartitionData> {
     response.responses.first_mut()?.partitions.first_mut()
-}
-
-/// Creates responses that contain a partition. All of them name the leader.
-#[derive(Clone, Copy)]
-struct FetchResponses<'a> {
-    published: &'a PublishedState,
-    ctx: &'a FetchContext<'a>,
-}
-
-impl FetchResponses<'_> {
-    fn error(self, error: ResponseError) -> FetchResponse {
-        self.response(|partition| partition.error_code = error.code())
-    }
-    /// No error and no content, not even a high watermark.
-    fn empty(self) -> FetchResponse {
-        self.response(|_| {})
-    }
-    fn records(self) -> FetchResponse {
-        self.response(|partition| partition.high_watermark = self.published.log.end())
-    }
-    fn snapshot(self, id: SnapshotId) -> FetchResponse {
-        self.response(|partition| {
-            partition.high_watermark = self.published.log.end();
-            partition.snapshot_id =
-                SnapshotIdOnWire::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
-        })
-    }
-    fn diverging(self, end: EpochEnd) -> FetchResponse {
-        self.response(|partition| {
-            partition.high_watermark = self.published.log.end();
-            partition.diverging_epoch =
-                EpochEndOffset::default().with_epoch(end.epoch).with_end_offset(end.offset);
-        })
-    }
-
-    fn response(self, fill: impl FnOnce(&mut PartitionData)) -> FetchResponse {
-        let leader = advertised_leader(self.published, self.ctx.listener);
-        let current_leader =
-            LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
-        let mut partition = PartitionData::default()
-            .with_high_watermark(-1)
-            .with_log_start_offset(self.published.log_start())
-            .with_current_leader(current_leader);
-        fill(&mut partition);
-        let topic = FetchableTopicResponse::default()
-            .with_topic_id(METADATA_TOPIC_ID)
-            .with_partitions(vec![partition]);
-        // Kafka sends endpoints to followers from version 17 on (`RaftUtil.singletonFetchResponse`).
-        let leader_endpoint = leader.endpoint.filter(|_| self.ctx.version >= 17);
-        let endpoint = leader_endpoint.map(|endpoint| {
-            NodeEndpoint::default()
-                .with_node_id(leader.id)
-                .with_host(endpoint.host.clone().into())
-                .with_port(i32::from(endpoint.port))
-        });
-        FetchResponse::default()
-            .with_responses(vec![topic])
-            .with_node_endpoints(endpoint.into_iter().collect())
-    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::api;
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::read_context;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID};
 use crate::locks::lock;

@@ -17,7 +17,7 @@ use kafka_protocol::protocol::Encodable;
 
 use crate::api::{AnyReadRequest, auto_topic_creation, erase};
 use crate::controller::BoxedFuture;
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::locks::lock;

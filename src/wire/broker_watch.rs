@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::api::SupportedApi;
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::fetch;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::locks::lock;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::api;
 use crate::api::{ApiHandler, RemovedVersion, SupportedApi, message_schemas};
 use crate::controller::forwarded_request_codec::{self, CHANGE_KEY, COMMAND_VERSION};
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
 use crate::refusal::{Refusal, unreadable_inner_request};

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::controller::BoxedFuture;
-use crate::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter};
+use crate::controller::kafka_request::KafkaRequest;
+use crate::controller::leader_router::{AsyncApiHandler, LeaderRouter};
 use crate::controller::read_context;
 use crate::feed::PublishedState;
 use crate::metrics::Metrics;

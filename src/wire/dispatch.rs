@@ -11,7 +11,7 @@ use futures::FutureExt;
 
 use crate::api::{AnyWriteRequest, ApiFlag, ApiHandler, SupportedApi};
 use crate::controller::BoxedFuture;
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeRe
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::api::{self, ApiFlag};
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
 use crate::refusal::{self, Refusal, unreadable_inner_request};

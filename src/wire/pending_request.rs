@@ -14,7 +14,8 @@ use tokio::sync::oneshot;
 
 use crate::api::{self, AnyReadRequest, ApiFlag, RemovedVersion};
 use crate::controller::BoxedFuture;
-use crate::controller::leader_router::{AsyncApiHandler, KafkaRequest, WriteReply};
+use crate::controller::kafka_request::KafkaRequest;
+use crate::controller::leader_router::{AsyncApiHandler, WriteReply};
 use crate::controller::quorum_controller::{RequestResult, RequestTimes};
 use crate::ids::Offset;
 use crate::metrics::{CloseReason, Metrics};

@@ -7,7 +7,7 @@ use kafka_protocol::error::ResponseError;
 
 use crate::api;
 use crate::api::{AnyResponse as _, message_schemas};
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
 use crate::rules::Caller;

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use tokio::sync::Semaphore;
 
 use crate::api::AnyReadRequest;
-use crate::controller::leader_router::KafkaRequest;
+use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
