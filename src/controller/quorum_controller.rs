@@ -16,6 +16,9 @@
 //! hold a state that will never exist. Then the leader resyncs: it stops deciding, waits for the proposals in
 //! flight, asks for a barrier and begins a new run on the committed image.
 //!
+//! A step first applies a change of leadership and then checks once whether this node leads. If so, an
+//! [`ActiveController`] handles the event. Otherwise requests are refused and all other events are ignored.
+//!
 //! A request passes through `requests`, `proposing` and `deferred_answers`. `multi_batch_operations` handles
 //! work that is too long for one batch, `background` periodic tasks, `leadership_change` the begin and end of
 //! leadership, and `resync` lost proposals.
@@ -46,6 +49,7 @@ use crate::controller::task_schedule::TaskSchedule;
 use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
 use crate::records::Record;
+use crate::refusal;
 use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, crashed_brokers};
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
@@ -61,18 +65,26 @@ const PROPOSALS_BEFORE_FENCES_MAX: usize = 2 * PROPOSALS_IN_FLIGHT_MAX;
 /// The controller's state on one node, leader or not.
 pub struct QuorumController {
     node: LocalNode,
-    bootstrap_records: Vec<Record>,
-    /// The caller of background work.
-    task_caller: Caller,
-    next_ticket: u64,
     leader: Option<LeaderState>,
 }
 
-/// The context of decisions that does not depend on leadership.
+/// The state that does not depend on leadership.
 struct LocalNode {
     settings: Arc<Settings>,
     quorum: QuorumView,
     random: RandomSource,
+    bootstrap_records: Vec<Record>,
+    /// The caller of background work.
+    task_caller: Caller,
+    next_ticket: u64,
+}
+
+/// The controller during a step in which this node leads.
+struct ActiveController<'a> {
+    leader: &'a mut LeaderState,
+    node: &'a mut LocalNode,
+    effects: &'a mut StepEffects,
+    now: StepTime,
 }
 
 /// The state of a leader.
@@ -98,46 +110,15 @@ impl QuorumController {
     pub fn step(&mut self, event: ControllerEvent, now: StepTime) -> StepEffects {
         let mut effects = StepEffects::default();
         self.extend_sessions_after_pause(now);
-        match event {
-            ControllerEvent::Requests(requests) => {
-                requests.into_iter().for_each(|queued| self.on_request(queued, now, &mut effects))
+        self.update_leadership(&event, now, &mut effects);
+        if let Some(leader) = &mut self.leader {
+            ActiveController { leader, node: &mut self.node, effects: &mut effects, now }
+                .step(event);
+        } else if let ControllerEvent::Requests(requests) = event {
+            for queued in requests {
+                effects.refuse(queued.into(), refusal::not_controller(self.node.quorum.leader));
             }
-            ControllerEvent::Heartbeats(heartbeats) => self.on_heartbeats(&heartbeats),
-            ControllerEvent::Disconnected(disconnected) => {
-                self.on_disconnected(&disconnected, now, &mut effects)
-            }
-            ControllerEvent::Fetches(fetches) => {
-                if let Some(leader) = &mut self.leader {
-                    fetches.iter().for_each(|fetch| leader.soft_state.note_fetch(fetch));
-                }
-            }
-            ControllerEvent::BrokerLogs(positions) => {
-                if let Some(leader) = &mut self.leader {
-                    leader.soft_state.broker_logs = positions;
-                }
-            }
-            ControllerEvent::Quorum(QuorumEvent::Leading { epoch, image }) => {
-                self.on_leading(epoch, image, now, &mut effects);
-            }
-            ControllerEvent::Quorum(QuorumEvent::Following { epoch, leader }) => {
-                self.on_following(epoch, leader, &mut effects);
-            }
-            ControllerEvent::Quorum(QuorumEvent::Outcome { ticket, outcome }) => {
-                self.on_outcome(ticket, outcome, now, &mut effects);
-            }
-            ControllerEvent::Quorum(QuorumEvent::Barrier { epoch, image }) => {
-                self.on_barrier(epoch, image, now, &mut effects);
-            }
-            ControllerEvent::Quorum(QuorumEvent::OutOfContact { epoch }) => {
-                self.on_out_of_contact(epoch, now, &mut effects);
-            }
-            ControllerEvent::Quorum(QuorumEvent::Voters(voters)) => {
-                self.on_voters(voters, now, &mut effects)
-            }
-            ControllerEvent::Tick => self.on_tick(now, &mut effects),
         }
-        self.elect_after_unfencing(now, &mut effects);
-        self.submit_batch(now, &mut effects);
         effects
     }
 
@@ -166,13 +147,10 @@ impl QuorumController {
         random: RandomSource,
     ) -> Self {
         let quorum = QuorumView { node_id: settings.node_id.0, ..QuorumView::default() };
-        Self {
-            node: LocalNode { settings, quorum, random },
-            bootstrap_records,
-            task_caller: Caller::internal(),
-            next_ticket: 1,
-            leader: None,
-        }
+        let task_caller = Caller::internal();
+        let node =
+            LocalNode { settings, quorum, random, bootstrap_records, task_caller, next_ticket: 1 };
+        Self { node, leader: None }
     }
 
     pub(super) fn node_id(&self) -> BrokerId {
@@ -217,48 +195,79 @@ impl QuorumController {
     /// [`ControllerEvent::Tick`] should follow at once.
     pub fn busy(&self) -> bool {
         self.leader.as_ref().is_some_and(|leader| {
-            leader.pending_resync.is_none()
-                && !leader.operations.is_empty()
-                && leader.may_begin_slice()
+            !leader.is_resyncing() && !leader.operations.is_empty() && leader.may_begin_slice()
         })
-    }
-
-    fn on_heartbeats(&mut self, heartbeats: &[SeenHeartbeat]) {
-        let Some(leader) = &mut self.leader else { return };
-        for heartbeat in heartbeats {
-            leader.soft_state.touch(heartbeat.broker, heartbeat.epoch, heartbeat.at);
-        }
     }
 }
 
-impl LocalNode {
+impl ActiveController<'_> {
+    /// Handles the event, and proposes the batch of this step.
+    fn step(mut self, event: ControllerEvent) {
+        match event {
+            ControllerEvent::Requests(requests) => {
+                requests.into_iter().for_each(|queued| self.on_request(queued))
+            }
+            ControllerEvent::Heartbeats(heartbeats) => {
+                for SeenHeartbeat { broker, epoch, at } in heartbeats {
+                    self.leader.soft_state.touch(broker, epoch, at);
+                }
+            }
+            ControllerEvent::Disconnected(disconnected) => self.on_disconnected(&disconnected),
+            ControllerEvent::Fetches(fetches) => {
+                fetches.iter().for_each(|fetch| self.leader.soft_state.note_fetch(fetch))
+            }
+            ControllerEvent::BrokerLogs(positions) => {
+                self.leader.soft_state.broker_logs = positions
+            }
+            ControllerEvent::Quorum(event) => self.on_quorum_event(event),
+            ControllerEvent::Tick => self.on_tick(),
+        }
+        self.elect_after_unfencing();
+        self.submit_batch();
+    }
+
+    fn on_quorum_event(&mut self, event: QuorumEvent) {
+        match event {
+            QuorumEvent::Leading { .. } => self.begin_term(),
+            // It has ended the leadership, so it does not arrive here.
+            QuorumEvent::Following { .. } => {}
+            QuorumEvent::Outcome { ticket, outcome } => self.on_outcome(ticket, outcome),
+            QuorumEvent::Barrier { epoch, image } => self.on_barrier(epoch, image),
+            QuorumEvent::OutOfContact { epoch } => self.on_out_of_contact(epoch),
+            QuorumEvent::Voters(_) => self.write_voters(),
+        }
+    }
+
     /// The context of a decision.
-    fn ctx<'a>(
-        &'a self,
-        leader: &'a LeaderState,
-        caller: &'a Caller,
-        version: i16,
-        now: StepTime,
-    ) -> DecisionContext<'a> {
+    fn ctx<'a>(&'a self, caller: &'a Caller, version: i16) -> DecisionContext<'a> {
         let view = ReadContext {
-            image: &leader.ahead,
-            quorum: &self.quorum,
+            image: &self.leader.ahead,
+            quorum: &self.node.quorum,
             caller,
-            settings: &self.settings,
+            settings: &self.node.settings,
             version,
             random: RandomSource::from_entropy,
         };
         DecisionContext {
             view,
-            soft_state: &leader.soft_state,
-            now: now.millis,
-            ticks: now.ticks,
-            random: &self.random,
+            soft_state: &self.leader.soft_state,
+            now: self.now.millis,
+            ticks: self.now.ticks,
+            random: &self.node.random,
         }
     }
 }
 
 impl LeaderState {
+    fn is_resyncing(&self) -> bool {
+        self.pending_resync.is_some()
+    }
+
+    /// Whether the result of a barrier in this term ends a resync.
+    fn awaits_barrier(&self, epoch: Epoch) -> bool {
+        self.epoch == epoch && self.is_resyncing()
+    }
+
     /// Whether the limit of slices in flight allows another one.
     fn may_begin_slice(&self) -> bool {
         let slices =

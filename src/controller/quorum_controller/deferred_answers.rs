@@ -1,9 +1,6 @@
 //! Responses that wait for the outcome of a proposal.
 
-use super::{
-    QueuedRequest, QuorumController, ReplyCallback, RequestResult, RequestTimes, StepEffects,
-    StepTime,
-};
+use super::{ActiveController, QueuedRequest, ReplyCallback, RequestResult, RequestTimes};
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::controller::ProposalOutcome;
 use crate::ids::Offset;
@@ -63,53 +60,41 @@ impl WaitingRequest {
     }
 }
 
-impl QuorumController {
+impl ActiveController<'_> {
     /// Defers a response. One without records waits for all proposals that its decision was based on.
-    pub(super) fn defer(
-        &mut self,
-        waiting: WaitingRequest,
-        result: DecisionResult,
-        effects: &mut StepEffects,
-    ) {
-        let Some(leader) = &mut self.leader else { return };
-        match leader.deferred.back_mut() {
+    pub(super) fn defer(&mut self, waiting: WaitingRequest, result: DecisionResult) {
+        match self.leader.deferred.back_mut() {
             Some(deferred) => deferred.responses.push((waiting, result)),
-            None => effects.replies.push(waiting.release(result, leader.ahead.end_offset())),
+            None => {
+                self.effects.replies.push(waiting.release(result, self.leader.ahead.end_offset()))
+            }
         }
     }
 
     /// Creates the list of responses that will wait for the next proposal.
     pub(super) fn push_deferred_responses(&mut self) {
-        let Some(leader) = &mut self.leader else { return };
-        leader.deferred.push_back(DeferredResponses {
-            ticket: self.next_ticket,
+        self.leader.deferred.push_back(DeferredResponses {
+            ticket: self.node.next_ticket,
             has_outcome: false,
-            end_offset: leader.ahead.end_offset(),
+            end_offset: self.leader.ahead.end_offset(),
             has_slice: false,
             responses: Vec::new(),
         });
-        self.next_ticket += 1;
+        self.node.next_ticket += 1;
     }
 
-    pub(super) fn on_outcome(
-        &mut self,
-        ticket: u64,
-        outcome: ProposalOutcome,
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        let Some(leader) = &mut self.leader else { return };
+    pub(super) fn on_outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
         // Tickets have no gaps, so the index follows from the first one. A missing ticket is of an earlier
         // leadership of this node, whose responses are already sent.
-        let first = leader.deferred.front().map_or(ticket, |deferred| deferred.ticket);
+        let first = self.leader.deferred.front().map_or(ticket, |deferred| deferred.ticket);
         let index = ticket.checked_sub(first).and_then(|index| usize::try_from(index).ok());
-        let Some(deferred) = index.and_then(|index| leader.deferred.get_mut(index)) else {
+        let Some(deferred) = index.and_then(|index| self.leader.deferred.get_mut(index)) else {
             return;
         };
         deferred.has_outcome = true;
         let end_offset = deferred.end_offset;
         for (waiting, result) in std::mem::take(&mut deferred.responses) {
-            effects.replies.push(match outcome {
+            self.effects.replies.push(match outcome {
                 ProposalOutcome::Applied => waiting.release(result, end_offset),
                 ProposalOutcome::Void | ProposalOutcome::NotAppended => {
                     waiting.refuse(refusal::not_controller(None))
@@ -117,12 +102,12 @@ impl QuorumController {
                 ProposalOutcome::Unknown => waiting.refuse(refusal::outcome_unknown()),
             });
         }
-        while leader.deferred.front().is_some_and(|deferred| deferred.has_outcome) {
-            leader.deferred.pop_front();
+        while self.leader.deferred.front().is_some_and(|deferred| deferred.has_outcome) {
+            self.leader.deferred.pop_front();
         }
         if outcome != ProposalOutcome::Applied {
-            self.begin_resync(now);
+            self.begin_resync();
         }
-        self.continue_resync(now, effects);
+        self.continue_resync();
     }
 }

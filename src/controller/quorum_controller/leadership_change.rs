@@ -7,13 +7,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::multi_batch_operations::MultiBatchOperations;
-use super::{LeaderState, QuorumController, StepEffects, StepTime};
+use super::{
+    ActiveController, ControllerEvent, LeaderState, QuorumController, StepEffects, StepTime,
+};
 use crate::controller::batch_accumulator;
 use crate::controller::batch_accumulator::Rejected;
 use crate::controller::operator_log;
 use crate::controller::refusal_log::RefusalLog;
 use crate::controller::task_schedule::TaskSchedule;
-use crate::controller::{BackgroundTask, RecordOrigin};
+use crate::controller::{BackgroundTask, QuorumEvent, RecordOrigin};
 use crate::ids::{BrokerId, Epoch, Voter};
 use crate::image::Image;
 use crate::records::control::ControlRecord;
@@ -21,15 +23,36 @@ use crate::refusal::{self, Refusal};
 use crate::rules::{LeaderSoftState, activation_records};
 
 impl QuorumController {
-    pub(super) fn on_leading(
+    /// Applies what an event says about the leader and the voters. Leadership begins and ends only here.
+    pub(super) fn update_leadership(
         &mut self,
-        epoch: Epoch,
-        image: Image,
+        event: &ControllerEvent,
         now: StepTime,
         effects: &mut StepEffects,
     ) {
+        let ControllerEvent::Quorum(event) = event else { return };
+        match event {
+            QuorumEvent::Leading { epoch, image } => {
+                self.on_leading(*epoch, image.clone(), now, effects)
+            }
+            QuorumEvent::Following { epoch, leader } => self.on_following(*epoch, *leader, effects),
+            QuorumEvent::Barrier { epoch, image: Some(image) }
+                if is_migrated(image)
+                    && self.leader.as_ref().is_some_and(|leader| leader.awaits_barrier(*epoch)) =>
+            {
+                self.drop_leader_state(effects);
+                self.stop_after_migration();
+            }
+            QuorumEvent::Voters(voters) => self.node.quorum.voters = Arc::new(voters.clone()),
+            QuorumEvent::Barrier { .. }
+            | QuorumEvent::Outcome { .. }
+            | QuorumEvent::OutOfContact { .. } => {}
+        }
+    }
+
+    fn on_leading(&mut self, epoch: Epoch, image: Image, now: StepTime, effects: &mut StepEffects) {
         self.drop_leader_state(effects);
-        if image.features().handed_over_by().is_some() {
+        if is_migrated(&image) {
             return self.stop_after_migration();
         }
         operator_log::log_leading(epoch, image.last_time().saturating_sub(now.millis));
@@ -51,24 +74,52 @@ impl QuorumController {
             tasks_paused_until: now.ticks,
             refusal_log: RefusalLog::default(),
         });
-        self.begin_term(now, effects);
     }
 
-    /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
-    pub(super) fn begin_term(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &mut self.leader else { return };
-        leader.schedule.restart_demotions(&leader.ahead, now.ticks);
-        if leader.ahead.last_epoch() == leader.epoch {
-            self.write_voters(now, effects);
-        } else {
-            self.propose_leader_change(now, effects);
+    fn on_following(&mut self, epoch: Epoch, leader: Option<BrokerId>, effects: &mut StepEffects) {
+        self.drop_leader_state(effects);
+        if leader != Some(self.node.settings.node_id) {
+            operator_log::log_following(epoch, leader);
         }
-        self.propose_bootstrap(now, effects);
+        self.node.quorum.epoch = epoch;
+        self.node.quorum.leader = leader;
+        self.node.quorum.active = false;
+    }
+
+    /// Discards `ahead` and all waiting requests. Their proposals may still be committed.
+    fn drop_leader_state(&mut self, effects: &mut StepEffects) {
+        let Some(mut leader) = self.leader.take() else {
+            return;
+        };
+        for waiting in leader.take_waiting() {
+            effects.refuse(waiting, refusal::outcome_unknown());
+        }
+    }
+
+    /// Stops deciding, because the new Kafka controllers have taken over.
+    fn stop_after_migration(&mut self) {
+        tracing::warn!(
+            "controllers migrated to Kafka: this node only redirects brokers and can be stopped"
+        );
+        self.node.quorum.leader = None;
+        self.node.quorum.active = false;
+    }
+}
+
+impl ActiveController<'_> {
+    /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
+    pub(super) fn begin_term(&mut self) {
+        self.leader.schedule.restart_demotions(&self.leader.ahead, self.now.ticks);
+        if self.leader.ahead.last_epoch() == self.leader.epoch {
+            self.write_voters();
+        } else {
+            self.propose_leader_change();
+        }
+        self.propose_bootstrap();
     }
 
     /// Proposes the first batch of a term: LeaderChange, and the voter set if the log does not have it yet.
-    pub(super) fn propose_leader_change(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &self.leader else { return };
+    fn propose_leader_change(&mut self) {
         let voters = self.node.quorum.voters.as_ref();
         let mut records = vec![ControlRecord::LeaderChange {
             leader: self.node.settings.node_id,
@@ -76,13 +127,14 @@ impl QuorumController {
             // openraft does not tell which voters granted their vote, so the record names all of them.
             granting_voters: voters.iter().map(|voter| voter.id).collect(),
         }];
-        records.extend(self.unwritten_voters(&leader.ahead));
-        self.propose_control(&records, now, effects);
+        records.extend(self.unwritten_voters());
+        self.propose_control(&records);
     }
 
     /// The voter records that the log lacks. Brokers find the controllers' addresses only through them.
-    pub(super) fn unwritten_voters(&self, image: &Image) -> Vec<ControlRecord> {
-        let (features, voters) = (image.features(), &self.node.quorum.voters);
+    fn unwritten_voters(&self) -> Vec<ControlRecord> {
+        let features = self.leader.ahead.features();
+        let voters = &self.node.quorum.voters;
         let is_written = features.kraft_version() >= 1 && features.voters() == voters;
         if is_written || voters.is_empty() {
             return Vec::new();
@@ -95,117 +147,68 @@ impl QuorumController {
     pub(super) fn propose_migration_to_kafka(
         &mut self,
         new_controllers: Vec<Voter>,
-        now: StepTime,
-        effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
         let mut old_voters = self.node.quorum.voters.to_vec();
         old_voters.sort_by_key(|voter| voter.id != self.node.settings.node_id);
         let records =
             [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)];
-        self.propose_control(&records, now, effects);
-        let is_proposed =
-            self.ahead().is_some_and(|image| image.features().handed_over_by().is_some());
-        self.begin_resync(now);
+        self.propose_control(&records);
+        let is_proposed = is_migrated(&self.leader.ahead);
+        self.begin_resync();
         if is_proposed { Ok(()) } else { Err(refusal::internal()) }
     }
 
-    /// Stops deciding, because the new Kafka controllers have taken over.
-    pub(super) fn stop_after_migration(&mut self) {
-        tracing::warn!(
-            "controllers migrated to Kafka: this node only redirects brokers and can be stopped"
-        );
-        self.node.quorum.leader = None;
-        self.node.quorum.active = false;
-    }
-
     /// Proposes control records. They never share a batch with other records.
-    pub(super) fn propose_control(
-        &mut self,
-        records: &[ControlRecord],
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        self.submit_batch(now, effects);
-        let Some(leader) = self.leader.as_mut().filter(|leader| leader.pending_resync.is_none())
-        else {
+    fn propose_control(&mut self, records: &[ControlRecord]) {
+        self.submit_batch();
+        if self.leader.is_resyncing() {
             return;
-        };
-        match batch_accumulator::control(&mut leader.ahead, leader.epoch, now.millis, records) {
+        }
+        match batch_accumulator::control(
+            &mut self.leader.ahead,
+            self.leader.epoch,
+            self.now.millis,
+            records,
+        ) {
             Ok(accumulated) => {
                 self.push_deferred_responses();
-                self.submit(accumulated, now, effects);
+                self.submit(accumulated);
             }
             Err(Rejected::Unencodable(error)) => {
                 tracing::error!(%error, "a control batch could not be written");
             }
-            Err(Rejected::BatchAborted(error)) => self.abort_batch(false, &error, now, effects),
+            Err(Rejected::BatchAborted(error)) => self.abort_batch(false, &error),
         }
     }
 
     /// Proposes the first records of a log without metadata.version, and aborts a metadata transaction that a
     /// failed leader left open (`ActivationRecordsGenerator`, 4.3.1).
-    pub(super) fn propose_bootstrap(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &self.leader else { return };
+    fn propose_bootstrap(&mut self) {
         let records = activation_records::activation(
-            &leader.ahead,
-            &self.bootstrap_records,
+            &self.leader.ahead,
+            &self.node.bootstrap_records,
             &self.node.settings,
         );
         if records.is_empty() {
             return;
         }
-        if let Err(refusal) = self.propose(
-            &records,
-            &[],
-            &RecordOrigin::background_task(BackgroundTask::Term),
-            now,
-            effects,
-        ) {
+        if let Err(refusal) =
+            self.propose(&records, &[], &RecordOrigin::background_task(BackgroundTask::Term))
+        {
             tracing::error!(%refusal, "the bootstrap records could not be written");
         }
     }
 
-    pub(super) fn on_voters(
-        &mut self,
-        voters: Vec<Voter>,
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        self.node.quorum.voters = Arc::new(voters);
-        self.write_voters(now, effects);
-    }
-
     /// Writes the committed voter set to the log if it changed.
-    pub(super) fn write_voters(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &self.leader else { return };
-        let records = self.unwritten_voters(&leader.ahead);
-        if leader.pending_resync.is_none() && !records.is_empty() {
-            self.propose_control(&records, now, effects);
+    pub(super) fn write_voters(&mut self) {
+        let records = self.unwritten_voters();
+        if !self.leader.is_resyncing() && !records.is_empty() {
+            self.propose_control(&records);
         }
     }
+}
 
-    pub(super) fn on_following(
-        &mut self,
-        epoch: Epoch,
-        leader: Option<BrokerId>,
-        effects: &mut StepEffects,
-    ) {
-        self.drop_leader_state(effects);
-        if leader != Some(self.node.settings.node_id) {
-            operator_log::log_following(epoch, leader);
-        }
-        self.node.quorum.epoch = epoch;
-        self.node.quorum.leader = leader;
-        self.node.quorum.active = false;
-    }
-
-    /// Discards `ahead` and all waiting requests. Their proposals may still be committed.
-    pub(super) fn drop_leader_state(&mut self, effects: &mut StepEffects) {
-        let Some(mut leader) = self.leader.take() else {
-            return;
-        };
-        for waiting in leader.take_waiting() {
-            effects.refuse(waiting, refusal::outcome_unknown());
-        }
-    }
+/// Whether Kafka's controllers have taken over in this image.
+fn is_migrated(image: &Image) -> bool {
+    image.features().handed_over_by().is_some()
 }

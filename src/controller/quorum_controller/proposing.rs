@@ -1,6 +1,6 @@
 //! Adds decisions to the batch of the step, and proposes it.
 
-use super::{QuorumController, StepEffects, StepTime};
+use super::ActiveController;
 use crate::controller::batch_accumulator::{AccumulatedBatch, BatchAccumulator, Rejected};
 use crate::controller::{Proposal, RecordOrigin, operator_log};
 use crate::ids::BrokerId;
@@ -8,36 +8,34 @@ use crate::records::Record;
 use crate::refusal::{self, Refusal};
 use crate::rules::maintenance::demotions::is_demotion_record;
 
-impl QuorumController {
+impl ActiveController<'_> {
     /// Adds these records to the batch of this step and applies them to `ahead`.
     pub(super) fn propose(
         &mut self,
         records: &[Record],
         sessionless: &[BrokerId],
         origin: &RecordOrigin,
-        now: StepTime,
-        effects: &mut StepEffects,
     ) -> Result<(), Refusal> {
-        let Some(leader) = self.leader.as_mut().filter(|leader| leader.pending_resync.is_none())
-        else {
+        if self.leader.is_resyncing() {
             return Err(refusal::not_controller(None));
-        };
-        let mut elections = effects.elections;
-        records.iter().for_each(|record| elections.count(&leader.ahead, record));
-        let open_batch = leader.batch.take();
-        let mut batch = open_batch
-            .unwrap_or_else(|| BatchAccumulator::begin(&leader.ahead, leader.epoch, now.millis));
+        }
+        let mut elections = self.effects.elections;
+        records.iter().for_each(|record| elections.count(&self.leader.ahead, record));
+        let open_batch = self.leader.batch.take();
+        let mut batch = open_batch.unwrap_or_else(|| {
+            BatchAccumulator::begin(&self.leader.ahead, self.leader.epoch, self.now.millis)
+        });
         let is_first = batch.is_empty();
-        match batch.add(records, sessionless, origin, &mut leader.ahead) {
+        match batch.add(records, sessionless, origin, &mut self.leader.ahead) {
             Ok(()) => {
                 operator_log::log_broker_changes(records, origin.source);
-                records.iter().for_each(|record| effects.fences.count(record, origin.source));
+                records.iter().for_each(|record| self.effects.fences.count(record, origin.source));
                 operator_log::warn_outdated_passwords(records, &self.node.settings);
                 if records.iter().any(is_demotion_record) {
-                    leader.schedule.restart_demotions(&leader.ahead, now.ticks);
+                    self.leader.schedule.restart_demotions(&self.leader.ahead, self.now.ticks);
                 }
                 if records.iter().any(is_unfence_record) {
-                    leader.schedule.note_unfenced(now.ticks);
+                    self.leader.schedule.note_unfenced(self.now.ticks);
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
@@ -45,83 +43,69 @@ impl QuorumController {
             }
             Err(Rejected::Unencodable(_)) => {
                 // The decision may fit into a batch of its own.
-                leader.batch = Some(batch);
-                self.submit_batch(now, effects);
-                return self.propose(records, sessionless, origin, now, effects);
+                self.leader.batch = Some(batch);
+                self.submit_batch();
+                return self.propose(records, sessionless, origin);
             }
             Err(Rejected::BatchAborted(error)) => {
-                self.abort_batch(!is_first, &error, now, effects);
+                self.abort_batch(!is_first, &error);
                 return Err(refusal::internal());
             }
         }
         let is_complete = batch.is_complete();
-        leader.batch = Some(batch);
+        self.leader.batch = Some(batch);
         if is_first {
             self.push_deferred_responses();
         }
-        effects.elections = elections;
+        self.effects.elections = elections;
         if is_complete {
-            self.submit_batch(now, effects);
+            self.submit_batch();
         }
         Ok(())
     }
 
     /// Proposes the batch of this step.
-    pub(super) fn submit_batch(&mut self, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &mut self.leader else { return };
-        let Some(batch) = leader.batch.take() else {
+    pub(super) fn submit_batch(&mut self) {
+        let Some(batch) = self.leader.batch.take() else {
             return;
         };
         match batch.finish() {
-            Ok(accumulated) => self.submit(accumulated, now, effects),
-            Err(error) => self.abort_batch(true, &error, now, effects),
+            Ok(accumulated) => self.submit(accumulated),
+            Err(error) => self.abort_batch(true, &error),
         }
     }
 
     /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `deferred`.
-    pub(super) fn submit(
-        &mut self,
-        accumulated: AccumulatedBatch,
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        let Some(leader) = &mut self.leader else { return };
-        let Some(deferred) = leader.deferred.back_mut() else {
+    pub(super) fn submit(&mut self, accumulated: AccumulatedBatch) {
+        let Some(deferred) = self.leader.deferred.back_mut() else {
             return;
         };
-        deferred.end_offset = leader.ahead.end_offset();
-        leader.schedule.note_write(now.ticks);
-        effects.proposals.push(Proposal {
+        deferred.end_offset = self.leader.ahead.end_offset();
+        self.leader.schedule.note_write(self.now.ticks);
+        self.effects.proposals.push(Proposal {
             ticket: deferred.ticket,
-            epoch: leader.epoch,
-            run: leader.run,
+            epoch: self.leader.epoch,
+            run: self.leader.run,
             batch: accumulated.batch,
             sessionless: accumulated.sessionless,
             origins: accumulated.origins,
-            after: leader.ahead.clone(),
+            after: self.leader.ahead.clone(),
         });
     }
 
     /// Discards the batch after a decision was encoded that cannot be decoded or applied, which is a bug.
     /// `ahead` then holds a state that will never exist. All requests with records in the batch
     /// (`has_responses`) fail.
-    pub(super) fn abort_batch(
-        &mut self,
-        has_responses: bool,
-        error: &str,
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        let Some(leader) = &mut self.leader else { return };
+    pub(super) fn abort_batch(&mut self, has_responses: bool, error: &str) {
         tracing::error!(%error, "a request produced records that cannot be applied; they are dropped");
-        if has_responses && let Some(deferred) = leader.deferred.pop_back() {
+        if has_responses && let Some(deferred) = self.leader.deferred.pop_back() {
             // It was not proposed, so its ticket can be used again.
-            self.next_ticket = deferred.ticket;
+            self.node.next_ticket = deferred.ticket;
             for (waiting, _) in deferred.responses {
-                effects.refuse(waiting, refusal::internal());
+                self.effects.refuse(waiting, refusal::internal());
             }
         }
-        self.begin_resync(now);
+        self.begin_resync();
     }
 }
 

@@ -4,73 +4,59 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::deferred_answers::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
-use super::{LeaderState, QueuedRequest, QuorumController, StepEffects, StepTime};
+use super::{ActiveController, QueuedRequest};
 use crate::controller::{ChangeSource, RecordOrigin};
 use crate::records::NoOpRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, SoftStateChange};
 
-impl QuorumController {
-    pub(super) fn on_request(
-        &mut self,
-        queued: QueuedRequest,
-        now: StepTime,
-        effects: &mut StepEffects,
-    ) {
-        let leader = match self.leader_state_for(&queued, now) {
-            Ok(leader) => leader,
-            Err(refusal) => return effects.refuse(queued.into(), refusal),
-        };
+impl ActiveController<'_> {
+    pub(super) fn on_request(&mut self, queued: QueuedRequest) {
+        if let Err(refusal) = self.check_can_decide(&queued) {
+            return self.effects.refuse(queued.into(), refusal);
+        }
         match queued.request.broker() {
-            Some(broker) if leader.soft_state.is_busy(broker) => {
-                if let Some(queued) = leader.operations.hold_request(broker, queued) {
-                    effects.refuse(queued.into(), refusal::overloaded());
+            Some(broker) if self.leader.soft_state.is_busy(broker) => {
+                if let Some(queued) = self.leader.operations.hold_request(broker, queued) {
+                    self.effects.refuse(queued.into(), refusal::overloaded());
                 }
             }
-            _ => self.decide(queued, now, effects),
+            _ => self.decide(queued),
         }
     }
 
-    /// The leader's state, if this node can decide the request now and the client still waits for it.
-    fn leader_state_for(
-        &mut self,
-        queued: &QueuedRequest,
-        now: StepTime,
-    ) -> Result<&mut LeaderState, Refusal> {
-        let Some(leader) = &mut self.leader else {
-            return Err(refusal::not_controller(self.node.quorum.leader));
-        };
-        if leader.pending_resync.is_some() {
+    /// Refuses a request during a resync, and one for which the client no longer waits.
+    fn check_can_decide(&self, queued: &QueuedRequest) -> Result<(), Refusal> {
+        if self.leader.is_resyncing() {
             return Err(refusal::not_controller(None));
         }
         match queued.request.timeout_ms() {
             Some(ms)
-                if queued.arrived.plus_ms(i64::from(ms)) <= now.ticks
+                if queued.arrived.plus_ms(i64::from(ms)) <= self.now.ticks
                     && queued.request.can_be_late() =>
             {
                 Err(refusal::timed_out())
             }
-            _ => Ok(leader),
+            _ => Ok(()),
         }
     }
 
-    fn decide(&mut self, queued: QueuedRequest, now: StepTime, effects: &mut StepEffects) {
-        let Some(leader) = &mut self.leader else { return };
-        let ctx = self.node.ctx(leader, &queued.caller, queued.version, now);
+    fn decide(&mut self, queued: QueuedRequest) {
+        let ctx = self.ctx(&queued.caller, queued.version);
         let Some(result) = catch_panic(queued.source, || queued.request.decide(&ctx)) else {
-            return effects.refuse(queued.into(), refusal::internal());
+            return self.effects.refuse(queued.into(), refusal::internal());
         };
         if let (Some(broker), ChangeSource::Kafka(api)) = (queued.request.broker(), queued.source) {
             match &result {
-                Ok(_) => leader.refusal_log.forget(broker, api as i16),
+                Ok(_) => self.leader.refusal_log.forget(broker, api as i16),
                 Err(refusal) => {
                     let requester = format_args!("broker {} at {}", broker.0, queued.caller.host);
-                    leader.refusal_log.note(broker, api as i16, requester, refusal);
+                    self.leader.refusal_log.note(broker, api as i16, requester, refusal);
                 }
             }
         }
         match result {
-            Err(refusal) => self.defer(queued.into(), Err(refusal), effects),
+            Err(refusal) => self.defer(queued.into(), Err(refusal)),
             Ok(decision) => {
                 let origin = RecordOrigin {
                     principal: queued.caller.principal.clone(),
@@ -80,7 +66,7 @@ impl QuorumController {
                 };
                 let waiting = WaitingRequest { request: queued.request, reply: queued.reply };
                 let decision = decision.map(|response| Some((waiting, Ok(response))));
-                self.propose_decision(decision, origin, now, effects);
+                self.propose_decision(decision, origin);
             }
         }
     }
@@ -91,8 +77,6 @@ impl QuorumController {
         &mut self,
         decision: Decision<Option<(WaitingRequest, DecisionResult)>>,
         origin: RecordOrigin,
-        now: StepTime,
-        effects: &mut StepEffects,
     ) -> bool {
         let Decision {
             mut records,
@@ -108,48 +92,45 @@ impl QuorumController {
             records.push(NoOpRecord {}.into());
         }
         if !records.is_empty()
-            && let Err(refusal) = self.propose(&records, &sessionless, &origin, now, effects)
+            && let Err(refusal) = self.propose(&records, &sessionless, &origin)
         {
             // The decision failed, so its changes of soft state are dropped too.
             if let Some((waiting, _)) = response {
-                effects.refuse(waiting, refusal);
+                self.effects.refuse(waiting, refusal);
             }
             return false;
         }
-        let Some(leader) = &mut self.leader else {
-            return false;
-        };
         for change in soft_state_changes {
             match &change {
                 SoftStateChange::Mutations { owner, bucket } => {
-                    effects.mutations.push((owner.clone(), *bucket));
+                    self.effects.mutations.push((owner.clone(), *bucket));
                 }
                 SoftStateChange::DivergedBrokerAdmitted { broker, directory_id } => {
-                    effects.admitted_brokers.push((*broker, *directory_id));
+                    self.effects.admitted_brokers.push((*broker, *directory_id));
                 }
                 SoftStateChange::PolicyViolated(violations) => {
                     let violations =
                         violations.iter().map(|violation| (origin.clone(), violation.clone()));
-                    effects.policy_violations.extend(violations);
+                    self.effects.policy_violations.extend(violations);
                 }
                 _ => {}
             }
-            leader.soft_state.apply(change);
+            self.leader.soft_state.apply(change);
         }
         if let Some(plan) = plan {
             // The response is sent with the last slice.
-            leader.operations.push(MultiBatchOperation::new(plan, origin, response.take()));
+            self.leader.operations.push(MultiBatchOperation::new(plan, origin, response.take()));
         }
         if !new_controllers.is_empty()
-            && let Err(refusal) = self.propose_migration_to_kafka(new_controllers, now, effects)
+            && let Err(refusal) = self.propose_migration_to_kafka(new_controllers)
         {
             if let Some((waiting, _)) = response {
-                effects.refuse(waiting, refusal);
+                self.effects.refuse(waiting, refusal);
             }
             return false;
         }
         if let Some((waiting, result)) = response {
-            self.defer(waiting, result, effects);
+            self.defer(waiting, result);
         }
         true
     }
