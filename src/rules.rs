@@ -63,7 +63,7 @@ use crate::records::Record;
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
 
-pub use caller::Caller;
+pub use caller::{Caller, CallerKind};
 pub use leader_soft_state::{BrokerFetch, DisconnectedBroker, LeaderSoftState, SoftStateChange};
 
 /// Most records that one request may write, Kafka's `MAX_RECORDS_PER_USER_OP`.

@@ -11,7 +11,7 @@ use crate::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
 };
 use crate::quorum;
-use crate::rules::Caller;
+use crate::rules::{Caller, CallerKind};
 use crate::sockets::host_name;
 
 /// The servers are asked so many times while they answer that they do not lead, which outlasts an election.
@@ -37,8 +37,7 @@ pub(crate) async fn send_to_leader(
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
     // Only leaders of older releases read this caller. Newer ones use the user of the connection.
-    let listener = Caller::HTTP.to_owned();
-    let caller = Caller { host: host_name().to_owned(), listener, ..Caller::internal() };
+    let caller = Caller::new(CallerKind::TrustedClient, host_name());
     let request = put_change(cluster_id, &caller, change)?;
     let security = &controllers.security;
     let mut last_error = anyhow!("no controller address was given");

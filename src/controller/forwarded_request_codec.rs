@@ -28,7 +28,7 @@ use crate::api::{ApiResult, EncodedResponse};
 use crate::ids::{ApiKey, Offset};
 use crate::metrics::CloseReason;
 use crate::refusal::{self, Refusal};
-use crate::rules::Caller;
+use crate::rules::{Caller, CallerKind};
 use crate::text_normalization;
 
 #[doc(hidden)]
@@ -92,8 +92,8 @@ pub(super) fn take_change(
         return Some(Err(refusal::unsupported_version(UNKNOWN_REQUEST)));
     };
     let ForwardedChange { principal, host, is_judged, change, .. } = forwarded;
-    let listener = if is_judged { Caller::WEB } else { Caller::HTTP }.to_owned();
-    let caller = Caller { principal: principal.into(), host, listener, ..Caller::internal() };
+    let kind = if is_judged { CallerKind::HttpClient } else { CallerKind::TrustedClient };
+    let caller = Caller { principal: principal.into(), ..Caller::new(kind, host) };
     text_normalization::is_same(&forwarded.cluster_id, cluster_id).then_some(Ok((change, caller)))
 }
 
@@ -165,14 +165,13 @@ pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, Clos
     let token_listener = listener.strip_suffix(TOKEN_SUFFIX);
     let auth_listener = token_listener.or_else(|| listener.strip_suffix(AUTHENTICATED_SUFFIX));
     let auth_listener = auth_listener.or_else(|| listener.strip_suffix(CONTROLLER_SUFFIX));
+    let kind = CallerKind::decode(auth_listener.unwrap_or(&listener));
     let caller = Caller {
         principal: principal.ok_or(CloseReason::Peer)?.into(),
-        host: host.ok_or(CloseReason::Peer)?,
-        listener: auth_listener.unwrap_or(&listener).to_owned(),
         authenticated: auth_listener.is_some(),
         token_authenticated: token_listener.is_some(),
         client_id: client_id.map(Into::into),
-        ..Caller::internal()
+        ..Caller::new(kind, host.ok_or(CloseReason::Peer)?)
     };
     let api = body.try_get_i16().map_err(|_| CloseReason::Peer)?;
     let version = body.try_get_i16().map_err(|_| CloseReason::Peer)?;
@@ -218,12 +217,10 @@ mod tests {
         {
             let caller = Caller {
                 principal: "User:alice".into(),
-                host: "::1".to_owned(),
-                listener: "SASL_SSL".to_owned(),
                 client_id,
                 authenticated,
                 token_authenticated,
-                ..Caller::internal()
+                ..Caller::new(CallerKind::KafkaClient("SASL_SSL"), "::1")
             };
             let body = Bytes::from_static(b"body");
             let call = KafkaRequest {

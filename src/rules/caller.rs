@@ -1,7 +1,55 @@
 //! The sender of a request, and whether it is trusted.
+//!
+//! [`CallerKind`] decides about trust. It is stored as the listener name, because followers of all releases
+//! forward it in that form. Only [`CallerKind`] converts between the two.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+
+/// How a request has reached this node, which decides whether ACLs apply to it. It has no default, so that no
+/// caller is trusted by omission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallerKind<'a> {
+    /// The node's own work.
+    Node,
+    /// A client that needs no authorization: plain HTTP on loopback without credentials, or a command whose
+    /// user may act as a controller.
+    TrustedClient,
+    /// An HTTP client to which ACLs apply, also an anonymous one.
+    HttpClient,
+    /// A client of the Kafka listener with this name.
+    KafkaClient(&'a str),
+}
+
+impl<'a> CallerKind<'a> {
+    /// Whether such a caller needs no authorization.
+    pub fn is_trusted(self) -> bool {
+        match self {
+            Self::Node | Self::TrustedClient => true,
+            Self::HttpClient | Self::KafkaClient(_) => false,
+        }
+    }
+
+    /// Decodes a value of [`Caller::listener`]. Not for names from a configuration or from a client.
+    pub(crate) fn decode(listener: &'a str) -> Self {
+        match listener {
+            Caller::NODE => Self::Node,
+            Caller::HTTP => Self::TrustedClient,
+            Caller::WEB => Self::HttpClient,
+            name => Self::KafkaClient(name),
+        }
+    }
+
+    fn encode(self) -> String {
+        match self {
+            Self::Node => Caller::NODE.to_owned(),
+            Self::TrustedClient => Caller::HTTP.to_owned(),
+            Self::HttpClient => Caller::WEB.to_owned(),
+            // The other names are in lower case, so no Kafka listener can have one of them.
+            Self::KafkaClient(name) => name.to_ascii_uppercase(),
+        }
+    }
+}
 
 /// The sender of a request. Every decision has one.
 #[derive(Clone, Debug)]
@@ -10,8 +58,8 @@ pub struct Caller {
     pub principal: Arc<str>,
     /// The address of the client; in an Envelope, that of the embedded client.
     pub host: String,
-    /// The name of the listener in upper case, as all of Kafka's are, or [`Caller::HTTP`], [`Caller::WEB`] or
-    /// [`Caller::NODE`]. A follower forwards it with the request.
+    /// The encoded [`CallerKind`]: the name of a Kafka listener in upper case, or [`Caller::HTTP`],
+    /// [`Caller::WEB`] or [`Caller::NODE`]. A follower forwards it with the request.
     pub listener: String,
     /// The client id of the request header.
     pub client_id: Option<Arc<str>>,
@@ -28,30 +76,93 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The listener name for HTTP without authentication. Its callers are trusted.
+    /// The listener name of [`CallerKind::TrustedClient`].
     pub const HTTP: &str = "http";
-    /// The listener name for HTTP with authorization by principal, including anonymous callers.
+    /// The listener name of [`CallerKind::HttpClient`].
     pub const WEB: &str = "web";
-    /// The listener name for the node's own work.
+    /// The listener name of [`CallerKind::Node`].
     pub const NODE: &str = "node";
 
-    /// Whether this caller needs no authorization.
-    pub fn is_trusted(&self) -> bool {
-        [Self::HTTP, Self::NODE].contains(&&*self.listener)
-    }
-
-    /// The node itself, for background work and tests. With another listener name, it is an unauthenticated
-    /// client of that listener.
-    pub fn internal() -> Self {
+    /// A caller at this host that has not authenticated.
+    pub fn new(kind: CallerKind<'_>, host: impl Into<String>) -> Self {
         Self {
             principal: "User:ANONYMOUS".into(),
-            host: "127.0.0.1".to_owned(),
-            listener: Self::NODE.to_owned(),
+            host: host.into(),
+            listener: kind.encode(),
             client_id: None,
             local_addr: None,
             forwarded: false,
             authenticated: false,
             token_authenticated: false,
+        }
+    }
+
+    /// The node itself, for background work. It is trusted, so clients are made with [`Caller::new`].
+    pub fn internal() -> Self {
+        Self::new(CallerKind::Node, "127.0.0.1")
+    }
+
+    /// The same principal and host, with the trust of another kind.
+    pub fn with_kind(self, kind: CallerKind<'_>) -> Self {
+        Self { listener: kind.encode(), ..self }
+    }
+
+    /// How the request has reached this node, or the follower that forwarded it.
+    pub fn kind(&self) -> CallerKind<'_> {
+        CallerKind::decode(&self.listener)
+    }
+
+    /// Whether this caller needs no authorization.
+    pub fn is_trusted(&self) -> bool {
+        self.kind().is_trusted()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::listeners::parse_listeners;
+
+    /// The name in every combination of upper and lower case.
+    fn spellings(name: &str) -> impl Iterator<Item = String> {
+        (0..1_u32 << name.len()).map(move |upper| {
+            let spell = |(index, c): (usize, char)| {
+                if upper >> index & 1 == 1 { c.to_ascii_uppercase() } else { c }
+            };
+            name.char_indices().map(spell).collect()
+        })
+    }
+
+    #[test]
+    fn no_configured_listener_is_trusted() {
+        let reserved = [Caller::HTTP, Caller::WEB, Caller::NODE].into_iter().flat_map(spellings);
+        let others = ["CONTROLLER", "http proven", "node token", "nöde"].map(str::to_owned);
+        for name in reserved.chain(others) {
+            let configured = parse_listeners(&format!("{name}://:9093")).unwrap().remove(0).name;
+            assert_eq!(CallerKind::decode(&configured), CallerKind::KafkaClient(&configured));
+            let caller = Caller::new(CallerKind::KafkaClient(&configured), "127.0.0.1");
+            assert_eq!(caller.listener, configured);
+            assert!(!caller.is_trusted(), "{name}");
+            // Trust does not depend on the conversion to upper case in the settings.
+            assert!(
+                !Caller::new(CallerKind::KafkaClient(&name), "127.0.0.1").is_trusted(),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn kinds_have_the_listener_names_of_older_releases() {
+        for (kind, listener, is_trusted) in [
+            (CallerKind::Node, "node", true),
+            (CallerKind::TrustedClient, "http", true),
+            (CallerKind::HttpClient, "web", false),
+            (CallerKind::KafkaClient("SASL_SSL"), "SASL_SSL", false),
+        ] {
+            let caller = Caller::new(kind, "::1");
+            assert_eq!(caller.listener, listener);
+            assert_eq!(caller.kind(), kind);
+            assert_eq!(caller.is_trusted(), is_trusted);
         }
     }
 }

@@ -33,8 +33,8 @@ use crate::controller::read_context;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID};
 use crate::locks::lock;
 use crate::metrics::CloseReason;
-use crate::rules::Caller;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::{Caller, CallerKind};
 use crate::sasl::LoginRole;
 use crate::time_and_random::Ticks;
 
@@ -118,7 +118,7 @@ impl ControllerAccess {
                 && RequestAuthorizer::of(&view, ApiKey::Envelope)
                     .may_also(AclOperation::ClusterAction, AclResource::Cluster)
         };
-        Ok(if is_trusted { Caller { listener: Caller::HTTP.to_owned(), ..caller } } else { caller })
+        Ok(if is_trusted { caller.with_kind(CallerKind::TrustedClient) } else { caller })
     }
 
     /// [`Origin::Voter`] if the client may send the requests of controllers without an ACL.

@@ -21,7 +21,7 @@ use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::locks::lock;
-use crate::rules::{Caller, topic_names};
+use crate::rules::{Caller, CallerKind, topic_names};
 
 use super::context::{WireContext, view};
 
@@ -95,12 +95,11 @@ fn create_topics_request(
     let request = request.with_timeout_ms(WAIT_TIMEOUT.as_millis() as i32);
     let mut body = BytesMut::new();
     request.encode(&mut body, version).ok()?;
-    let caller = match request.topics.iter().all(|topic| topic_names::is_internal(&topic.name)) {
-        true => {
-            let listener = Caller::NODE.to_owned();
-            Arc::new(Caller { listener, ..call.caller.as_ref().clone() })
-        }
-        false => Arc::clone(&call.caller),
+    let are_internal = request.topics.iter().all(|topic| topic_names::is_internal(&topic.name));
+    let caller = if are_internal {
+        Arc::new(Caller::clone(&call.caller).with_kind(CallerKind::Node))
+    } else {
+        Arc::clone(&call.caller)
     };
     Some((
         request,

@@ -10,7 +10,7 @@ use crate::api::{AnyResponse as _, message_schemas};
 use crate::controller::kafka_request::KafkaRequest;
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
-use crate::rules::Caller;
+use crate::rules::{Caller, CallerKind};
 use crate::sasl::{PreAuthHandler, SaslSharedState};
 use crate::time_and_random::secure_random_bytes;
 
@@ -47,7 +47,8 @@ impl PreAuthHandler for PreAuthApis {
             api,
             version: header.version,
             body,
-            caller: Arc::new(Caller::internal()),
+            // The response is the same on all listeners and for all hosts.
+            caller: Arc::new(Caller::new(CallerKind::KafkaClient(""), "")),
         };
         read.answer(&view(&self.0, &published, &call)).append_to(&mut out, header.version).ok()?;
         Some(out.freeze())

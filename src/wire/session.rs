@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::rules::Caller;
+use crate::rules::{Caller, CallerKind};
 use crate::sasl::{AuthenticatedPrincipal, LoginRole};
 use crate::time_and_random::Ticks;
 
@@ -47,10 +47,8 @@ impl ClientSession {
     ) -> Self {
         let address = peer.ip().to_canonical();
         let caller = Caller {
-            host: address.to_string(),
-            listener: listener.to_owned(),
             local_addr: Some(local),
-            ..Caller::internal()
+            ..Caller::new(CallerKind::KafkaClient(listener), address.to_string())
         };
         let caller = Arc::new(caller);
         Self {

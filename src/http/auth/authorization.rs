@@ -19,7 +19,7 @@ use crate::http::response::{HttpError, MissingPermission};
 use crate::ids::ApiKey;
 use crate::metrics::LoginFailure;
 use crate::rules::authorize::{AclOperation, AclResource};
-use crate::rules::{Caller, ReadContext};
+use crate::rules::{Caller, CallerKind, ReadContext};
 use crate::settings::listeners::HttpListener;
 use crate::settings::{ANONYMOUS, Settings};
 
@@ -154,17 +154,12 @@ impl HttpCaller {
 
 /// A caller without a login that may do everything.
 pub(crate) fn trusted_caller(host: &str) -> Caller {
-    Caller { listener: Caller::HTTP.to_owned(), ..named_caller(ANONYMOUS, host) }
+    Caller::new(CallerKind::TrustedClient, host)
 }
 
 /// A caller to which ACLs apply.
 pub(crate) fn named_caller(principal: &str, host: &str) -> Caller {
-    Caller {
-        principal: principal.into(),
-        host: host.to_owned(),
-        listener: Caller::WEB.to_owned(),
-        ..Caller::internal()
-    }
+    Caller { principal: principal.into(), ..Caller::new(CallerKind::HttpClient, host) }
 }
 
 /// Runs before the handler of a route.

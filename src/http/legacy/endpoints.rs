@@ -30,7 +30,7 @@ use crate::ids::{ApiKey, SECURITY_PROTOCOLS as PROTOCOLS, Uuid, parse_base64};
 use crate::image::Image;
 use crate::refusal;
 use crate::rules::authorize::{AclOperation, AclResource};
-use crate::rules::{Caller, client_endpoints};
+use crate::rules::{Caller, CallerKind, client_endpoints};
 use crate::sockets;
 
 pub(crate) const REGISTER_BROKER: &str = r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields":
@@ -79,7 +79,7 @@ pub(crate) struct NodeInfo {
 pub(crate) async fn node_info(State(context): State<HttpContext>) -> JsonReply<NodeInfo> {
     let state = context.published_for_users();
     let quorum = &state.quorum;
-    let caller = Caller { listener: String::new(), ..Caller::internal() };
+    let caller = Caller::internal().with_kind(CallerKind::KafkaClient(""));
     let view = view(&state, &context.settings, &caller, 0);
     let (ip, port) = client_endpoints::own_address(&view).unwrap_or_else(|| {
         let bound = context.settings.controller_endpoint();
