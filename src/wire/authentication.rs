@@ -44,7 +44,7 @@ pub(super) enum AuthStep {
     /// Nothing until this has come about.
     Wait(Pin<Box<dyn Future<Output = ()> + Send>>),
     /// Close the connection after this time, with this last response.
-    Close(Duration, Option<Bytes>),
+    Close { delay: Duration, final_response: Option<Bytes> },
 }
 
 impl ConnectionAuthenticator {
@@ -144,7 +144,8 @@ impl ConnectionAuthenticator {
                     context.metrics.login_failed(failure.reason);
                     dispatcher.rejections.log_failed_authentication(session, &failure.why);
                     let delay_ms = u64::try_from(failure.after_ms).unwrap_or_default();
-                    return Ok(AuthStep::Close(Duration::from_millis(delay_ms), failure.answer));
+                    let delay = Duration::from_millis(delay_ms);
+                    return Ok(AuthStep::Close { delay, final_response: failure.answer });
                 }
             }
         }

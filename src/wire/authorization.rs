@@ -7,14 +7,37 @@ use std::future::ready;
 use std::sync::Arc;
 
 use super::context::{WireContext, view};
-use crate::api::{self, ApiAccess, ApiResult, SupportedApi};
+use super::outcome::RequestOutcome;
+use crate::api::{self, AnyResponse, ApiAccess, ApiResult, SupportedApi};
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::{AsyncApiHandler, LeaderRouter};
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
+use crate::metrics::CloseReason;
 use crate::refusal::Refusal;
 use crate::rules::authorize::RequestAuthorizer;
+
+/// The result of [`authorize`].
+pub(super) enum Authorization {
+    /// The caller may send the request.
+    Allow,
+    /// It may not, and gets this response.
+    Deny { refusal: Refusal, response: Box<dyn AnyResponse> },
+    /// The connection closes without a response, so that the client tries another controller.
+    Close,
+}
+
+impl Authorization {
+    /// The outcome of the request, unless it is allowed.
+    pub(super) fn rejection(self) -> Option<RequestOutcome> {
+        match self {
+            Self::Allow => None,
+            Self::Deny { refusal, response } => Some(RequestOutcome::Refused(refusal, response)),
+            Self::Close => Some(RequestOutcome::Close(CloseReason::NotNow)),
+        }
+    }
+}
 
 /// A handler with an authorization check before it.
 struct AuthorizedHandler {
@@ -24,24 +47,25 @@ struct AuthorizedHandler {
 
 impl AsyncApiHandler for AuthorizedHandler {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        match denial_response(&self.context, &call) {
-            Some(response) => Box::pin(ready(response)),
-            None => self.handler.serve(call),
+        match authorize(&self.context, &call) {
+            Authorization::Allow => self.handler.serve(call),
+            Authorization::Deny { refusal, response } => {
+                Box::pin(ready(Some(Err((refusal, response)))))
+            }
+            Authorization::Close => Box::pin(ready(None)),
         }
     }
 }
 
-/// Adds authorization checks to the handlers that have none of their own.
+/// Adds an authorization check to the handler of quorum requests. The router also calls that handler, if the
+/// leader does not respond.
 pub(super) fn with_authorization(context: WireContext) -> WireContext {
     if !context.settings.authorizer_is_set {
         return context;
     }
-    let authorized = |handler: &Arc<dyn AsyncApiHandler>| -> Arc<dyn AsyncApiHandler> {
-        Arc::new(AuthorizedHandler { handler: Arc::clone(handler), context: context.clone() })
-    };
-    let leader =
-        LeaderRouter { quorum: authorized(&context.leader.quorum), ..context.leader.clone() };
-    WireContext { feed: authorized(&context.feed), leader, ..context }
+    let handler = Arc::clone(&context.leader.quorum);
+    let quorum = Arc::new(AuthorizedHandler { handler, context: context.clone() });
+    WireContext { leader: LeaderRouter { quorum, ..context.leader }, ..context }
 }
 
 /// Checks whether the caller may send this request, if `is_checked_here` is true for the published state.
@@ -65,30 +89,33 @@ pub(super) fn are_acls_known(context: &WireContext, call: &KafkaRequest) -> bool
         || RequestAuthorizer::of(&view(context, &published, call), call.api).allows_everything()
 }
 
-/// The response to a caller that may not send this request, if it is no write.
-pub(super) fn denial_response(
-    context: &WireContext,
-    call: &KafkaRequest,
-) -> Option<Option<ApiResult>> {
+/// Authorizes a request that is no write. It is called when the earlier requests of the connection are answered,
+/// so a request that waited behind them is checked against the newest ACLs.
+pub(super) fn authorize(context: &WireContext, call: &KafkaRequest) -> Authorization {
     if !context.settings.authorizer_is_set {
-        return None;
+        return Authorization::Allow;
     }
-    let row = api::find(call.api as i16).filter(|row| row.needs != ApiAccess::Nothing)?;
+    let Some(row) = api::find(call.api as i16).filter(|row| row.needs != ApiAccess::Nothing) else {
+        return Authorization::Allow;
+    };
     let published = Arc::clone(&context.published.borrow());
-    let view = view(context, &published, call);
     // Without known ACLs, the caller can neither be allowed nor be denied permanently.
     if !are_acls_known(context, call) {
-        return Some(None);
+        return Authorization::Close;
     }
-    let refusal = row.check(&view).err()?;
+    let Err(refusal) = row.check(&view(context, &published, call)) else {
+        return Authorization::Allow;
+    };
     // A broker ends its process if its Fetch is refused (`KafkaRaftClient`, 4.4.0). A missing line in one
     // controller's file must not do that, so the request gets no response, and the broker tries another
     // controller.
     let is_fetch = matches!(call.api, ApiKey::Fetch | ApiKey::FetchSnapshot);
     let has_brokers = published.image.brokers().len() > 0;
     if is_fetch && has_brokers && context.settings.refuses_all_brokers().is_some() {
-        return Some(None);
+        return Authorization::Close;
     }
-    let response = row.refuse(call.body.clone(), call.version, &refusal);
-    Some(response.map(|response| Err((refusal, response))))
+    match row.refuse(call.body.clone(), call.version, &refusal) {
+        Some(response) => Authorization::Deny { refusal, response },
+        None => Authorization::Close,
+    }
 }

@@ -17,7 +17,6 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::api::SupportedApi;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::fetch;
 use crate::ids::{BrokerEpoch, BrokerId};
@@ -28,7 +27,6 @@ use crate::rules::broker_crash_detection::{BrokerConnections, SEARCH_INTERVAL_MS
 use crate::rules::{BrokerFetch, DisconnectedBroker};
 use crate::time_and_random::Ticks;
 
-use super::authorization;
 use super::context::WireContext;
 
 /// The pauses before the connection attempts after a broker has closed its connections. All attempts must be
@@ -106,19 +104,10 @@ impl BrokerWatch {
         }
     }
 
-    /// Reports a Fetch from this address if a broker has just crashed. `first_fetch` is the state of its connection.
-    pub(super) fn note_fetch(
-        &self,
-        first_fetch: &mut Option<Ticks>,
-        from: IpAddr,
-        row: &SupportedApi,
-        call: &KafkaRequest,
-    ) {
-        let now = self.context.clock.ticks();
-        let first_fetch_at = *first_fetch.get_or_insert(now);
-        if now.0 > self.report_fetches_until.load(Ordering::Relaxed)
-            || authorization::check(&self.context, row, call, |_| true).is_err()
-        {
+    /// Reports an authorized Fetch from this address if a broker has just crashed. `first_fetch_at` is when the first
+    /// Fetch arrived on its connection.
+    pub(super) fn note_fetch(&self, first_fetch_at: Ticks, from: IpAddr, call: &KafkaRequest) {
+        if self.context.clock.ticks().0 > self.report_fetches_until.load(Ordering::Relaxed) {
             return;
         }
         let Some(request) = call.request::<FetchRequest>() else { return };

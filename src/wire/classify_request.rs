@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::api;
-use crate::api::{ApiHandler, RemovedVersion, SupportedApi, message_schemas};
+use crate::api::{RemovedVersion, SupportedApi, message_schemas};
 use crate::controller::forwarded_request_codec::{self, CHANGE_KEY, COMMAND_VERSION};
 use crate::controller::kafka_request::KafkaRequest;
 use crate::ids::ApiKey;
@@ -37,11 +37,11 @@ pub(super) struct ParsedRequest {
 /// What to do with a request.
 pub(super) enum RequestTarget {
     /// Pass it to the handler of this row.
-    Row(&'static SupportedApi, KafkaRequest),
+    Row { row: &'static SupportedApi, call: KafkaRequest },
     /// Pass it to the handler for other YAKt nodes.
     Peer(PeerRequest),
     /// Decide the request of a command for this caller.
-    Command(Bytes, Caller),
+    Command { body: Bytes, caller: Caller },
     /// Send this response.
     Completed(RequestOutcome),
 }
@@ -72,7 +72,7 @@ pub(super) fn parse_frame(
         return Ok(ParsedRequest {
             format: ResponseFormat::plain(peer_response_header(header), header.version),
             decoded_size: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
-            target: RequestTarget::Command(body, caller),
+            target: RequestTarget::Command { body, caller },
         });
     }
     // A controller that adds this node to its quorum sends Raft requests only.
@@ -101,7 +101,7 @@ fn parse_forwarded(
         session.permit.raise_class(ConnectionClass::Controller);
         Ok(ParsedRequest {
             format: format(call.version),
-            target: RequestTarget::Row(row, call),
+            target: RequestTarget::Row { row, call },
             decoded_size,
         })
     });
@@ -140,9 +140,7 @@ fn parse_request(
     let caller = session.caller(header.client_id.as_ref());
     let call = KafkaRequest { api, version, body, caller };
     let is_from_broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
-    if (is_from_broker || matches!(row.kind, ApiHandler::Feed))
-        && authorization::check(context, row, &call, |_| true).is_ok()
-    {
+    if is_from_broker && authorization::check(context, row, &call, |_| true).is_ok() {
         session.permit.raise_class(ConnectionClass::Broker);
     }
     if api == ApiKey::Envelope {
@@ -157,7 +155,7 @@ fn parse_request(
     }
     Ok(ParsedRequest {
         format: ResponseFormat { removed, ..ResponseFormat::plain(response_header, version) },
-        target: RequestTarget::Row(row, call),
+        target: RequestTarget::Row { row, call },
         decoded_size,
     })
 }
@@ -208,7 +206,7 @@ fn parse_envelope(
         removed,
         wrapper: ResponseWrapper::Envelope(reply_to),
     };
-    let target = RequestTarget::Row(row, KafkaRequest { version, body, ..call });
+    let target = RequestTarget::Row { row, call: KafkaRequest { version, body, ..call } };
     Ok(ParsedRequest { format, target, decoded_size: decoded_size.saturating_add(envelope_size) })
 }
 

@@ -169,7 +169,7 @@ impl ConnectionTask {
                 self.wait(future, cx);
                 if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
             }
-            AuthStep::Close(delay, final_response) => {
+            AuthStep::Close { delay, final_response } => {
                 self.final_response = Some(final_response);
                 self.pause_reading(delay, cx);
                 if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
@@ -229,7 +229,8 @@ impl ConnectionTask {
         {
             let dispatcher = &self.dispatcher;
             let read = |request, call| dispatcher.reads.begin(request, call);
-            let Poll::Ready(outcome) = first.poll(read, cx) else {
+            let fetch = |queued| dispatcher.begin_fetch(&self.session, queued);
+            let Poll::Ready(outcome) = first.poll(read, fetch, cx) else {
                 self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
             };

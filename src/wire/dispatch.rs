@@ -23,12 +23,14 @@ use super::authorize_controller_requests::ControllerAccess;
 use super::broker_watch::BrokerWatch;
 use super::classify_request;
 use super::classify_request::{ParsedRequest, RequestTarget};
+use super::connection_limits::ConnectionClass;
 use super::context::WireContext;
 use super::frame::{FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, RequestFrameHeader};
 use super::memory_budget::{BIG_BYTES_MAX, MemoryBudget, RequesterKind};
 use super::outcome::RequestOutcome;
 use super::pending_request::{
-    PendingRequest, RequestStage, RequestTiming, ResponseFormat, ResponseWrapper, ShutdownPolicy,
+    PendingRequest, QueuedFetch, RequestStage, RequestTiming, ResponseFormat, ResponseWrapper,
+    ShutdownPolicy,
 };
 use super::pre_auth_responses;
 use super::read_requests::ReadHandler;
@@ -133,11 +135,11 @@ impl Dispatcher {
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
         let (row, call) = match target {
-            RequestTarget::Row(row, call) => (row, call),
+            RequestTarget::Row { row, call } => (row, call),
             RequestTarget::Peer(call) => {
                 return Ok(private_request(self.context.peers.answer(call)));
             }
-            RequestTarget::Command(body, caller) => {
+            RequestTarget::Command { body, caller } => {
                 let leader = self.context.leader.clone();
                 let response = async move { leader.decide_encoded(&body, Some(caller)).await };
                 return Ok(private_request(Box::pin(response)));
@@ -149,28 +151,43 @@ impl Dispatcher {
         Ok(match row.kind {
             ApiHandler::Read(decode) => {
                 let request = decode(call.body.clone(), call.version);
-                RequestStage::Read(request.map_err(|_| CloseReason::Malformed)?, call)
+                RequestStage::Read { request: request.map_err(|_| CloseReason::Malformed)?, call }
             }
             ApiHandler::Write(write) => self.write(row, write, call, may_forward, session)?,
             ApiHandler::Feed => {
-                if let Some(watch) = &self.broker_watch
-                    && may_forward
-                    && call.api == ApiKey::Fetch
-                {
-                    watch.note_fetch(&mut session.first_fetch, session.address, row, &call);
-                }
-                RequestStage::Serve(Arc::clone(&self.context.feed), call)
+                let is_watched =
+                    self.broker_watch.is_some() && may_forward && call.api == ApiKey::Fetch;
+                let first_fetch_at = is_watched.then(|| {
+                    *session.first_fetch.get_or_insert_with(|| self.context.clock.ticks())
+                });
+                RequestStage::Fetch(QueuedFetch { call, first_fetch_at })
             }
             ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
                 let response = self.context.leader.ask_leader(call).map(RequestOutcome::from);
-                RequestStage::Async(Box::pin(response), ShutdownPolicy::WaitFor)
+                RequestStage::Async {
+                    response: Box::pin(response),
+                    on_shutdown: ShutdownPolicy::WaitFor,
+                }
             }
             ApiHandler::Quorum => {
-                RequestStage::Serve(Arc::clone(&self.context.leader.quorum), call)
+                RequestStage::Serve { handler: Arc::clone(&self.context.leader.quorum), call }
             }
             // Envelope is the only such API, and it was unwrapped before.
             ApiHandler::Session => return Err(CloseReason::UnsupportedVersion),
         })
+    }
+
+    /// Authorizes a Fetch or FetchSnapshot and passes it to `feed`.
+    pub(super) fn begin_fetch(&self, session: &ClientSession, queued: QueuedFetch) -> RequestStage {
+        let QueuedFetch { call, first_fetch_at } = queued;
+        if let Some(outcome) = authorization::authorize(&self.context, &call).rejection() {
+            return RequestStage::Done(outcome);
+        }
+        session.permit.raise_class(ConnectionClass::Broker);
+        if let (Some(watch), Some(first_fetch_at)) = (&self.broker_watch, first_fetch_at) {
+            watch.note_fetch(first_fetch_at, session.address, &call);
+        }
+        RequestStage::served_by(&*self.context.feed, call)
     }
 
     fn write(
@@ -222,5 +239,8 @@ fn private_request(response: BoxedFuture<Option<Bytes>>) -> RequestStage {
     let outcome = |body: Option<Bytes>| {
         body.map_or(RequestOutcome::Close(CloseReason::Peer), RequestOutcome::Body)
     };
-    RequestStage::Async(Box::pin(response.map(outcome)), ShutdownPolicy::Cancel)
+    RequestStage::Async {
+        response: Box::pin(response.map(outcome)),
+        on_shutdown: ShutdownPolicy::Cancel,
+    }
 }

@@ -57,17 +57,26 @@ pub(super) enum RequestTiming {
 /// The progress of a request.
 pub(super) enum RequestStage {
     /// To be answered from the published state when the earlier requests are answered.
-    Read(Box<dyn AnyReadRequest>, KafkaRequest),
+    Read { request: Box<dyn AnyReadRequest>, call: KafkaRequest },
+    /// A Fetch or FetchSnapshot, to be authorized and served when the earlier requests are answered.
+    Fetch(QueuedFetch),
     /// To be passed to its handler when the earlier requests are answered.
-    Serve(Arc<dyn AsyncApiHandler>, KafkaRequest),
+    Serve { handler: Arc<dyn AsyncApiHandler>, call: KafkaRequest },
     /// Waits for the controller.
     Write(oneshot::Receiver<RequestResult>),
     /// Runs asynchronously.
-    Async(BoxedFuture<RequestOutcome>, ShutdownPolicy),
+    Async { response: BoxedFuture<RequestOutcome>, on_shutdown: ShutdownPolicy },
     /// The response is ready.
     Done(RequestOutcome),
     /// The response was taken.
     Taken,
+}
+
+/// A Fetch or FetchSnapshot that is not authorized yet.
+pub(super) struct QueuedFetch {
+    pub(super) call: KafkaRequest,
+    /// When the first Fetch arrived on the connection; `None` if the crash detection ignores this request.
+    pub(super) first_fetch_at: Option<Ticks>,
 }
 
 /// Whether a stop of the node waits for a response.
@@ -100,18 +109,20 @@ pub(super) enum ResponseWrapper {
 }
 
 impl PendingRequest {
-    /// Polls the first request of the queue, and returns its end if it has finished. `read` answers reads.
+    /// Polls the first request of the queue, and returns its end if it has finished. `read` answers reads,
+    /// and `fetch` begins a Fetch or FetchSnapshot.
     pub(super) fn poll(
         &mut self,
         read: impl Fn(Box<dyn AnyReadRequest>, KafkaRequest) -> RequestStage,
+        fetch: impl Fn(QueuedFetch) -> RequestStage,
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
-                RequestStage::Read(request, call) => self.stage = read(request, call),
-                RequestStage::Serve(handler, call) => {
-                    let response = handler.serve(call).map(RequestOutcome::from);
-                    self.stage = RequestStage::Async(Box::pin(response), ShutdownPolicy::Cancel);
+                RequestStage::Read { request, call } => self.stage = read(request, call),
+                RequestStage::Fetch(queued) => self.stage = fetch(queued),
+                RequestStage::Serve { handler, call } => {
+                    self.stage = RequestStage::served_by(&*handler, call)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
@@ -127,14 +138,16 @@ impl PendingRequest {
                         return Poll::Pending;
                     }
                 },
-                RequestStage::Async(mut future, shutdown_policy) => match future.poll_unpin(cx) {
-                    Poll::Ready(outcome) => return Poll::Ready(outcome),
-                    Poll::Pending => {
-                        self.timing = RequestTiming::Waiting;
-                        self.stage = RequestStage::Async(future, shutdown_policy);
-                        return Poll::Pending;
+                RequestStage::Async { mut response, on_shutdown } => {
+                    match response.poll_unpin(cx) {
+                        Poll::Ready(outcome) => return Poll::Ready(outcome),
+                        Poll::Pending => {
+                            self.timing = RequestTiming::Waiting;
+                            self.stage = RequestStage::Async { response, on_shutdown };
+                            return Poll::Pending;
+                        }
                     }
-                },
+                }
                 RequestStage::Done(outcome) => return Poll::Ready(outcome),
                 RequestStage::Taken => {
                     return Poll::Ready(RequestOutcome::Close(CloseReason::Failed));
@@ -145,8 +158,8 @@ impl PendingRequest {
 
     /// Polls a request that is not the first of the queue, so that asynchronous work continues.
     pub fn poll_ahead(&mut self, cx: &mut Context<'_>) {
-        if let RequestStage::Async(future, _) = &mut self.stage {
-            match future.poll_unpin(cx) {
+        if let RequestStage::Async { response, .. } = &mut self.stage {
+            match response.poll_unpin(cx) {
                 Poll::Ready(outcome) => self.stage = RequestStage::Done(outcome),
                 Poll::Pending => self.timing = RequestTiming::Waiting,
             }
@@ -157,7 +170,9 @@ impl PendingRequest {
     pub fn cancel_long_waits(&mut self) {
         if matches!(
             self.stage,
-            RequestStage::Serve(..) | RequestStage::Async(_, ShutdownPolicy::Cancel)
+            RequestStage::Fetch(_)
+                | RequestStage::Serve { .. }
+                | RequestStage::Async { on_shutdown: ShutdownPolicy::Cancel, .. }
         ) {
             self.stage = RequestStage::Done(RequestOutcome::Close(CloseReason::Stopping));
         }
@@ -262,13 +277,21 @@ impl PendingRequest {
     }
 }
 
+impl RequestStage {
+    /// Passes a request to its handler.
+    pub(super) fn served_by(handler: &dyn AsyncApiHandler, call: KafkaRequest) -> Self {
+        let response = Box::pin(handler.serve(call).map(RequestOutcome::from));
+        Self::Async { response, on_shutdown: ShutdownPolicy::Cancel }
+    }
+}
+
 impl From<WriteReply> for RequestStage {
     fn from(reply: WriteReply) -> Self {
         match reply {
             WriteReply::Local(reply) => Self::Write(reply),
             WriteReply::Remote(reply) => {
                 let response = reply.map(|response| RequestOutcome::from(response.result));
-                Self::Async(Box::pin(response), ShutdownPolicy::WaitFor)
+                Self::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::WaitFor }
             }
         }
     }

@@ -60,8 +60,8 @@ impl ReadHandler {
         if call.api != ApiKey::ApiVersions && is_removed_from_quorum(&published) {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
-        if let Some(denial) = authorization::denial_response(&self.context, &call) {
-            return RequestStage::Done(denial.into());
+        if let Some(outcome) = authorization::authorize(&self.context, &call).rejection() {
+            return RequestStage::Done(outcome);
         }
         let is_large = match call.api {
             ApiKey::DescribeConfigs => call.body.len() > INLINE_DESCRIBE_BYTES_MAX,
@@ -95,7 +95,7 @@ impl ReadHandler {
                 read_now(&context, &*request, &call)
             }
         };
-        RequestStage::Async(Box::pin(response), ShutdownPolicy::Cancel)
+        RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
     }
 }
 
