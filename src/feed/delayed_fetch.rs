@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use tokio::sync::watch;
 
 use super::PublishedState;
-use super::fetch::{self, FetchContext};
+use super::fetch::{self, FetchContext, FetchError};
 use super::fetch_snapshot;
 use super::metadata_log;
 use super::metadata_log::MetadataLog;
@@ -68,17 +68,26 @@ impl FetchServer {
         version: i16,
         listener: &str,
     ) -> Option<FetchResponse> {
+        Some(self.fetch_with_error(request, version, listener).await?.0)
+    }
+
+    /// The response of [`Self::fetch`], and the error if it refuses the sender.
+    pub(crate) async fn fetch_with_error(
+        &self,
+        request: &FetchRequest,
+        version: i16,
+        listener: &str,
+    ) -> Option<(FetchResponse, Option<FetchError>)> {
         use fetch::FetchDecision;
         let started_at = self.clock.ticks();
         let mut published = self.published.clone();
         loop {
             let state = Arc::clone(&published.borrow_and_update());
-            let (timeout_response, wait_ms) = match self
-                .decide_and_record(request, &state, version, listener)
-            {
+            let (decision, error) = self.decide_and_record(request, &state, version, listener);
+            let (timeout_response, wait_ms) = match decision {
                 FetchDecision::Close => return None,
                 FetchDecision::AwaitNewLeader(wait_ms) => (None, wait_ms),
-                FetchDecision::Answer(response) => return Some(response),
+                FetchDecision::Answer(response) => return Some((response, error)),
                 FetchDecision::Records {
                     mut response,
                     offset,
@@ -92,7 +101,10 @@ impl FetchServer {
                     if defers_high_watermark && !is_last {
                         response = fetch::without_high_watermark(response);
                     }
-                    return Some(fetch::with_records(response, metadata_log::join(&batches)));
+                    return Some((
+                        fetch::with_records(response, metadata_log::join(&batches)),
+                        error,
+                    ));
                 }
                 FetchDecision::Park(response, wait_ms)
                 | FetchDecision::Hold(response, wait_ms)
@@ -100,7 +112,7 @@ impl FetchServer {
                 | FetchDecision::Ahead(response, wait_ms, _) => (Some(response), wait_ms),
             };
             if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
-                return timeout_response;
+                return Some((timeout_response?, error));
             }
         }
     }
@@ -112,7 +124,7 @@ impl FetchServer {
         published: &PublishedState,
         version: i16,
         listener: &str,
-    ) -> fetch::FetchDecision {
+    ) -> (fetch::FetchDecision, Option<FetchError>) {
         use fetch::FetchDecision;
         let epoch = published.quorum.epoch;
         let replica = fetch::replica(request, version);
@@ -121,9 +133,11 @@ impl FetchServer {
         let diverged_brokers = self.observers.diverged_brokers();
         ctx.trust = diverged_brokers.status(replica);
         ctx.awaited_snapshot_end = published.awaited_snapshots.end_for(replica.0, ctx.now);
-        let decision = fetch::decide(request, published, &ctx);
+        let (decision, error) = fetch::decide_with_error(request, published, &ctx);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else { return decision };
+        let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
+            return (decision, error);
+        };
         match &decision {
             FetchDecision::Records { .. } | FetchDecision::Park(..) => {
                 let times = (ctx.now, self.clock.now());
@@ -157,7 +171,7 @@ impl FetchServer {
             | FetchDecision::AwaitNewLeader(_)
             | FetchDecision::Close => {}
         }
-        decision
+        (decision, error)
     }
 
     /// Answers a FetchSnapshot; `None` closes the connection.
@@ -167,25 +181,36 @@ impl FetchServer {
         version: i16,
         listener: &str,
     ) -> Option<FetchSnapshotResponse> {
+        Some(self.fetch_snapshot_with_error(request, version, listener).await?.0)
+    }
+
+    /// The response of [`Self::fetch_snapshot`], and the error if it refuses the sender.
+    pub(crate) async fn fetch_snapshot_with_error(
+        &self,
+        request: &FetchSnapshotRequest,
+        version: i16,
+        listener: &str,
+    ) -> Option<(FetchSnapshotResponse, Option<FetchError>)> {
         use fetch_snapshot::FetchSnapshotDecision;
         let started_at = self.clock.ticks();
         let mut published = self.published.clone();
         loop {
             let state = Arc::clone(&published.borrow_and_update());
             let ctx = self.fetch_context(version, listener);
-            let (timeout_response, wait_ms) = match fetch_snapshot::decide(request, &state, &ctx) {
+            let (decision, error) = fetch_snapshot::decide_with_error(request, &state, &ctx);
+            let (timeout_response, wait_ms) = match decision {
                 FetchSnapshotDecision::Close => return None,
-                FetchSnapshotDecision::Answer(response) => return Some(response),
+                FetchSnapshotDecision::Answer(response) => return Some((response, error)),
                 FetchSnapshotDecision::Piece { response, snapshot, position, bytes_max } => {
                     snapshot.touch(ctx.now);
                     let chunk = read_chunk(snapshot, position, bytes_max).await;
                     let chunk = chunk.inspect_err(log_error).ok()?;
-                    return Some(fetch_snapshot::with_piece(response, chunk));
+                    return Some((fetch_snapshot::with_piece(response, chunk), error));
                 }
                 FetchSnapshotDecision::Hold(response, wait_ms) => (response, wait_ms),
             };
             if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
-                return timeout_response;
+                return Some((timeout_response?, error));
             }
         }
     }

@@ -118,6 +118,29 @@ pub enum FetchDecision {
     Close,
 }
 
+/// Why a Fetch or FetchSnapshot is refused for good. Errors about leadership, epochs and snapshots are not among
+/// these: brokers recover from them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchError {
+    /// The request names another cluster.
+    OtherCluster,
+    /// No replica sends such a request.
+    InvalidRequest,
+    /// The sender has the id of this controller or of the leader.
+    ControllerId,
+}
+
+impl FetchError {
+    /// The error code in the response.
+    pub(super) fn response_error(self) -> ResponseError {
+        match self {
+            Self::OtherCluster => ResponseError::InconsistentClusterId,
+            Self::InvalidRequest => ResponseError::InvalidRequest,
+            Self::ControllerId => ResponseError::DuplicateBrokerRegistration,
+        }
+    }
+}
+
 /// The sender of the request: its id (-1 for a consumer) and its metadata directory.
 pub fn replica(request: &FetchRequest, version: i16) -> (BrokerId, Uuid) {
     let id = if version >= 15 { request.replica_state.replica_id } else { request.replica_id };
@@ -131,15 +154,25 @@ pub fn decide(
     published: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchDecision {
+    decide_with_error(request, published, ctx).0
+}
+
+/// The decision, and the error if its response refuses the sender.
+pub(super) fn decide_with_error(
+    request: &FetchRequest,
+    published: &PublishedState,
+    ctx: &FetchContext<'_>,
+) -> (FetchDecision, Option<FetchError>) {
+    let refuse = |error| (FetchDecision::Answer(top_level_error(error)), Some(error));
     if request
         .cluster_id
         .as_ref()
         .is_some_and(|id| !text_normalization::is_same(id, ctx.cluster_id))
     {
-        return FetchDecision::Answer(top_level_error(ResponseError::InconsistentClusterId));
+        return refuse(FetchError::OtherCluster);
     }
     let Some(partition) = metadata_partition(request) else {
-        return FetchDecision::Answer(top_level_error(ResponseError::InvalidRequest));
+        return refuse(FetchError::InvalidRequest);
     };
     let responses = FetchResponses { published, ctx };
     if request.max_wait_ms < 0
@@ -147,16 +180,29 @@ pub fn decide(
         || partition.last_fetched_epoch < 0
         || partition.last_fetched_epoch > partition.current_leader_epoch
     {
-        return FetchDecision::Answer(responses.error(ResponseError::InvalidRequest));
+        let error = FetchError::InvalidRequest;
+        return (FetchDecision::Answer(responses.error(error.response_error())), Some(error));
     }
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MS_MAX);
     // A broker ends its process if a response names a leader with its own id, so no response may do so. It
     // retries at once and logs a line each time.
     let requester = replica(request, ctx.version).0;
     if requester.0 == published.quorum.node_id || published.quorum.leader == Some(requester) {
-        let response = top_level_error(ResponseError::DuplicateBrokerRegistration);
-        return FetchDecision::Hold(response, wait_ms.min(HOLD_MS));
+        let error = FetchError::ControllerId;
+        return (FetchDecision::Hold(top_level_error(error), wait_ms.min(HOLD_MS)), Some(error));
     }
+    (decide_by_position(request, partition, responses, wait_ms), None)
+}
+
+/// Decides a well-formed request by the epoch and the log position of its sender.
+fn decide_by_position(
+    request: &FetchRequest,
+    partition: &FetchPartition,
+    responses: FetchResponses<'_>,
+    wait_ms: i64,
+) -> FetchDecision {
+    let FetchResponses { published, ctx } = responses;
+    let requester = replica(request, ctx.version).0;
     let epoch = partition.current_leader_epoch;
     match check_leader(published, epoch, ctx.now, ctx.fetch_timeout_ms) {
         LeaderCheck::Leads => {}
@@ -379,8 +425,8 @@ fn metadata_partition(request: &FetchRequest) -> Option<&FetchPartition> {
     (topic.topic_id == METADATA_TOPIC_ID && partition.partition == 0).then_some(partition)
 }
 
-fn top_level_error(error: ResponseError) -> FetchResponse {
-    FetchResponse::default().with_error_code(error.code())
+fn top_level_error(error: FetchError) -> FetchResponse {
+    FetchResponse::default().with_error_code(error.response_error().code())
 }
 
 /// Adds the records to the response of a valid fetch.

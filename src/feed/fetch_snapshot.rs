@@ -16,7 +16,7 @@ use kafka_protocol::messages::fetch_snapshot_response::{
 use kafka_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse, TopicName};
 
 use super::PublishedState;
-use super::fetch::FetchContext;
+use super::fetch::{FetchContext, FetchError};
 use super::leader_check::{HOLD_MS, LeaderCheck, advertised_leader, check_leader};
 use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::METADATA_TOPIC;
@@ -51,19 +51,35 @@ pub fn decide(
     published: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchSnapshotDecision {
+    decide_with_error(request, published, ctx).0
+}
+
+/// The decision, and the error if its response refuses the sender.
+pub(super) fn decide_with_error(
+    request: &FetchSnapshotRequest,
+    published: &PublishedState,
+    ctx: &FetchContext<'_>,
+) -> (FetchSnapshotDecision, Option<FetchError>) {
+    let refuse = |error| (FetchSnapshotDecision::Answer(top_level_error(error)), Some(error));
     if request
         .cluster_id
         .as_ref()
         .is_some_and(|id| !text_normalization::is_same(id, ctx.cluster_id))
     {
-        return FetchSnapshotDecision::Answer(top_level_error(
-            ResponseError::InconsistentClusterId,
-        ));
+        return refuse(FetchError::OtherCluster);
     }
     let Some((topic, requested)) = single_partition(request) else {
-        return FetchSnapshotDecision::Answer(top_level_error(ResponseError::InvalidRequest));
+        return refuse(FetchError::InvalidRequest);
     };
-    let responses = FetchSnapshotResponses { published, ctx, topic, requested };
+    (decide_chunk(request, FetchSnapshotResponses { published, ctx, topic, requested }), None)
+}
+
+/// Decides a well-formed request.
+fn decide_chunk(
+    request: &FetchSnapshotRequest,
+    responses: FetchSnapshotResponses<'_>,
+) -> FetchSnapshotDecision {
+    let FetchSnapshotResponses { published, ctx, topic, requested } = responses;
     if topic.as_str() != METADATA_TOPIC || requested.partition != 0 {
         return FetchSnapshotDecision::Answer(
             responses.error(ResponseError::UnknownTopicOrPartition),
@@ -122,8 +138,8 @@ fn single_partition(request: &FetchSnapshotRequest) -> Option<(&TopicName, &Want
     Some((&topic.name, partition))
 }
 
-fn top_level_error(error: ResponseError) -> FetchSnapshotResponse {
-    FetchSnapshotResponse::default().with_error_code(error.code())
+fn top_level_error(error: FetchError) -> FetchSnapshotResponse {
+    FetchSnapshotResponse::default().with_error_code(error.response_error().code())
 }
 
 /// Creates responses that contain a partition. All of them name the leader and repeat the requested position.

@@ -1,6 +1,5 @@
 //! Fetch and FetchSnapshot of the metadata log: decodes the request and encodes the response of `feed`.
 
-use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{FetchRequest, FetchSnapshotRequest};
 use kafka_protocol::protocol::StrBytes;
 
@@ -10,7 +9,7 @@ use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::AsyncApiHandler;
 use crate::feed::delayed_fetch::FetchServer;
-use crate::feed::fetch;
+use crate::feed::fetch::{self, FetchError};
 use crate::ids::{ApiKey, BrokerId};
 use crate::refusal;
 
@@ -26,50 +25,39 @@ async fn serve(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
     Some(match call.api {
         ApiKey::Fetch => {
             let request: FetchRequest = call.request()?;
-            let response = server.fetch(&request, version, listener).await?;
-            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-            let codes = partitions.map(|partition| partition.error_code);
-            let code = first_error(response.error_code, codes);
+            let (response, error) = server.fetch_with_error(&request, version, listener).await?;
             let replica_id = fetch::replica(&request, version).0;
-            to_api_result(server, replica_id, request.cluster_id.as_ref(), code, response)
+            to_api_result(server, replica_id, request.cluster_id.as_ref(), error, response)
         }
         ApiKey::FetchSnapshot => {
             let request: FetchSnapshotRequest = call.request()?;
-            let response = server.fetch_snapshot(&request, version, listener).await?;
-            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let codes = partitions.map(|partition| partition.error_code);
-            let code = first_error(response.error_code, codes);
-            to_api_result(server, request.replica_id, request.cluster_id.as_ref(), code, response)
+            let (response, error) =
+                server.fetch_snapshot_with_error(&request, version, listener).await?;
+            to_api_result(server, request.replica_id, request.cluster_id.as_ref(), error, response)
         }
         _ => return None,
     })
 }
 
-fn first_error(top_level: i16, partitions: impl Iterator<Item = i16>) -> i16 {
-    let mut codes = std::iter::once(top_level).chain(partitions);
-    codes.find(|code| *code != 0).unwrap_or(0)
-}
-
-/// Errors about leadership, epochs and snapshots are temporary, and brokers recover from them. The others
-/// mean that the sender is no broker of this cluster, or has the id of a controller.
+/// The response, with the refusal for the log and the metrics if there is an error.
 fn to_api_result(
     server: &FetchServer,
     replica_id: BrokerId,
     cluster_id: Option<&StrBytes>,
-    code: i16,
+    error: Option<FetchError>,
     response: impl AnyResponse,
 ) -> ApiResult {
     let response = Box::new(response);
-    let refusal = match ResponseError::try_from_code(code) {
-        Some(ResponseError::InconsistentClusterId) => {
+    let refusal = match error {
+        Some(FetchError::OtherCluster) => {
             let request_cluster_id = cluster_id.map_or("", |id| id.as_str());
             refusal::inconsistent_cluster_id(server.cluster_id(), request_cluster_id)
         }
-        Some(ResponseError::InvalidRequest) => refusal::invalid_request(
+        Some(FetchError::InvalidRequest) => refusal::invalid_request(
             "The request is not a fetch of the metadata log as replicas send it.",
         ),
-        Some(ResponseError::DuplicateBrokerRegistration) => voter_id_conflict(replica_id),
-        _ => return Ok(response),
+        Some(FetchError::ControllerId) => voter_id_conflict(replica_id),
+        None => return Ok(response),
     };
     Err((refusal, response))
 }
