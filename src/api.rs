@@ -107,6 +107,16 @@ pub trait ReadRequest: Request<Response: Send + 'static> + Send + 'static {
 }
 
 /// A request that may write. The leader decides such requests one after another.
+///
+/// A decision passes through three methods. An API needs to implement only the last:
+///
+/// 1. [`AnyWriteRequest::decide`] is what the controller calls, since its queue holds requests of all types. It
+///    checks the ACL that the whole request needs.
+/// 2. [`WriteRequest::decide_untyped`] boxes the response. CreateTopics overrides it, to encode its long response
+///    without the structs.
+/// 3. [`WriteRequest::decide`] has the rules of the API and a typed response, which other decisions and tests use.
+///
+/// `refuse` and [`ReadRequest::answer`] have the same three levels.
 pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
     /// Returns the records to write and the response after their commit. Changes nothing. Errors of single
     /// elements are in the response; `Err` refuses the whole request.

@@ -198,32 +198,51 @@ pub enum YaktResponse {
     },
 }
 
+/// Who sends a [`YaktRequest`].
+enum Senders {
+    /// HTTP routes. They have further restrictions, since the request can do what Kafka refuses: a gap between
+    /// partitions, for example.
+    HttpRoutes,
+    /// Commands whose user has the permissions of a controller.
+    PrivilegedCommands,
+    /// Any client; its ACLs decide.
+    Clients { is_command: bool },
+}
+
 impl YaktRequest {
+    fn senders(&self) -> Senders {
+        match self {
+            Self::RegisterBroker(_)
+            | Self::ChangeBroker(_)
+            | Self::CreateTopic(_)
+            | Self::CreatePartition(_)
+            | Self::MoveReplicas(_)
+            | Self::UnregisterBroker { .. }
+            | Self::AllocateProducerIds { .. }
+            | Self::Nothing
+            | Self::Ready
+            | Self::DryRun(_) => Senders::HttpRoutes,
+            Self::RestoreTopic(_) | Self::RestoreScramCredential(_) => Senders::PrivilegedCommands,
+            Self::AdmitDivergedBroker(_) | Self::MigrateToKafka(_) => {
+                Senders::Clients { is_command: true }
+            }
+            Self::Moves(request) => Senders::Clients { is_command: request.is_command },
+            Self::Policy(request) => Senders::Clients { is_command: request.listing.is_some() },
+            Self::Maintenance(request) => Senders::Clients { is_command: request.is_command },
+        }
+    }
+
     /// Whether only commands like `yakt restore` send it, never the HTTP API.
     pub fn is_command(&self) -> bool {
         matches!(
-            self,
-            Self::AdmitDivergedBroker(_)
-                | Self::MigrateToKafka(_)
-                | Self::RestoreTopic(_)
-                | Self::RestoreScramCredential(_)
-                | Self::Moves(MovesRequest { is_command: true, .. })
-                | Self::Policy(PolicyRequest { listing: Some(_), .. })
-                | Self::Maintenance(MaintenanceRequest { is_command: true, .. })
+            self.senders(),
+            Senders::PrivilegedCommands | Senders::Clients { is_command: true }
         )
     }
 
-    /// Whether a client without the permissions of a controller may send it. The others belong to HTTP routes, which have
-    /// further restrictions, and can do what Kafka refuses: a gap between partitions, for example.
+    /// Whether a client without the permissions of a controller may send it.
     pub fn is_open_to_clients(&self) -> bool {
-        matches!(
-            self,
-            Self::AdmitDivergedBroker(_)
-                | Self::MigrateToKafka(_)
-                | Self::Moves(_)
-                | Self::Policy(_)
-                | Self::Maintenance(_)
-        )
+        matches!(self.senders(), Senders::Clients { .. })
     }
 
     /// Decides; see [`AnyWriteRequest::decide`].

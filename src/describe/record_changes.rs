@@ -16,9 +16,6 @@ use crate::rules::config_keys::{is_policy_key, is_secret};
 use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
 use crate::rules::policy::PROTECTED_PREFIX;
 
-/// Kafka's number for topics in access control entries.
-const TOPIC: i8 = 2;
-
 /// How a broker is that is fenced, and one that is not.
 const DOWN: &str = "down (fenced)";
 const UP: &str = "up";
@@ -276,6 +273,6 @@ impl ChangeDescriber<'_, '_> {
     pub(super) fn add_acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
         let group = self.group(action, &id(entry.id));
         group.text = acls::ReadableAcl(entry).to_string();
-        group.topic = (entry.resource_type == TOPIC).then(|| entry.resource_name.clone());
+        group.topic = (entry.resource_type == acls::TOPIC).then(|| entry.resource_name.clone());
     }
 }

@@ -16,14 +16,24 @@ use crate::records::AccessControlEntryRecord;
 use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
 
-/// The type of topics.
-const TOPIC: i8 = 2;
-/// The type of groups.
-const GROUP: i8 = 3;
+// Kafka's numbers for the types of resources (`ResourceType`, 4.3.1).
+pub(crate) const TOPIC: i8 = 2;
+pub(super) const GROUP: i8 = 3;
 /// The resource type with a single resource.
-const CLUSTER: i8 = 4;
-/// The name of that resource.
+pub(super) const CLUSTER: i8 = 4;
+pub(super) const TRANSACTIONAL_ID: i8 = 5;
+pub(super) const DELEGATION_TOKEN: i8 = 6;
+pub(super) const USER: i8 = 7;
+
+/// The name of the cluster as a resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// An entry with this operation applies to all operations.
+pub(super) const ALL: i8 = 2;
+/// An entry that denies.
+pub(super) const DENY: i8 = 2;
+/// An entry that allows.
+pub(super) const ALLOW: i8 = 3;
 
 /// Matches everything; not valid in an entry.
 const ANY: i8 = 1;

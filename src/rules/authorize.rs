@@ -18,7 +18,7 @@ use std::net::IpAddr;
 
 use kafka_protocol::error::ResponseError;
 
-use super::acls::{CLUSTER_NAME, host};
+use super::acls::{self, ALL, ALLOW, CLUSTER_NAME, DENY, host};
 use super::{Caller, ReadContext};
 use crate::ids::ApiKey;
 use crate::image::Image;
@@ -64,12 +64,6 @@ pub enum AclResource<'a> {
     User(&'a str),
 }
 
-/// An entry with this operation applies to all operations.
-const ALL: i8 = 2;
-/// An entry that denies.
-const DENY: i8 = 2;
-/// An entry that allows.
-const ALLOW: i8 = 3;
 /// Entries for this principal apply to all principals, of any type.
 const WILDCARD_PRINCIPAL: &str = "User:*";
 
@@ -77,7 +71,9 @@ impl AclOperation {
     /// Whether permission for this operation includes the other one.
     fn implies(self, other: i8) -> bool {
         match self {
-            Self::Describe => [3, 4, 6, 7].contains(&other),
+            Self::Describe => [Self::Read, Self::Write, Self::Delete, Self::Alter]
+                .map(|operation| operation as i8)
+                .contains(&other),
             Self::DescribeConfigs => other == Self::AlterConfigs as i8,
             _ => false,
         }
@@ -94,12 +90,12 @@ impl<'a> AclResource<'a> {
     /// Kafka's number of its type.
     fn kind(self) -> i8 {
         match self {
-            Self::Topic(_) => 2,
-            Self::Group(_) => 3,
-            Self::Cluster => 4,
-            Self::TransactionalId(_) => 5,
-            Self::DelegationToken(_) => 6,
-            Self::User(_) => 7,
+            Self::Topic(_) => acls::TOPIC,
+            Self::Group(_) => acls::GROUP,
+            Self::Cluster => acls::CLUSTER,
+            Self::TransactionalId(_) => acls::TRANSACTIONAL_ID,
+            Self::DelegationToken(_) => acls::DELEGATION_TOKEN,
+            Self::User(_) => acls::USER,
         }
     }
 
@@ -174,7 +170,8 @@ impl MatchingRule<'_> {
     }
 }
 
-/// Decides what one caller may do with one request. The results are counted when it is dropped.
+/// Decides what one caller may do with one request. The results are counted when it is dropped: one
+/// update of the shared counters for a request, however many resources it names. No decision reads them.
 pub struct RequestAuthorizer<'a> {
     image: &'a Image,
     settings: &'a Settings,

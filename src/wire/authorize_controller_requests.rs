@@ -61,13 +61,15 @@ struct VoterAddresses {
     is_resolving: bool,
 }
 
-/// Whether an address is that of another voter.
+/// What a client needs to send the requests of controllers.
 #[derive(Debug, PartialEq)]
-enum Origin {
-    Voter,
-    Other,
-    /// Its host names are being resolved.
-    Unknown,
+enum Admission {
+    /// Nothing more: it is a controller or a super user, it is on the host of a voter, or there is no authorizer.
+    Granted,
+    /// An ACL for CLUSTER_ACTION.
+    NeedsAcl,
+    /// It is not known yet, because the host names of the voters are being resolved.
+    Resolving,
 }
 
 impl ControllerAccess {
@@ -78,11 +80,11 @@ impl ControllerAccess {
         rejection_logger: &RejectionLog,
         session: &mut ClientSession,
     ) -> Result<(), CloseReason> {
-        match self.origin_of_session(context, session) {
-            Origin::Voter => return Ok(()),
+        match self.admission(context, session) {
+            Admission::Granted => return Ok(()),
             // The peer tries again at once.
-            Origin::Unknown => return Err(CloseReason::NotNow),
-            Origin::Other => check_login(rejection_logger, session)?,
+            Admission::Resolving => return Err(CloseReason::NotNow),
+            Admission::NeedsAcl => check_login(rejection_logger, session)?,
         }
         let api = ApiKey::Envelope;
         let call =
@@ -109,7 +111,7 @@ impl ControllerAccess {
         session: &mut ClientSession,
     ) -> Result<Caller, CloseReason> {
         let caller = Caller::clone(&session.caller(Some(&COMMAND_CLIENT_ID.into())));
-        let is_trusted = self.origin_of_session(context, session) == Origin::Voter || {
+        let is_trusted = self.admission(context, session) == Admission::Granted || {
             check_login(rejection_logger, session)?;
             let published = Arc::clone(&context.published.borrow());
             let view = read_context::view(&published, &context.settings, &caller, 0);
@@ -121,28 +123,34 @@ impl ControllerAccess {
         Ok(if is_trusted { caller.with_kind(CallerKind::TrustedClient) } else { caller })
     }
 
-    /// [`Origin::Voter`] if the client may send the requests of controllers without an ACL.
-    fn origin_of_session(&self, context: &WireContext, session: &mut ClientSession) -> Origin {
+    /// [`Admission::Granted`] if the client may send the requests of controllers without an ACL.
+    fn admission(&self, context: &WireContext, session: &mut ClientSession) -> Admission {
         let settings = &context.settings;
         let is_super_user = !session.is_controller_only()
             && settings.super_users.contains(&*session.identity().principal);
         if session.is_controller() || !settings.authorizer_is_set || is_super_user {
-            return Origin::Voter;
+            return Admission::Granted;
         }
         let is_identified_by_host = match session.login_role() {
             Some(role) => [LoginRole::SameUser, LoginRole::ControllerOnly].contains(&role),
             None => !session.identity().authenticated && !settings.authenticates(),
         };
-        let origin =
-            if is_identified_by_host { self.origin(context, session) } else { Origin::Other };
-        if origin == Origin::Voter {
+        let admission = if is_identified_by_host {
+            self.admission_by_host(context, session)
+        } else {
+            Admission::NeedsAcl
+        };
+        if admission == Admission::Granted {
             session.set_voter_address();
         }
-        origin
+        admission
     }
 
-    fn origin(&self, context: &WireContext, session: &ClientSession) -> Origin {
-        let Ok(address) = session.identity().host.parse::<IpAddr>() else { return Origin::Other };
+    /// [`Admission::Granted`] if the client is on the host of another voter.
+    fn admission_by_host(&self, context: &WireContext, session: &ClientSession) -> Admission {
+        let Ok(address) = session.identity().host.parse::<IpAddr>() else {
+            return Admission::NeedsAcl;
+        };
         let mut voters = VoterEndpoints::new(&context.published.borrow(), &context.settings);
         if session.login_role().is_none() {
             // Every client may come from a load balancer among the servers to join.
@@ -154,18 +162,18 @@ impl ControllerAccess {
             cache.by_host.get(host).is_some_and(|addresses| addresses.contains(&address))
         };
         if voters.hosts().any(has_address) {
-            return Origin::Voter;
+            return Admission::Granted;
         }
         let is_recent = |resolved_at: Ticks| now.ms_since(resolved_at) < RESOLVE_INTERVAL_MS;
         if !cache.is_resolving && cache.resolved_at.is_some_and(is_recent) {
-            return Origin::Other;
+            return Admission::NeedsAcl;
         }
         if !cache.is_resolving {
             cache.is_resolving = true;
             let hosts = voters.hosts().map(str::to_owned).collect();
             tokio::spawn(self.clone().resolve(hosts, Arc::clone(&context.clock)));
         }
-        Origin::Unknown
+        Admission::Resolving
     }
 
     /// Resolves these hosts. A host that cannot be resolved keeps its old addresses.

@@ -33,7 +33,7 @@ fn entry(spec: &str) -> AccessControlEntryRecord {
 }
 
 fn operation_of(name: &str) -> i8 {
-    let has_name = |code: &i8| super::super::acls::operation_name(*code) == name;
+    let has_name = |code: &i8| acls::operation_name(*code) == name;
     (0..16).find(has_name).unwrap_or_else(|| panic!("{name}"))
 }
 
@@ -215,7 +215,7 @@ fn acl_index_matches_naive_scan() {
         let principals = ["User:a", "User:b", "User:*", "Group:a"];
         let random = |_| {
             let prefix = if rng.below(2) == 0 { "+" } else { "" };
-            let operation = super::super::acls::operation_name(2 + rng.below(14) as i8);
+            let operation = acls::operation_name(2 + rng.below(14) as i8);
             let operation = if rng.below(3) == 0 { "WRITE" } else { operation };
             entry(&format!(
                 "{} {operation} {} {}{}{prefix} @{}",
