@@ -35,7 +35,8 @@ impl WriteRequest for AlterClientQuotasRequest {
             };
             outcomes.insert(entity, outcome);
         }
-        let (mut records, mut results) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut results = Vec::new();
         for (entity, outcome) in outcomes {
             results.push(result(&entity, outcome.as_ref().err()));
             records.extend(outcome.into_iter().flatten());
@@ -188,7 +189,8 @@ fn is_address(text: &str) -> bool {
 }
 
 fn check(keys: Keys, op: &OpData) -> Result<(), Refusal> {
-    let (key, value) = (&op.key, op.value);
+    let key = &op.key;
+    let value = op.value;
     let Some((_, kind)) = keys.iter().find(|(known_key, _)| *known_key == &**key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };

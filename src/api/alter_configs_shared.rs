@@ -104,7 +104,10 @@ pub(super) fn alter_all<R: AlteredResource>(
     let mut guard = PolicyGuard::of(ctx);
     let topics = occurrences.keys().filter(|(kind, _)| *kind == ConfigKind::Topic as i8);
     let topics: BTreeSet<&str> = topics.map(|(_, name)| *name).collect();
-    let (mut records, mut malformed, mut checked, mut loggers) = (vec![], vec![], vec![], vec![]);
+    let mut records = vec![];
+    let mut malformed = vec![];
+    let mut checked = vec![];
+    let mut loggers = vec![];
     for resource in resources {
         let code = resource.kind();
         let kind = ConfigKind::from_code(code);

@@ -66,7 +66,9 @@ impl<'a> CredentialChanges<'a> {
     }
 
     fn into_decision(self) -> Result<Decision<AlterUserScramCredentialsResponse>, Refusal> {
-        let (mut removed, mut set, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        let mut removed = Vec::new();
+        let mut set = Vec::new();
+        let mut refused = Vec::new();
         let mut records = Vec::new();
         for (user, outcome) in self.0 {
             let group = match &outcome {
@@ -90,7 +92,8 @@ fn remove(
     deletion: &ScramCredentialDeletion,
 ) -> Result<Record, Refusal> {
     check(ctx, &deletion.name, deletion.mechanism)?;
-    let (mechanism, name) = (deletion.mechanism, deletion.name.to_string());
+    let mechanism = deletion.mechanism;
+    let name = deletion.name.to_string();
     if ctx.image.scram_credential(mechanism, &name).is_none() {
         return Err(Refusal::new(
             ResponseError::ResourceNotFound,
@@ -113,7 +116,8 @@ fn set(ctx: &DecisionContext<'_>, upsertion: &ScramCredentialUpsertion) -> Resul
     if upsertion.salted_password.is_empty() {
         return Err(unacceptable_credential("The salted password must not be empty"));
     }
-    let (salt, salted_password) = (upsertion.salt.to_vec(), &upsertion.salted_password);
+    let salt = upsertion.salt.to_vec();
+    let salted_password = &upsertion.salted_password;
     let credential = mechanism.credential(&upsertion.name, salt, salted_password, iterations);
     Ok(credential.into())
 }

@@ -8,12 +8,12 @@ const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Operations on the cluster; none if the caller may not describe the cluster.
 pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_requested: bool) -> i32 {
-    match is_requested {
-        false => NOT_REQUESTED,
-        true if authorizer.may(AclOperation::Describe, AclResource::Cluster) => {
-            authorizer.operations(AclResource::Cluster)
-        }
-        true => 0,
+    if !is_requested {
+        NOT_REQUESTED
+    } else if authorizer.may(AclOperation::Describe, AclResource::Cluster) {
+        authorizer.operations(AclResource::Cluster)
+    } else {
+        0
     }
 }
 

@@ -292,7 +292,8 @@ fn feature_out_of_range(name: &str, level: i16, range: &RangeInclusive<i16>) -> 
 }
 
 fn check_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
-    let (record, mut value) = (Record::from(record.clone()), BytesMut::new());
+    let record = Record::from(record.clone());
+    let mut value = BytesMut::new();
     let encoded = record.encode_version(record.version_max(), &mut value);
     if encoded.is_err() || value.len() > REGISTRATION_BYTES_MAX {
         return Err(refusal::invalid_request(format!(
@@ -396,7 +397,8 @@ mod tests {
     #[test]
     fn registrations_are_refused_while_a_broker_has_diverged() {
         let mut fixture = TestCluster::new().brokers(1).clear_records();
-        let (broker, directory_id) = (BrokerId(3), directory_id(3));
+        let broker = BrokerId(3);
+        let directory_id = directory_id(3);
         let diverged_broker = DivergedBroker {
             broker,
             directory_id,

@@ -140,7 +140,8 @@ mod tests {
     #[test]
     fn entries_are_written_once() {
         let mut fixture = fixture();
-        let (read, write) = ("2:3:orders:User/a:3", "2:3:orders:User/a:4");
+        let read = "2:3:orders:User/a:3";
+        let write = "2:3:orders:User/a:4";
         check(&mut fixture, &[read], &[0], &["orders"]);
         check(&mut fixture, &[read], &[0], &[]);
         check(&mut fixture, &[write, read, write], &[0, 0, 0], &["operation: 4"]);

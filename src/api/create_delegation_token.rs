@@ -83,7 +83,8 @@ fn create_token(
         let text = "Supplied principalType is not supported.";
         Refusal::new(ResponseError::InvalidPrincipalType, text)
     })?;
-    let (settings, now) = (ctx.view.settings, ctx.now);
+    let settings = ctx.view.settings;
+    let now = ctx.now;
     let max_lifetime_ms = settings.delegation_token_max_lifetime_ms;
     let max =
         now.saturating_add(delegation_tokens::lifetime(max_lifetime_ms, request.max_lifetime_ms));

@@ -156,7 +156,8 @@ fn additional_count(
     topic: &TopicView<'_>,
     request: &CreatePartitionsTopic,
 ) -> Result<usize, Refusal> {
-    let (current, requested) = (topic.partition_count(), i64::from(request.count));
+    let current = topic.partition_count();
+    let requested = i64::from(request.count);
     match requested - current as i64 {
         0 => Err(invalid_partitions(format!("Topic already has {current} partition(s)."))),
         added if added < 0 => Err(invalid_partitions(format!(

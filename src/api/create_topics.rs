@@ -266,7 +266,8 @@ impl<'a> NewTopics<'a> {
         configs: &Overrides<'_>,
         size: NewPartitionCount,
     ) -> Result<NewPartitionCount, Refusal> {
-        let (partitions, is_auto_assigned) = (size.count as usize, topic.assignments.is_empty());
+        let partitions = size.count as usize;
+        let is_auto_assigned = topic.assignments.is_empty();
         self.guard.check_creation(NewTopicShape {
             name: &topic.name,
             partitions,
@@ -309,7 +310,8 @@ impl<'a> NewTopics<'a> {
         }
         let entries = overrides.iter().map(|(key, value)| (*key, Some((*value).to_owned())));
         let changes = ConfigChanges { named: entries.collect(), unnamed: Vec::new() };
-        let (resource, before) = (ConfigResource::topic(name), Overrides::new());
+        let resource = ConfigResource::topic(name);
+        let before = Overrides::new();
         let layers = self.layers();
         let mut records = alter::records(self.ctx, &resource, &before, &changes, layers, true)?;
         records.extend(alter::clear_elr(self.ctx, &records));
@@ -333,9 +335,12 @@ impl<'a> NewTopics<'a> {
         self.records.reserve(assignments.len());
         for (index, replicas) in (0..).zip(assignments) {
             let record = new_partitions::record(self.ctx, topic_id, index, replicas);
-            let record = record.ok_or_else(|| match is_manual {
-                true => new_partitions::none_active_by_hand(index),
-                false => new_partitions::none_active(replication_factor),
+            let record = record.ok_or_else(|| {
+                if is_manual {
+                    new_partitions::none_active_by_hand(index)
+                } else {
+                    new_partitions::none_active(replication_factor)
+                }
             })?;
             self.records.push(record.into());
         }

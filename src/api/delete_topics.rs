@@ -66,7 +66,8 @@ fn delete(
     let to_delete = topics_to_delete(ctx, requested, &mut results);
     let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
     let mut guard = PolicyGuard::of(ctx);
-    let (mut records, mut partitions) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut partitions = 0;
     for (topic_id, name) in to_delete {
         let Some(name) = name else { continue };
         let count = ctx.image.topic(topic_id).map_or(0, |topic| topic.partition_count());
@@ -92,14 +93,12 @@ fn delete(
 }
 
 fn check_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
-    match ctx.settings.delete_topic_enable {
-        true => Ok(()),
-        false if ctx.version < 3 => {
-            Err(refusal::invalid_request("This version does not support topic deletion."))
-        }
-        false => {
-            Err(Refusal::new(ResponseError::TopicDeletionDisabled, "Topic deletion is disabled."))
-        }
+    if ctx.settings.delete_topic_enable {
+        Ok(())
+    } else if ctx.version < 3 {
+        Err(refusal::invalid_request("This version does not support topic deletion."))
+    } else {
+        Err(Refusal::new(ResponseError::TopicDeletionDisabled, "Topic deletion is disabled."))
     }
 }
 

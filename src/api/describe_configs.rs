@@ -58,7 +58,8 @@ fn encode_response(
     request: &DescribeConfigsRequest,
     view: &ReadContext<'_>,
 ) -> anyhow::Result<Bytes> {
-    let (version, count) = (view.version, request.resources.len());
+    let version = view.version;
+    let count = request.resources.len();
     let is_compact = version >= COMPACT_SINCE;
     let mut body = BytesMut::new();
     body.put_i32(0); // throttle_time_ms
@@ -256,7 +257,8 @@ fn group_fallback(
 ) -> (Option<String>, Vec<DescribedSynonym>) {
     let (value, mut synonyms) = topic_fallback(layers, key);
     if let (true, Some(default)) = (key.behind.is_empty(), key.default) {
-        let (name, value) = (key.name.to_owned(), default.to_owned());
+        let name = key.name.to_owned();
+        let value = default.to_owned();
         synonyms.push(DescribedSynonym { name, value, source: ConfigSource::Default });
     }
     (value, synonyms)
@@ -411,14 +413,16 @@ fn synonyms_with_values(layers: &ConfigLayers<'_>, first: &str) -> Vec<Described
     for (layer, source) in layers.layers() {
         for name in &names {
             if let Some(value) = layer.get(&**name) {
-                let (name, value) = (name.to_string(), (*value).to_owned());
+                let name = name.to_string();
+                let value = (*value).to_owned();
                 synonyms.push(DescribedSynonym { name, value, source });
             }
         }
     }
     for name in &names {
         if let Some(default) = config_keys::find(BROKER, name).and_then(|key| key.default) {
-            let (name, value) = (name.to_string(), default.to_owned());
+            let name = name.to_string();
+            let value = default.to_owned();
             synonyms.push(DescribedSynonym { name, value, source: ConfigSource::Default });
         }
     }
@@ -465,7 +469,8 @@ fn describe_loggers(view: &ReadContext<'_>, name: &str) -> Result<Vec<DescribedC
     if name.is_empty() {
         return Err(refusal::invalid_request("Broker id must not be empty"));
     }
-    let (id, node_id) = (broker_id(name)?, view.settings.node_id.0);
+    let id = broker_id(name)?;
+    let node_id = view.settings.node_id.0;
     if id != node_id {
         return Err(refusal::invalid_request(format!(
             "Unexpected broker id, expected {node_id} but received {id}"

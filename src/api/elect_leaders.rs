@@ -121,7 +121,8 @@ impl RequestedElections<'_> {
     /// All topics, with the partitions that needed an election. Stops when all of these are found, which is
     /// often before the first partition.
     fn elect_all(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
-        let (image, election) = (self.ctx.view.image, self.election);
+        let image = self.ctx.view.image;
+        let election = self.election;
         let counts = image.counts();
         let mut remaining = match election {
             Election::Preferred => counts.not_preferred,

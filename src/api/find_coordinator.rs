@@ -130,7 +130,8 @@ fn missing_topic_error(
             "No live broker has a listener that this client can reach.",
         );
     }
-    let (name, registered) = (topic.name(), view.image.brokers().len());
+    let name = topic.name();
+    let registered = view.image.brokers().len();
     match topic.configured_factor(view.settings) {
         Some(factor) if factor as usize > registered => coordinator_not_available(format!(
             "{name} is created once there are brokers for its {factor} replicas, and there are \

@@ -237,8 +237,8 @@ mod tests {
         let broker = ConfigResource::broker(crate::ids::BrokerId(1));
         let with_duplicates =
             fixture().config(broker, "log.cleanup.policy", "a,b,a,c,a").clear_records();
-        let (subtract, append) =
-            ("4 1 log.cleanup.policy-=a,a,x,c", "4 1 log.cleanup.policy+=d,a,d");
+        let subtract = "4 1 log.cleanup.policy-=a,a,x,c";
+        let append = "4 1 log.cleanup.policy+=d,a,d";
         check_in(&with_duplicates, &[subtract], &[0], &["1 log.cleanup.policy=b,a"]);
         check_in(&with_duplicates, &[append], &[0], &["1 log.cleanup.policy=a,b,a,c,a,d"]);
         check(

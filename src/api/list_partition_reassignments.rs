@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn ongoing_reassignments_are_listed() {
-        let (a, b) = ("a-0 [1, 2] [] [2]", "b-1 [3, 2, 1] [2, 3] [1]");
+        let a = "a-0 [1, 2] [] [2]";
+        let b = "b-1 [3, 2, 1] [2, 3] [1]";
         check(None, &[a, b]);
         check(Some(&[("b", &[0, 1, 9]), ("a", &[0]), ("no", &[0])]), &[b, a]);
         check(Some(&[("b", &[0])]), &[]);

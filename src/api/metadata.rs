@@ -184,7 +184,8 @@ fn response_without_topics(
 
 /// Encodes each topic immediately, to save memory.
 fn encode_response(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
-    let (version, reachable) = (view.version, ReachableBrokers::of(view));
+    let version = view.version;
+    let reachable = ReachableBrokers::of(view);
     let is_compact = version >= COMPACT_SINCE;
     let mut body = BytesMut::new();
     response_without_topics(request, view, &reachable).encode(&mut body, version)?;
@@ -330,7 +331,8 @@ fn partition(
     view: &ReadContext<'_>,
     reachable: &ReachableBrokers,
 ) -> MetadataResponsePartition {
-    let (mut replicas, mut isr) = (partition.replicas().to_vec(), partition.isr().to_vec());
+    let mut replicas = partition.replicas().to_vec();
+    let mut isr = partition.isr().to_vec();
     if view.version == 0 {
         replicas.retain(|id| reachable.is_live(*id));
         isr.retain(|id| reachable.is_live(*id));
@@ -362,7 +364,8 @@ pub(super) fn offline_replicas(
     view: &ReadContext<'_>,
     reachable: &ReachableBrokers,
 ) -> Vec<BrokerId> {
-    let (replicas, directories) = (partition.replicas(), partition.directories());
+    let replicas = partition.replicas();
+    let directories = partition.directories();
     let mut offline = Vec::new();
     for (id, directory) in replicas.iter().zip(directories.iter()) {
         let is_dir_online =

@@ -157,10 +157,12 @@ mod tests {
     fn send<R: WriteRequest>(cluster: &mut TestCluster, version: i16, body: &[u8]) -> Vec<u8> {
         let api = ApiKey::try_from(R::KEY).unwrap();
         let removed = RemovedVersion::find(api, version).unwrap();
-        let (version, body) = (removed.converted_version(), removed.convert_request(body).unwrap());
+        let version = removed.converted_version();
+        let body = removed.convert_request(body).unwrap();
         assert!(check_request(api, version, &body).is_ok());
         let response = cluster.send(&decode::<R>(body, version).unwrap(), version);
-        let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
+        let mut encoded = BytesMut::new();
+        let mut out = BytesMut::new();
         response.append_to(&mut encoded, version).unwrap();
         removed.put_response(&encoded, &mut out).unwrap();
         out.to_vec()

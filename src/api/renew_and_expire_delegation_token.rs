@@ -114,7 +114,8 @@ mod tests {
         let mut fixture = TestCluster::at_version(metadata_version);
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.caller.forwarded = true;
-        let (issue_timestamp, expiry) = (fixture.now, fixture.now + HOUR);
+        let issue_timestamp = fixture.now;
+        let expiry = fixture.now + HOUR;
         fixture.write([DelegationTokenRecord {
             owner: "User:alice".to_owned(),
             requester: "User:carol".to_owned(),

@@ -86,7 +86,8 @@ fn feature_record(
     update: &FeatureUpdateKey,
     levels: &BTreeMap<&str, i16>,
 ) -> Result<Option<Record>, Refusal> {
-    let (name, level) = (&*update.feature, update.max_version_level);
+    let name = &*update.feature;
+    let level = update.max_version_level;
     let invalid = |reason: String| {
         invalid_update_version(format!(
             "Invalid update version {level} for feature {name}. {reason}"

@@ -79,8 +79,10 @@ impl BatchAccumulator {
             }
         }
         let records_read = self.builder.read_since(mark);
-        let (epoch, time) = (self.builder.epoch(), self.builder.time());
-        let (offset, features_before) = (ahead.end_offset(), ahead.features().epoch());
+        let epoch = self.builder.epoch();
+        let time = self.builder.time();
+        let offset = ahead.end_offset();
+        let features_before = ahead.features().epoch();
         let result = ahead.apply_read(offset, epoch, time, records_read, sessionless);
         result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn several_decisions_share_one_batch() {
-        let (mut ahead, before) = (Image::default(), Image::default());
+        let mut ahead = Image::default();
+        let before = Image::default();
         let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
         for (id, client) in [(1, "a"), (2, "a"), (3, "b")] {
             let records = topic(&format!("t{id}"), id);

@@ -102,7 +102,8 @@ impl HealthMonitor {
         self.moves.get_or_init(|| Arc::clone(&leader.moves));
         loop {
             let before = self.published();
-            let (leader_id, epoch) = (before.quorum.leader, before.quorum.epoch);
+            let leader_id = before.quorum.leader;
+            let epoch = before.quorum.epoch;
             let health = self.ask(&leader).await;
             let received_at = self.clock.ticks();
             lock(&self.state).latest =
@@ -136,7 +137,8 @@ impl HealthMonitor {
 
     /// The result of the last exchange, without a request and without work.
     pub fn latest(&self) -> ClusterHealth {
-        let (published, ticks) = (self.published(), self.clock.ticks());
+        let published = self.published();
+        let ticks = self.clock.ticks();
         let state = lock(&self.state);
         let valid = state.latest.as_ref().filter(|latest| {
             (latest.leader, latest.epoch) == (published.quorum.leader, published.quorum.epoch)
@@ -168,7 +170,8 @@ impl HealthMonitor {
 
     /// The health as far as this node knows it.
     fn evaluate(&self) -> ClusterHealth {
-        let (published, ticks) = (self.published(), self.clock.ticks());
+        let published = self.published();
+        let ticks = self.clock.ticks();
         let quorum = &published.quorum;
         let mut nodes = vec![self.local_condition()];
         let mut state = lock(&self.state);
@@ -210,7 +213,8 @@ impl HealthMonitor {
     }
 
     fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
-        let (published, caller) = (self.published(), Caller::internal());
+        let published = self.published();
+        let caller = Caller::internal();
         let view = view(&published, &self.settings, &caller, 0);
         if let Some(policy) = TopicPolicy::cached(&view, &lock(&self.policy)) {
             health.add_policy_problems(&view, &policy);

@@ -40,7 +40,8 @@ impl ControllerMetrics {
         let is_heartbeat = queued.request.heartbeat().is_some();
         let is_registration = queued.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
         let registering_broker = queued.request.broker().filter(|_| is_registration);
-        let (metrics, clock) = (Arc::clone(&self.metrics), Arc::clone(&self.clock));
+        let metrics = Arc::clone(&self.metrics);
+        let clock = Arc::clone(&self.clock);
         let reply = std::mem::replace(&mut queued.reply, Box::new(|_| {}));
         queued.reply = Box::new(move |mut response| {
             let remote_us = clock.ticks().0.saturating_sub(started_at.0);

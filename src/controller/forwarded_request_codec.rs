@@ -160,7 +160,10 @@ pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, Clos
         return Err(CloseReason::Peer);
     }
     let mut text = || take_text(&mut body);
-    let (principal, host, listener, client_id) = (text()?, text()?, text()?, text()?);
+    let principal = text()?;
+    let host = text()?;
+    let listener = text()?;
+    let client_id = text()?;
     let listener = listener.ok_or(CloseReason::Peer)?;
     let token_listener = listener.strip_suffix(TOKEN_SUFFIX);
     let auth_listener = token_listener.or_else(|| listener.strip_suffix(AUTHENTICATED_SUFFIX));

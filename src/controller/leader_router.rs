@@ -140,13 +140,18 @@ impl LeaderRouter {
         }
         // The leader may know a topic that this node has not applied yet.
         let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published.image.topic(request.topic_id).is_none());
-        let precheck = match self.is_leader_remote() {
-            false if published.is_transferred() => Err(refusal::quorum_handed_over()),
-            false => Err(refusal::not_controller(published.quorum.leader)),
-            true if is_unknown_topic => Ok(()),
+        let precheck = if !self.is_leader_remote() {
+            Err(if published.is_transferred() {
+                refusal::quorum_handed_over()
+            } else {
+                refusal::not_controller(published.quorum.leader)
+            })
+        } else if is_unknown_topic {
+            Ok(())
+        } else {
             // The leader checks the ACLs, but leaders of older versions trust their followers, so this node
             // checks them too.
-            true => change.check(&view(&published, &self.settings, &caller, 0)),
+            change.check(&view(&published, &self.settings, &caller, 0))
         };
         let body = precheck.and_then(|()| {
             forwarded_request_codec::put_change(&self.settings.cluster_id, &caller, &change)
@@ -172,12 +177,14 @@ impl LeaderRouter {
     fn change_locally(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let source = if change.is_command() { ChangeSource::Command } else { ChangeSource::Http };
         if let YaktRequest::Moves(request) = change {
-            let (moves, controller) = (Arc::clone(&self.moves), self.local_controller());
+            let moves = Arc::clone(&self.moves);
+            let controller = self.local_controller();
             let response = async move { moves.handle(&controller, request, caller, source).await };
             return WriteReply::Remote(Box::pin(response));
         }
         if let YaktRequest::Maintenance(request) = change {
-            let (controller, caller) = (self.local_controller(), caller.into());
+            let controller = self.local_controller();
+            let caller = caller.into();
             let command = MaintenanceCommand { controller, request, caller, source };
             return WriteReply::Remote(Box::pin(command.handle()));
         }

@@ -70,9 +70,12 @@ impl MaintenanceCommand {
             }
         }
         let is_preview = can_stop && self.request.is_dry_run;
-        let report = self.report(move |request, view| match is_preview {
-            true => request.preview(view),
-            false => Ok(DemotionReport::of(view, &request.node_ids())),
+        let report = self.report(move |request, view| {
+            if is_preview {
+                request.preview(view)
+            } else {
+                Ok(DemotionReport::of(view, &request.node_ids()))
+            }
         });
         let report = DemotionReport { stop_check, ..report.await?? };
         Ok((YaktResponse::Demotion(Box::new(report)), offset))
@@ -94,7 +97,8 @@ impl MaintenanceCommand {
 
     async fn submit(&self, is_dry_run: bool) -> Result<(YaktResponse, Offset), Refusal> {
         let request = MaintenanceRequest { is_dry_run, ..self.request.clone() };
-        let (request, caller) = (YaktRequest::Maintenance(request), Arc::clone(&self.caller));
+        let request = YaktRequest::Maintenance(request);
+        let caller = Arc::clone(&self.caller);
         let reply = self.controller.mailbox.submit(Box::new(request), caller, self.source, 0);
         let reply = reply.await.map_err(|_| refusal::outcome_unknown())?;
         YaktResponse::of(reply.result).map(|response| (response, reply.offset))
@@ -107,7 +111,8 @@ impl MaintenanceCommand {
     ) -> Result<T, Refusal> {
         let permit = REPORT_PERMITS.acquire().await.map_err(|_| refusal::internal())?;
         let published = Arc::clone(&self.controller.published.borrow());
-        let (request, caller) = (self.request.clone(), Arc::clone(&self.caller));
+        let request = self.request.clone();
+        let caller = Arc::clone(&self.caller);
         let settings = Arc::clone(&self.controller.settings);
         let work = move || {
             let _permit = permit;

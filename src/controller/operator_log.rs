@@ -78,7 +78,8 @@ pub(super) fn log_broker_changes(records: &[Record], source: ChangeSource) {
                 tracing::info!("controller {} is unregistered", record.controller_id.0);
             }
             Record::BrokerRegistrationChange(record) => {
-                let (broker, epoch) = (record.broker_id.0, record.broker_epoch);
+                let broker = record.broker_id.0;
+                let epoch = record.broker_epoch;
                 match record.fenced {
                     1 => tracing::info!(epoch, "broker {broker} is fenced{}", fence_reason(source)),
                     -1 => tracing::info!(epoch, "broker {broker} is unfenced"),
@@ -166,7 +167,8 @@ impl OperatorLog {
         let Proposal { ticket, epoch, run, batch, origins, after, .. } = proposal;
         let before = self.last_proposed.replace((*epoch, *run, after.clone()));
         if origins.iter().any(|(_, origin)| is_logged(origin.source)) {
-            let (first, last) = (batch.base_offset(), batch.next_offset() - 1);
+            let first = batch.base_offset();
+            let last = batch.next_offset() - 1;
             let before = before.filter(|previous| {
                 (previous.0, previous.1, previous.2.end_offset()) == (*epoch, *run, first)
             });
@@ -230,9 +232,11 @@ impl BatchLogLine {
     fn with_changes(&self) -> Option<Vec<String>> {
         let (batch, before) = self.content.as_ref()?;
         let records = batch.decode().ok()?;
-        let (names, mut previous) =
-            (ResourceNames::new(before.clone()), PreviousState::new(before));
-        let (mut lines, mut rest, mut first) = (Vec::new(), &*records, self.first);
+        let names = ResourceNames::new(before.clone());
+        let mut previous = PreviousState::new(before);
+        let mut lines = Vec::new();
+        let mut rest = &*records;
+        let mut first = self.first;
         for (count, origin) in &self.origins {
             let origin_records;
             (origin_records, rest) = rest.split_at_checked(*count as usize)?;
@@ -309,7 +313,8 @@ mod tests {
 
     #[track_caller]
     fn check(principal: &str, client_id: &str, source: ChangeSource, expected: &str) {
-        let (principal, client_id) = (principal.into(), client_id.into());
+        let principal = principal.into();
+        let client_id = client_id.into();
         let origin = RecordOrigin { principal, client_id, host: "::1".into(), source };
         assert_eq!(OriginText(&origin).to_string(), expected);
     }

@@ -43,7 +43,8 @@ async fn execute(
     submit(controller, dry_run, &caller).await?;
     let preview = {
         let published = Arc::clone(&controller.published.borrow());
-        let (request, caller) = (request.clone(), Arc::clone(&caller));
+        let request = request.clone();
+        let caller = Arc::clone(&caller);
         let settings = Arc::clone(&controller.settings);
         move || request.preview(&view(&published, &settings, &caller, 0), &listing)
     };

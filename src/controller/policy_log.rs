@@ -28,8 +28,8 @@ impl PolicyLog {
     ) {
         metrics.add_policy_violations(&violations.rule, violations.mode.name(), violations.count);
         let Some(omitted) = self.check_rate_limit(violations, now) else { return };
-        let (principal, client_id) =
-            (origin.principal.escape_debug(), origin.client_id.escape_debug());
+        let principal = origin.principal.escape_debug();
+        let client_id = origin.client_id.escape_debug();
         let caller = format_args!("{principal} ({client_id}, {})", origin.host);
         let omitted = match omitted {
             0 => String::new(),

@@ -12,6 +12,7 @@ pub fn view<'a>(
     caller: &'a Caller,
     version: i16,
 ) -> ReadContext<'a> {
-    let (image, quorum) = (&published.image, &published.quorum);
+    let image = &published.image;
+    let quorum = &published.quorum;
     ReadContext { image, quorum, caller, settings, version, random: RandomSource::from_entropy }
 }

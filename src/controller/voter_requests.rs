@@ -48,7 +48,8 @@ impl VoterRequests<'_> {
     /// Removes a voter or a learner. [`RaftClient`] checks whether it is a member and can be removed, because
     /// the published state does not contain learners.
     pub async fn remove(&self, request: &RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
-        let (id, directory_id) = (BrokerId(request.voter_id), request.voter_directory_id);
+        let id = BrokerId(request.voter_id);
+        let directory_id = request.voter_directory_id;
         let result = match self.validate_remove(request.cluster_id.as_deref(), id, directory_id) {
             Ok(()) => self.propose.remove_voter(id, directory_id).await,
             Err(refusal) => Err(refusal),
@@ -126,7 +127,8 @@ impl VoterRequests<'_> {
         });
         let endpoints = self.with_default_first(endpoints.collect())?;
         let range = &request.k_raft_version_feature;
-        let (min_version, max_version) = (range.min_supported_version, range.max_supported_version);
+        let min_version = range.min_supported_version;
+        let max_version = range.max_supported_version;
         if min_version < 0 || max_version < min_version {
             return Err(invalid_voter("its supported range of kraft.version is invalid"));
         }

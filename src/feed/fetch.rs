@@ -284,7 +284,8 @@ fn decide_by_position(
 /// Whether the history before the log start offset continues this log. Only consumers get it: `yakt restore` needs the
 /// records since a backup to find the brokers that were offline at a deletion.
 fn continues_in_history(partition: &FetchPartition, published: &PublishedState) -> bool {
-    let (log, offset) = (&published.log, partition.fetch_offset);
+    let log = &published.log;
+    let offset = partition.fetch_offset;
     offset > 0
         && log.history().is_some_and(|history| history.first_offset() <= offset)
         && log.holds(offset, partition.last_fetched_epoch)

@@ -114,7 +114,9 @@ impl Term {
         if id.0 < 0 || (!self.observers.contains_key(&replica) && !self.has_capacity(now)) {
             return None;
         }
-        let (end_offset, last_fetch_ms, last_caught_up_ms) = (-1, -1, -1);
+        let end_offset = -1;
+        let last_fetch_ms = -1;
+        let last_caught_up_ms = -1;
         let state = ReplicaState { id, directory_id, end_offset, last_fetch_ms, last_caught_up_ms };
         let unknown = Observer { state, previous_log_end: -1, last_seen: now };
         let observer = self.observers.entry(replica).or_insert(unknown);

@@ -69,7 +69,8 @@ pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Of
 
 /// Whether a partition with a replica on this broker may have been created, changed or deleted from `offset` on.
 pub(super) fn have_replicas_changed(image: &Image, broker: BrokerId, offset: Offset) -> bool {
-    let (after, kind) = (offset - 1, ObjectKinds::PARTITION);
+    let after = offset - 1;
+    let kind = ObjectKinds::PARTITION;
     let mut changes = image.deleted_since(after, kind).chain(image.changed_since(after, kind));
     image.complete_since() > after
         || changes.any(|change| match change.what {

@@ -361,11 +361,9 @@ mod tests {
         let filter = entry(spec);
         let optional =
             |null: &'static str, actual: &str| (actual != null).then(|| actual.to_owned());
-        let (name, principal, host) = (
-            optional("-", &filter.resource_name),
-            optional("-", &filter.principal),
-            optional("-", &filter.host),
-        );
+        let name = optional("-", &filter.resource_name);
+        let principal = optional("-", &filter.principal);
+        let host = optional("-", &filter.host);
         let filter = AclFilter {
             resource_type: filter.resource_type,
             resource_name: name.as_deref(),

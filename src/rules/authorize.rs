@@ -289,7 +289,8 @@ impl<'a> RequestAuthorizer<'a> {
             let names = entries.into_iter().map(|entry| &*entry.resource_name);
             names.collect::<std::collections::BTreeSet<&str>>()
         };
-        let (literal, prefixed) = (names(literal), names(prefixed));
+        let literal = names(literal);
+        let prefixed = names(prefixed);
         if literal.contains(WILDCARD) {
             return false;
         }
@@ -324,7 +325,8 @@ impl<'a> RequestAuthorizer<'a> {
     where
         'a: 'b,
     {
-        let (kind, name) = (resource.kind(), resource.name());
+        let kind = resource.kind();
+        let name = resource.name();
         let image: &'b Image = self.image;
         let mut allowed = None;
         for principal in self.principals() {
@@ -342,9 +344,10 @@ impl<'a> RequestAuthorizer<'a> {
         if let Some(entry) = allowed {
             return MatchingRule::Entry(entry);
         }
-        match self.settings.allow_everyone_if_no_acl_found && !image.has_acl_on(kind, name) {
-            true => MatchingRule::DefaultAllow,
-            false => MatchingRule::DefaultDeny,
+        if self.settings.allow_everyone_if_no_acl_found && !image.has_acl_on(kind, name) {
+            MatchingRule::DefaultAllow
+        } else {
+            MatchingRule::DefaultDeny
         }
     }
 

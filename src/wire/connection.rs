@@ -245,7 +245,8 @@ impl ConnectionTask {
             let caller = self.session.identity();
             self.dispatcher.rejections.log_refusal(&request, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
-            let (before, requester) = (self.out.len(), RequesterKind::from_api_key(request.api));
+            let before = self.out.len();
+            let requester = RequesterKind::from_api_key(request.api);
             let finished = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
             match finished.and_then(|muted| self.charge(before, requester).map(|()| muted)) {
                 Ok(Duration::ZERO) => {}

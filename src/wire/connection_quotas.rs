@@ -130,7 +130,8 @@ impl CreationRateLimiter {
 
 /// Publishes the quotas until the node stops, and logs the dynamic keys of this node that have no effect.
 pub(super) async fn refresh(context: WireContext, sender: watch::Sender<ConnectionQuotas>) {
-    let (settings, caller) = (&context.settings, Caller::internal());
+    let settings = &context.settings;
+    let caller = Caller::internal();
     let mut resolved = (String::new(), BTreeMap::new());
     let mut logged = String::new();
     loop {
@@ -247,7 +248,8 @@ mod tests {
 
     #[tokio::test]
     async fn connection_beyond_the_rate_waits_for_the_next_window() {
-        let (mut limiter, start) = (CreationRateLimiter::default(), Instant::now());
+        let mut limiter = CreationRateLimiter::default();
+        let start = Instant::now();
         for _ in 0..3 {
             limiter.acquire(Some(2)).await;
         }

@@ -92,7 +92,8 @@ impl Dispatcher {
         let received_at = self.context.clock.ticks();
         let size = frame.len();
         let header = RequestFrameHeader::take(&mut frame)?;
-        let (rejections, access) = (&self.rejections, &self.controller_access);
+        let rejections = &self.rejections;
+        let access = &self.controller_access;
         let parsed = classify_request::parse_frame(
             &self.context,
             rejections,
@@ -104,9 +105,10 @@ impl Dispatcher {
         let ParsedRequest { format, target, decoded_size } = parsed;
         let memory = size.saturating_add(decoded_size);
         let (memory, started) =
-            match session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
-                true => (memory, self.start(target, &format, session)),
-                false => (0, Err(CloseReason::Memory)),
+            if session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
+                (memory, self.start(target, &format, session))
+            } else {
+                (0, Err(CloseReason::Memory))
             };
         let stage = match started {
             // Errors of an embedded request are reported on the outer one.

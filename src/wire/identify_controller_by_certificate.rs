@@ -76,14 +76,13 @@ impl ControllerCheck {
             &dispatcher.context.published.borrow(),
             &dispatcher.context.settings,
         );
-        let key_holder = match listener.has_key(&self.key) {
-            true => Some("this node".to_owned()),
-            false => {
-                let voter = dispatcher.security.holder_of(&self.key, &voters.known);
-                voter.map(|endpoint| {
-                    format!("the controller at {}", join(&endpoint.host, endpoint.port))
-                })
-            }
+        let key_holder = if listener.has_key(&self.key) {
+            Some("this node".to_owned())
+        } else {
+            let voter = dispatcher.security.holder_of(&self.key, &voters.known);
+            voter.map(|endpoint| {
+                format!("the controller at {}", join(&endpoint.host, endpoint.port))
+            })
         };
         let inviter = dispatcher.security.holder_of(&self.key, &voters.bootstrap_servers);
         session.set_may_invite(inviter.is_some());

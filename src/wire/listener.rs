@@ -80,7 +80,8 @@ impl KafkaListeners {
         tasks.push(tokio::spawn(connection_quotas::refresh(dispatcher.context.clone(), sender)));
         let dispatcher = Arc::new(dispatcher);
         for listener in listeners {
-            let (registry, dispatcher) = (Arc::clone(&registry), Arc::clone(&dispatcher));
+            let registry = Arc::clone(&registry);
+            let dispatcher = Arc::clone(&dispatcher);
             tasks.push(tokio::spawn(accept(listener, registry, quotas.clone(), dispatcher)));
         }
         Ok(Self { registry, addresses: addresses?, tasks })

@@ -30,9 +30,10 @@ impl RequesterKind {
     /// The kind of sender for this API key. Nothing else is known, because even the first request of a
     /// connection can be large.
     pub(super) fn from_api_key(key: i16) -> Self {
-        match key >= PEER_KEY_MIN || api::find(key).is_some_and(SupportedApi::is_from_nodes) {
-            true => Self::Node,
-            false => Self::Client,
+        if key >= PEER_KEY_MIN || api::find(key).is_some_and(SupportedApi::is_from_nodes) {
+            Self::Node
+        } else {
+            Self::Client
         }
     }
 }
@@ -118,8 +119,8 @@ mod tests {
     fn large_reservations_share_and_release_budget() {
         let budget = MemoryBudget::of(300_000);
         let available = || budget.available.load(Ordering::Relaxed);
-        let (mut first, mut second) =
-            (MemoryReservation::none(&budget), MemoryReservation::none(&budget));
+        let mut first = MemoryReservation::none(&budget);
+        let mut second = MemoryReservation::none(&budget);
         let take = |reservation: &mut MemoryReservation, bytes| {
             reservation.take(bytes, RequesterKind::Node)
         };

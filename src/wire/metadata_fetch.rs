@@ -21,7 +21,8 @@ impl AsyncApiHandler for FetchServer {
 }
 
 async fn serve(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
-    let (version, listener) = (call.version, &call.caller.listener);
+    let version = call.version;
+    let listener = &call.caller.listener;
     Some(match call.api {
         ApiKey::Fetch => {
             let request: FetchRequest = call.request()?;

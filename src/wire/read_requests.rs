@@ -79,7 +79,8 @@ impl ReadHandler {
         if !must_wait && !is_large && creation.is_none() {
             return RequestStage::Done(read_now(&self.context, &*request, &call));
         }
-        let (context, permits) = (self.context.clone(), Arc::clone(&self.aside));
+        let context = self.context.clone();
+        let permits = Arc::clone(&self.aside);
         let response = async move {
             if must_wait {
                 let mut published = context.published.clone();
@@ -143,9 +144,12 @@ fn read_now(
 ) -> RequestOutcome {
     let published = Arc::clone(&context.published.borrow());
     let view = view(context, &published, call);
-    let result = catch_unwind(AssertUnwindSafe(|| match request.expects_answer() {
-        true => RequestOutcome::Answer(request.answer(&view)),
-        false => RequestOutcome::Close(CloseReason::NoAnswerWanted),
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        if request.expects_answer() {
+            RequestOutcome::Answer(request.answer(&view))
+        } else {
+            RequestOutcome::Close(CloseReason::NoAnswerWanted)
+        }
     }));
     result.unwrap_or_else(|_| {
         tracing::error!(api = ?call.api, version = call.version, "an answer panicked");

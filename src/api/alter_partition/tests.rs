@@ -110,7 +110,8 @@ fn fenced_or_fencing_brokers_cannot_join_isr() {
     IsrChange::with_fixture(fenced.clear_records(), &[1, 2, 3]).check(107, &[]);
     IsrChange::new(&[1, 2, 3])
         .modify(|change| {
-            let (broker, kind) = (BrokerId(3), crate::rules::PlanKind::Fence);
+            let broker = BrokerId(3);
+            let kind = crate::rules::PlanKind::Fence;
             change.fixture.soft_state.apply(crate::rules::SoftStateChange::PlanBegun {
                 broker,
                 kind,

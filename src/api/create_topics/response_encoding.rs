@@ -102,7 +102,8 @@ mod tests {
                 response: response.with_topics(topics),
                 defaults: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };
-            let (mut actual, mut expected) = (BytesMut::new(), BytesMut::new());
+            let mut actual = BytesMut::new();
+            let mut expected = BytesMut::new();
             created.append_to(&mut actual, version).unwrap();
             let full_response = created.into_response();
             assert!(

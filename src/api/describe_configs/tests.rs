@@ -297,7 +297,8 @@ fn incremental_encoding_matches_and_80_000_topics_fit() {
     let request = DescribeConfigsRequest::default().with_resources(resources);
     for version in 1..=4 {
         let view = fixture.ctx(version).view;
-        let (mut expected, mut actual) = (BytesMut::new(), BytesMut::new());
+        let mut expected = BytesMut::new();
+        let mut actual = BytesMut::new();
         request.answer(&view).encode(&mut expected, version).expect("it can be said");
         request.answer_untyped(&view).append_to(&mut actual, version).expect("it can be said");
         assert_eq!(actual, expected, "version {version}");

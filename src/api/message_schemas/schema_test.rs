@@ -114,7 +114,8 @@ fn fields(schema: &Value, parent: &Value, versions: &RangeInclusive<i16>, indent
         return line;
     }
     let blanks = " ".repeat(indent);
-    let (mut text, mut length) = (String::new(), LINE_MAX);
+    let mut text = String::new();
+    let mut length = LINE_MAX;
     for field in rendered {
         let first = field.find('\n').unwrap_or(field.len());
         if length + first + 2 > LINE_MAX || field.contains('\n') {
@@ -138,10 +139,12 @@ fn field(
     versions: &RangeInclusive<i16>,
     indent: usize,
 ) -> Option<String> {
-    let (first, last) = (*versions.start(), *versions.end());
+    let first = *versions.start();
+    let last = *versions.end();
     let clamped_range = |name: &str| {
         let range = range(&field[name])?;
-        let (since, until) = (first.max(*range.start()), last.min(*range.end()));
+        let since = first.max(*range.start());
+        let until = last.min(*range.end());
         (since <= until).then_some((since, until))
     };
     let (since, until) = clamped_range("versions")?;

@@ -73,7 +73,8 @@ impl Writer {
     ) -> Self {
         let flexible = version >= schema.flexible_since;
         let rng = SmallRng::seed_from_u64(seed);
-        let (body, lengths) = (Vec::new(), Vec::new());
+        let body = Vec::new();
+        let lengths = Vec::new();
         let mut writer = Self { rng, version, flexible, elements, body, lengths };
         writer.fields(schema.fields);
         writer
@@ -157,9 +158,10 @@ impl Writer {
 
     fn bytes(&mut self, max_length: usize, width: usize, is_field: bool) {
         let length = self.rng.random_range(0..max_length);
-        match is_field {
-            true => self.length(Some(length), width),
-            false => self.varint(length as u32),
+        if is_field {
+            self.length(Some(length), width)
+        } else {
+            self.varint(length as u32)
         }
         self.body.extend(std::iter::repeat_n(7, length));
     }
@@ -273,7 +275,8 @@ fn oversized_lengths_are_rejected() {
                 (false, _) => &INT32_LENGTHS,
             };
             for bad_length in bad_lengths {
-                let (head, tail) = (&random.body[..*start], &random.body[start + width..]);
+                let head = &random.body[..*start];
+                let tail = &random.body[start + width..];
                 let body = [head, bad_length, tail].concat();
                 let result = check_body(schema.key, version, &body);
                 assert!(result.is_err(), "{:?} {version} {body:x?}", schema.key);

@@ -119,7 +119,8 @@ fn incremental_encoding_matches_in_every_version() {
 #[test]
 fn topics_beyond_partition_limit_get_errors() {
     let fixture = two_brokers();
-    let (request, view) = (request(&["*"]), fixture.view(12));
+    let request = request(&["*"]);
+    let view = fixture.view(12);
     let summarize = |partitions_max| {
         let topics = topics(&request, &view, &ReachableBrokers::of(&view), partitions_max)
             .collect::<Vec<_>>();

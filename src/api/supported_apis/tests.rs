@@ -78,7 +78,8 @@ where
     let row = find(R::KEY).expect("the API is in the table");
     let mut body = BytesMut::new();
     request.encode(&mut body, version).expect("the request can be said");
-    let (body, ctx) = (body.freeze(), fixture.ctx(version));
+    let body = body.freeze();
+    let ctx = fixture.ctx(version);
     let response = match (row.kind, row.check(&ctx)) {
         (ApiHandler::Write(decode), _) => {
             let write = decode(body, version).expect("it can be read");

@@ -97,9 +97,10 @@ pub enum MovesAction {
 impl MovesAction {
     /// A rebalance. One without limits is the request that older releases know.
     pub fn rebalance(topics: Vec<String>, excluded: Vec<String>, is_leaders_only: bool) -> Self {
-        match excluded.is_empty() && !is_leaders_only {
-            true => Self::Rebalance(topics),
-            false => Self::LimitedRebalance { topics, excluded, is_leaders_only },
+        if excluded.is_empty() && !is_leaders_only {
+            Self::Rebalance(topics)
+        } else {
+            Self::LimitedRebalance { topics, excluded, is_leaders_only }
         }
     }
 
@@ -192,7 +193,8 @@ impl MovesRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let (mut guard, mut records) = (PolicyGuard::of(ctx), Vec::new());
+        let mut guard = PolicyGuard::of(ctx);
+        let mut records = Vec::new();
         if let MovesAction::ChangeReplicationFactor { topics, factor, .. } = &self.action {
             self.intent(ctx.image)?;
             if let Err(refusal) = check_factor(ctx, &mut guard, topics, *factor) {
@@ -283,7 +285,8 @@ fn check_factor(
     topics: &[String],
     factor: i16,
 ) -> Result<(), Refusal> {
-    let (layers, after) = (ConfigLayers::of(ctx), usize::try_from(factor).unwrap_or(0));
+    let layers = ConfigLayers::of(ctx);
+    let after = usize::try_from(factor).unwrap_or(0);
     for name in topics.iter().collect::<BTreeSet<_>>() {
         let partitions = find_topic(ctx.image, name)?.partitions();
         let count = |partition: PartitionView<'_>| {

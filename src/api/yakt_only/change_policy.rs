@@ -73,10 +73,12 @@ impl PolicyRequest {
         if self.action == PolicyAction::Show {
             return Ok(PolicyReport::of(view, None, before, listing));
         }
-        let (records, mut after) = (self.records(view)?, before.clone());
+        let records = self.records(view)?;
+        let mut after = before.clone();
         if !records.is_empty() {
-            let (offset, epoch, time) =
-                (before.end_offset(), before.last_epoch(), before.last_time());
+            let offset = before.end_offset();
+            let epoch = before.last_epoch();
+            let time = before.last_time();
             after
                 .apply_records(offset, epoch, time, &records, &[])
                 .map_err(|_| refusal::internal())?;
@@ -106,7 +108,8 @@ impl PolicyRequest {
         let changes = changes
             .filter(|(key, value)| view.image.config_value(&cluster, key) != value.as_deref());
         let record = |(name, value)| {
-            let (resource_type, resource_name) = (ConfigKind::Broker as i8, String::new());
+            let resource_type = ConfigKind::Broker as i8;
+            let resource_name = String::new();
             Record::from(ConfigRecord { resource_type, resource_name, name, value })
         };
         let records: Vec<_> = changes.map(record).collect();

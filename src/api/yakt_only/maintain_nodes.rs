@@ -78,7 +78,8 @@ impl MaintenanceRequest {
         view: &ReadContext<'_>,
         liveness: &NodeLiveness,
     ) -> Option<StopReport> {
-        let (nodes, demotions) = (self.node_ids(), Demotions::of(view.image));
+        let nodes = self.node_ids();
+        let demotions = Demotions::of(view.image);
         let demoted = match self.action {
             MaintenanceAction::CanStop => Vec::new(),
             MaintenanceAction::DemoteIfCanStop(request_id)
@@ -89,7 +90,8 @@ impl MaintenanceRequest {
             _ => return None,
         };
         let unresponsive = super::ids(&liveness.unresponsive);
-        let (nodes, start_time) = (&nodes, liveness.now);
+        let nodes = &nodes;
+        let start_time = liveness.now;
         Some(
             StopCheck { nodes, unresponsive: &unresponsive, demoted: &demoted, began: start_time }
                 .report(view),
@@ -98,9 +100,12 @@ impl MaintenanceRequest {
 
     /// The demotions as they would be after this request.
     pub fn preview(&self, view: &ReadContext<'_>) -> Result<DemotionReport, Refusal> {
-        let (records, mut after) = (self.records(view.image), view.image.clone());
+        let records = self.records(view.image);
+        let mut after = view.image.clone();
         if !records.is_empty() {
-            let (offset, epoch, time) = (after.end_offset(), after.last_epoch(), after.last_time());
+            let offset = after.end_offset();
+            let epoch = after.last_epoch();
+            let time = after.last_time();
             let applied = after.apply_records(offset, epoch, time, &records, &[]);
             applied.map_err(|_| refusal::internal())?;
         }
@@ -130,7 +135,8 @@ impl MaintenanceRequest {
                 "A request must name 1 to {NODES_PER_REQUEST_MAX} nodes."
             )));
         }
-        let (image, demotions) = (view.image, Demotions::of(view.image));
+        let image = view.image;
+        let demotions = Demotions::of(view.image);
         for id in self.node_ids() {
             let is_known = image.broker(id).is_some()
                 || match self.action {

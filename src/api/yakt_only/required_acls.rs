@@ -47,14 +47,15 @@ impl YaktRequest {
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
             Self::CreateTopic(request) => {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::CreateTopics);
-                match authorizer.may_also(Create, AclResource::Cluster) {
-                    true => Ok(()),
-                    false => check_permission(
+                if authorizer.may_also(Create, AclResource::Cluster) {
+                    Ok(())
+                } else {
+                    check_permission(
                         view,
                         ApiKey::CreateTopics,
                         Create,
                         AclResource::Topic(&request.name),
-                    ),
+                    )
                 }
             }
             Self::CreatePartition(request) => {
@@ -83,9 +84,10 @@ pub fn check_permission(
     operation: AclOperation,
     resource: AclResource<'_>,
 ) -> Result<(), Refusal> {
-    match RequestAuthorizer::of(view, api).may(operation, resource) {
-        true => Ok(()),
-        false => Err(missing_acl_error(view, operation, resource)),
+    if RequestAuthorizer::of(view, api).may(operation, resource) {
+        Ok(())
+    } else {
+        Err(missing_acl_error(view, operation, resource))
     }
 }
 

@@ -103,9 +103,10 @@ impl RestoreTopic {
     /// The record that turns unclean elections off, if the topic would allow them.
     fn disable_unclean_elections(&self, ctx: &DecisionContext<'_>, exists: bool) -> Option<Record> {
         let resource = ConfigResource::topic(&self.name);
-        let configs = match exists {
-            true => overrides(ctx.image, &resource),
-            false => self.configs.iter().map(|(key, value)| (&**key, &**value)).collect(),
+        let configs = if exists {
+            overrides(ctx.image, &resource)
+        } else {
+            self.configs.iter().map(|(key, value)| (&**key, &**value)).collect()
         };
         let record = ConfigRecord {
             resource_type: resource.kind as i8,
@@ -118,7 +119,8 @@ impl RestoreTopic {
 
     /// The records for the topic itself.
     fn topic_records(&self, ctx: &DecisionContext<'_>) -> Result<Vec<Record>, Refusal> {
-        let (name, topic_id) = (self.name.clone(), self.topic_id);
+        let name = self.name.clone();
+        let topic_id = self.topic_id;
         if topic_id.is_nil() || topic_id == METADATA_TOPIC_ID {
             return Err(refusal::invalid_request("No topic of a broker has this id."));
         }

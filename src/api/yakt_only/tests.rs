@@ -110,7 +110,8 @@ fn broker_changes_encode_at_every_metadata_version() {
         let mut fixture = TestCluster::at_version(level);
         let (_, incarnation_id) =
             apply_request(&mut fixture, YaktRequest::RegisterBroker(register(7)));
-        let (fenced, alive) = (Some(SessionlessStatus::Fenced), Some(SessionlessStatus::Alive));
+        let fenced = Some(SessionlessStatus::Fenced);
+        let alive = Some(SessionlessStatus::Alive);
         for status in [None, fenced, None, alive, Some(SessionlessStatus::Closed)] {
             let request = UpdateSessionlessBroker { status, ..change(incarnation_id) };
             let decision = request.decide(&fixture.ctx(0)).expect("it is allowed");
@@ -185,7 +186,8 @@ fn partitions_of_a_sessionless_broker_follow_its_status() {
     };
     assert_eq!(leader(&fixture), Some(7));
     let update = |status| {
-        let (host, port) = (Some("h".to_owned()), Some(1));
+        let host = Some("h".to_owned());
+        let port = Some(1);
         YaktRequest::ChangeBroker(UpdateSessionlessBroker {
             host,
             port,

@@ -208,7 +208,8 @@ fn resync_timeout_fails_waiting_requests() {
     // No other leader was elected and the majority responds again, so this leader continues with the log.
     leader.outcome(stuck.ticket, ProposalOutcome::Applied);
     assert_eq!(leader.effects.barrier, Some(EPOCH));
-    let (epoch, image) = (EPOCH, Some(stuck.after));
+    let epoch = EPOCH;
+    let image = Some(stuck.after);
     leader.on_quorum_event(QuorumEvent::Barrier { epoch, image });
     leader.request(producer_ids(&fixture));
     leader.apply();
@@ -244,7 +245,8 @@ fn migrating_leader() -> Leader {
         last_fetch_ms: leader.now.millis,
         last_caught_up_ms: leader.now.millis,
     };
-    let (followers, supports_migration) = (vec![follower], true);
+    let followers = vec![follower];
+    let supports_migration = true;
     leader.step(ControllerEvent::BrokerLogs(BrokerLogPositions {
         followers,
         supports_handover: supports_migration,
@@ -476,7 +478,8 @@ fn expired_broker_is_fenced_after_failed_slice() {
     }
     let operations = &mut leader.controller.leader.as_mut().unwrap().operations;
     let mut operation = operations.take().unwrap();
-    let (name, topic_id) = ("too long to write ".repeat(10_000), Uuid::from_u128(1));
+    let name = "too long to write ".repeat(10_000);
+    let topic_id = Uuid::from_u128(1);
     operation.plan.last = vec![TopicRecord { name, topic_id }.into()];
     operations.push(operation);
     let image = expire_sessions(&mut leader, fixture.image);

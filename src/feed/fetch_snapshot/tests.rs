@@ -41,7 +41,8 @@ fn describe(decision: &FetchSnapshotDecision) -> String {
         return format!("{action}, top level {}", response.error_code);
     };
     let partition = &topic.partitions[0];
-    let (leader, id) = (&partition.current_leader, &partition.snapshot_id);
+    let leader = &partition.current_leader;
+    let id = &partition.snapshot_id;
     format!(
         "{action}, error {} {}@{} size {} position {} leader {}@{}",
         partition.error_code,

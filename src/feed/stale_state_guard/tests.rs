@@ -94,7 +94,8 @@ impl Leader {
 #[tokio::test]
 async fn starting_broker_gets_watermark_with_last_batch() {
     let cluster = append_no_ops(delete(cluster(), "t"));
-    let (leader, last) = (Leader::new(&cluster, &[]), end(&cluster) - 1);
+    let leader = Leader::new(&cluster, &[]);
+    let last = end(&cluster) - 1;
     for (broker, high_watermark) in [(2, 1), (2, -1), (1, -1)] {
         assert_eq!(leader.fetch(broker, last - 3, high_watermark).await, "records");
         assert_eq!(leader.fetch(broker, last, high_watermark).await, "records and high watermark");
@@ -110,7 +111,8 @@ async fn starting_broker_gets_watermark_with_last_batch() {
 async fn snapshot_with_stale_replicas_is_not_served() {
     let old_end = end(&cluster());
     let cluster = delete(cluster(), "t");
-    let (leader, awaited_end) = (Leader::new(&cluster, &[old_end]), end(&cluster));
+    let leader = Leader::new(&cluster, &[old_end]);
+    let awaited_end = end(&cluster);
     for unaffected in [3, 9] {
         assert_eq!(leader.fetch(unaffected, 1, -1).await, format!("snapshot {old_end}"));
     }
@@ -140,7 +142,8 @@ async fn unregistered_broker_gets_no_stale_state() {
 async fn broker_that_missed_restoration_gets_snapshot() {
     let deletion = end(&cluster());
     let cluster = append_no_ops(delete(cluster(), "t").topic("t", &[&[1]]));
-    let (leader, restored_end) = (Leader::new(&cluster, &[]), end(&cluster));
+    let leader = Leader::new(&cluster, &[]);
+    let restored_end = end(&cluster);
     assert_eq!(leader.fetch(1, deletion, deletion).await, "nothing");
     leader.publish(&cluster, &[1, restored_end]);
     assert_eq!(leader.fetch(1, deletion, deletion).await, format!("snapshot {restored_end}"));

@@ -77,7 +77,8 @@ impl RequestAuthorizer<'_> {
             ($level:ident, $number:literal) => {
                 let more = self.counts.lines[$number].get().saturating_sub(LINES_MAX);
                 if more > 0 {
-                    let (who, api) = (OneLine(&self.caller.principal), self.api);
+                    let who = OneLine(&self.caller.principal);
+                    let api = self.api;
                     tracing::event!(
                         target: "kafka.authorizer.logger",
                         tracing::Level::$level,
@@ -137,9 +138,8 @@ struct OneLine<'a>(&'a str);
 
 impl fmt::Display for OneLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| match c.is_control() {
-            true => write!(f, "{}", c.escape_default()),
-            false => write!(f, "{c}"),
+        self.0.chars().try_for_each(|c| {
+            if c.is_control() { write!(f, "{}", c.escape_default()) } else { write!(f, "{c}") }
         })
     }
 }

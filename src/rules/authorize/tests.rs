@@ -160,7 +160,8 @@ fn naive_authorize(
     operation: AclOperation,
     resource: AclResource<'_>,
 ) -> bool {
-    let (kind, name) = (resource.kind(), resource.name());
+    let kind = resource.kind();
+    let name = resource.name();
     let matches_resource = |entry: &&AccessControlEntryRecord| {
         let matches_name = match entry.pattern_type {
             3 => entry.resource_name == name || entry.resource_name == "*",
@@ -348,7 +349,8 @@ fn large_request_caps_log_lines_but_counts_all() {
     let output = output.0.lock().unwrap();
     let lines: Vec<&str> = std::str::from_utf8(&output).unwrap().lines().collect();
     assert_eq!(lines.len(), authorizer_log::LINES_MAX as usize + 1);
-    let (last, denied) = (lines.last().unwrap(), "User:a is Denied operation = DELETE");
+    let last = lines.last().unwrap();
+    let denied = "User:a is Denied operation = DELETE";
     assert!(lines[lines.len() - 2].contains(denied), "{}", lines[lines.len() - 2]);
     assert!(last.contains("User:a has 99000 more answers for request = DeleteTopics"), "{last}");
     let metrics = &fixture.settings.authorizations;
