@@ -149,7 +149,8 @@ query_parameters! {
     }
 }
 
-/// Changes in the order of offsets. They come last: [`stream_page`] adds them one by one.
+/// Changes in the order of offsets.
+// They come last: `stream_page` adds them one by one.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Deltas {
     /// Ask with this next.
