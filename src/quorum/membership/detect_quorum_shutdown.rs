@@ -54,10 +54,10 @@ impl QuorumShutdown {
         let others = identities.other_voters();
         let requests = others.iter().map(|id| async {
             match timeout(RESPONSE_TIMEOUT, announce_shutdown(identities, *id)).await {
-                Ok(Ok(true)) => PeerState::Stopping,
-                Ok(Ok(false)) => PeerState::Running,
-                _ if self.is_stopping(*id) => PeerState::Stopping,
-                _ => PeerState::Unknown,
+                Ok(Ok(true)) => VoterShutdownState::Stopping,
+                Ok(Ok(false)) => VoterShutdownState::Running,
+                _ if self.is_stopping(*id) => VoterShutdownState::Stopping,
+                _ => VoterShutdownState::Unknown,
             }
         });
         no_majority_remains(&join_all(requests).await)
@@ -71,17 +71,17 @@ impl QuorumShutdown {
 
 /// The state of another voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PeerState {
+enum VoterShutdownState {
     Running,
     Stopping,
     /// It does not answer, or does not know this request.
     Unknown,
 }
 
-fn no_majority_remains(others: &[PeerState]) -> bool {
+fn no_majority_remains(others: &[VoterShutdownState]) -> bool {
     let voters = others.len() + 1;
-    let running = others.iter().filter(|state| **state == PeerState::Running).count();
-    2 * running <= voters && others.contains(&PeerState::Stopping)
+    let running = others.iter().filter(|state| **state == VoterShutdownState::Running).count();
+    2 * running <= voters && others.contains(&VoterShutdownState::Stopping)
 }
 
 /// Reports the shutdown of this node to another one. Returns whether that one is shutting down, too.
@@ -100,7 +100,7 @@ async fn announce_shutdown(identities: &PeerIdentities, id: u64) -> Result<bool>
 
 #[cfg(test)]
 mod tests {
-    use super::PeerState::{Running, Stopping, Unknown};
+    use super::VoterShutdownState::{Running, Stopping, Unknown};
     use super::*;
 
     #[test]

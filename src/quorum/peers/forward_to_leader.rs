@@ -140,11 +140,11 @@ struct ForwarderTask {
     security: ConnectionSecurity,
     time_limit: Duration,
     requests: mpsc::Receiver<Request>,
-    link: Option<LeaderConnection>,
+    link: Option<ForwardConnection>,
 }
 
 /// The connection to one leader, and its outstanding requests.
-struct LeaderConnection {
+struct ForwardConnection {
     leader: BrokerId,
     connection: PeerConnection,
     in_flight: VecDeque<SentRequest>,
@@ -178,7 +178,7 @@ impl ForwarderTask {
     }
 
     async fn step(&mut self) -> ForwarderStep {
-        let Some(LeaderConnection { connection, in_flight, .. }) = &mut self.link else {
+        let Some(ForwardConnection { connection, in_flight, .. }) = &mut self.link else {
             return ForwarderStep::Send(self.requests.recv().await);
         };
         let Some(oldest) = in_flight.front() else {
@@ -203,7 +203,7 @@ impl ForwarderTask {
             return;
         }
         let error = match self.link_to_leader().await {
-            Ok(LeaderConnection { connection, in_flight, .. }) => {
+            Ok(ForwardConnection { connection, in_flight, .. }) => {
                 match connection.send(key, |out| out.extend_from_slice(&body)).await {
                     Ok(correlation) => {
                         return in_flight.push_back(SentRequest { correlation, reply });
@@ -230,7 +230,7 @@ impl ForwarderTask {
     }
 
     /// The connection to the current leader.
-    async fn link_to_leader(&mut self) -> Result<&mut LeaderConnection> {
+    async fn link_to_leader(&mut self) -> Result<&mut ForwardConnection> {
         let mut leader = leader(&self.publisher)?;
         if self.link.as_ref().is_some_and(|link| link.leader != leader.id) {
             self.drop_link(&anyhow!("the leader changed"));
@@ -239,7 +239,8 @@ impl ForwarderTask {
             match connect(&self.security, &leader, self.time_limit).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
-                    self.link = Some(LeaderConnection { leader: leader.id, connection, in_flight });
+                    self.link =
+                        Some(ForwardConnection { leader: leader.id, connection, in_flight });
                 }
                 Err(error) => {
                     let previous_leader =
