@@ -97,8 +97,10 @@ fn check_assignor(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Resul
         return Ok(());
     };
     let registered = layers.broker("group.streams.assignors").unwrap_or_default();
-    // Only its Java code knows the name of an assignor that is listed by class.
-    if registered.split(',').any(|assignor| assignor.trim() == name || assignor.contains('.')) {
+    let (classes, built_in): (Vec<_>, Vec<_>) =
+        registered.split(',').map(str::trim).partition(|assignor| assignor.contains('.'));
+    // A group names an assignor by its short name, which only the Java code of a class knows.
+    if built_in.contains(&name) || (!classes.is_empty() && !classes.contains(&name)) {
         return Ok(());
     }
     Err(invalid_config(format!(

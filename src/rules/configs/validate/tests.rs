@@ -178,6 +178,7 @@ fn group_configs_are_validated() {
         ("streams.task.offset.interval.ms=1", "must be greater than or equal to 15000"),
         ("share.assignment.interval.ms=15001", "in the range 0 to 15000 inclusive."),
         ("streams.assignor.name=own", "Registered assignors are: [sticky]."),
+        ("streams.assignor.name=a.Own file:group.streams.assignors=a.Own", "are: [a.Own]."),
         ("streams.rack.aware.assignment.tags=a,a", "must not be duplicated"),
         ("errors.deadletterqueue.topic.name=__dlq", "DLQ topic name must not start with '__'"),
         (
