@@ -222,7 +222,7 @@ def strangers_words_are_text(look: Look) -> None:
     look.sees(re.escape(EVIL))
 
 
-def broker_fencing_is_one_event(look: Look) -> None:
+def a_broker_that_dies_is_one_event(look: Look) -> None:
     # Before the broker starts: it reads no metadata, which becomes a problem.
     look.go("")
     look.sees("Healthy")
@@ -360,7 +360,7 @@ LOOKS: list[Callable[[Look], None]] = [
     usability.nothing_is_cut_off_on_a_phone,
     usability.tables_are_sorted_on_a_phone,
     usability.screen_readers_find_no_fault,
-    broker_fencing_is_one_event,
+    a_broker_that_dies_is_one_event,
     a_broker_that_comes_back_leaves_no_false_problem,
     questions_while_a_broker_is_down,
     a_decommission_shows_its_moves,
