@@ -103,6 +103,7 @@ def main() -> None:
         cluster.fill("single", spread([1, 2, 3], 3, 1), MB // 2)
         clients.create_topic_at(cluster.servers(), "account", spread([1, 2, 3], 3, 2))
         verifier = clients.RecordVerifier(cluster.servers(), "account")
+        until("its consumer has created the offsets topic", lambda: ("__consumer_offsets", 0) in cluster.replicas())
         decommission(cluster)
         rebalance(cluster)
         replication_factor(cluster)
