@@ -61,7 +61,7 @@ impl PartitionRow {
     };
 
     /// The partition as a packed row, or `None` if it does not fit or a broker or directory in it has no
-    /// number. [`number`] assigns them first.
+    /// number. [`assign_numbers`] assigns them first.
     pub(super) fn pack(
         interner: &Interner,
         topic: u32,

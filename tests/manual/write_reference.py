@@ -136,7 +136,7 @@ def missing_security_keys() -> list[str]:
     files = [SETTINGS / "tls.rs", SETTINGS / "sasl.rs"]
     code = "".join(file.read_text().split("#[cfg(test)]")[0] for file in files)
     read = set(re.findall(r'"((?:ssl|sasl)\.[a-z.]+[a-z])"', code)) - {"ssl.keystore", "ssl.truststore"}
-    only_java = set(re.findall(r'"([^"]+)"', code.split("const JAVAS")[1].split("];")[0]))
+    only_java = set(re.findall(r'"([^"]+)"', code.split("const JAVA_ONLY_KEYS")[1].split("];")[0]))
     oauth = "".join(
         (SETTINGS / "sasl" / it).read_text().split("#[cfg(test)]")[0] for it in ("oauth.rs", "oauth_client.rs")
     )
