@@ -140,7 +140,7 @@ def missing_security_keys() -> list[str]:
     oauth = "".join(
         (SETTINGS / "sasl" / it).read_text().split("#[cfg(test)]")[0] for it in ("oauth.rs", "oauth_client.rs")
     )
-    read |= {f"sasl.oauthbearer.{it}" for it in re.findall(r'(?:text|said|number)\(\s*"([a-z.]+)"', oauth) if "." in it}
+    read |= {f"sasl.oauthbearer.{it}" for it in re.findall(r'(?:text|key_or_option|number)\(\s*"([a-z.]+)"', oauth) if "." in it}
     return sorted(read - only_java - listed)
 
 
