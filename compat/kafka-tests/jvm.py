@@ -58,7 +58,10 @@ def published_suites() -> list[str]:
 
 def start_tests(selectors: list[str], yakt: Path | None, logs: Path, work: Path) -> subprocess.Popen[str]:
     """Starts java/Main.java. Without `yakt` the tests use Apache's controller."""
+    # Tests of quotas must produce faster than the quota, and so need the optimizing compiler.
+    optimize = ["-XX:TieredStopAtLevel=4"] if any("Quota" in selector for selector in selectors) else []
     command = java(
+        *optimize,
         *("-Xmx2g", "-Xss4m", "-ea", f"-javaagent:{agent()}", f"-Dlogs={logs}", f"-Djava.io.tmpdir={work}"),
         f"-Dyakt={yakt}" if yakt else "-Dapache=true",
         "-Dhttp.keepAlive=false",  # The harnesses fail a test that leaves a thread.
