@@ -117,7 +117,7 @@ impl Leader {
                 self.published = proposal.after;
             }
             if !self.controller.busy() {
-                assert!(stats.records > PARTITIONS as usize, "nobody was fenced");
+                assert!(stats.records > PARTITIONS as usize, "the broker was not fenced");
                 return stats;
             }
         }

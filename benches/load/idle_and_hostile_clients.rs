@@ -62,7 +62,7 @@ impl HostileClients {
     /// An error if one of them has given up.
     pub(crate) fn ensure_running(&mut self) -> Result<()> {
         let finished = self.0.try_join_next();
-        ensure!(finished.is_none(), "somebody who means harm gave up: {finished:?}");
+        ensure!(finished.is_none(), "a hostile client has stopped: {finished:?}");
         Ok(())
     }
 }

@@ -121,7 +121,7 @@ async fn measure_failover(
             () = retry_write(second, &mut clients.1, broker) => {}
         }
     });
-    first_write.await.context("nobody writes any more")?;
+    first_write.await.context("no write succeeded")?;
     let elapsed = start.elapsed();
     cluster.nodes[leader].wait().await;
     cluster.start_node(leader)?;

@@ -181,6 +181,6 @@ impl Canary {
     async fn stop(self) -> Result<LatencySamples> {
         // Where it has failed already, its error follows.
         self.stop_sender.send(()).ok();
-        self.task.await?.context("somebody else's request")
+        self.task.await?.context("the concurrent request failed")
     }
 }

@@ -107,7 +107,7 @@ impl PropagationLatencies {
             result.context("an observer waits in vain")?
         };
         let (responded_at, arrivals) = tokio::try_join!(responded_at, arrivals)?;
-        let last = arrivals.into_iter().max().context("nobody observes")?;
+        let last = arrivals.into_iter().max().context("there is no observer")?;
         self.from_request.push(last.duration_since(start));
         // Some see it before the answer arrives.
         self.from_response.push(last.saturating_duration_since(responded_at));
